@@ -97,9 +97,9 @@ class GroupCommitter:
         deleted: list[int] = []
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
-            if whole.preconditions:  # before the transaction gets its id, so a failure uses none
-                await _test_preconditions(connection, tenant, group.begin())
             members = group.begin()
+            if whole.preconditions:  # before the transaction gets its id, so a failure uses none
+                members = await _test_preconditions(connection, tenant, members)
             record, deleted[:] = await (_apply_alone if is_alone else _apply_together)(connection, tenant, members)
             group.seal(members)
             return record
@@ -115,8 +115,10 @@ class GroupCommitter:
                 raise Unavailable(f"a start or end of a relationship is due: {error}") from error
 
 
-async def _test_preconditions(connection: asyncpg.Connection, tenant: str, members: Sequence[QueuedWrite]) -> None:
-    """Refuse each member for its first precondition that fails. Raises TransitionsDue."""
+async def _test_preconditions(
+    connection: asyncpg.Connection, tenant: str, members: Sequence[QueuedWrite]
+) -> Sequence[QueuedWrite]:
+    """Refuse each member for its first failed precondition, and return the others. Raises TransitionsDue, Regroup."""
     await ensure_none_due(connection, tenant)
     tested = [(write, precondition) for write in members for precondition in write.change.preconditions]
     found = await have_matches(connection, tenant, [precondition.where for _, precondition in tested])
@@ -125,6 +127,9 @@ async def _test_preconditions(connection: asyncpg.Connection, tenant: str, membe
             precondition.ensure(exists=exists)
         except FailedPrecondition as error:
             write.refusal = write.refusal or error
+    if not (passed := [write for write in members if write.is_wanted and write.refusal is None]):
+        raise Regroup
+    return passed
 
 
 async def _apply_alone(

@@ -13,6 +13,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Precondition
 from ringward.storage.base import AtomicChange, Changeset, RequiredSchema
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
+from ringward.storage.write_queue import QueuedWrite
 from tests.conformance.factories import DURABLE_KINDS
 from tests.support.extended import if_extended
 from tests.support.seeds import seeded
@@ -163,3 +164,13 @@ async def test_a_filter_that_matches_many_rows_gets_its_own_commit(store):
     assert max(len(commit.changes) for commit in await store.feed.commits_since("t1", start, 10)) == 1101
     assert [entry.author.caller for entry in await history_of(store, "t1") if entry.is_deletion] == ["1"] * 1101
     assert await attributes_at(store, await head_of(store)) == []
+
+
+async def test_a_precondition_counts_although_the_clock_steps_back_over_not_after(store, monkeypatch):
+    guarded = AtomicChange([Precondition(TupleFilter("doc", ["absent"]), True)], writes=grant(1).writes)
+    in_time = iter([False])
+    monkeypatch.setattr(
+        QueuedWrite, "is_wanted", property(lambda write: write.change is not guarded or next(in_time, True))
+    )
+    refused, _ = await together(store, [guarded, grant(2)])
+    assert isinstance(refused, FailedPrecondition)
