@@ -226,12 +226,11 @@ async def value_of(server: PostgresServer, query: str):
 async def test_a_check_waits_for_a_writer_that_is_slow_after_its_restart(
     primary: PostgresServer, replica: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The new timeline empties index and cache, and the replica is still on the old one."""
+    """The tenant is not in memory, and the replica is still on the old timeline."""
     gave_up = Mock(wraps=reading._writer_lost)
     monkeypatch.setattr(reading, "_writer_lost", gave_up)
     rows = pb.RelationshipReadRequest(tenant_id="t1", metadata={}, filter={"entity": {"type": "folder"}})
     async with node_over(primary, replica) as (_, client):
-        await client.answer("Permission.Check", cached(0))
         written = await value_of(primary, "SELECT pg_current_wal_flush_lsn()::text")
         await eventually(lambda: value_of(replica, f"SELECT pg_last_wal_replay_lsn() >= '{written}'"))
         replica.execute("SELECT pg_wal_replay_pause()")
