@@ -1,0 +1,198 @@
+// Command driver calls the Go client for the shared scenarios. tests/sdk/languages/driver.py defines its protocol.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"iter"
+	"log"
+	"os"
+	"slices"
+	"time"
+
+	"ringward"
+)
+
+type request struct {
+	item
+	Op, Address, Token, Permission, Reason, Schema, Version, Name string
+
+	Tenant                                       *string
+	Timeout                                      *float64
+	Limit                                        *int
+	Tokens, Entities, Among, Columns             []string
+	Checks                                       [][3]any
+	Context                                      object
+	Contextual, Facts, Selections, Delete, Write []item
+
+	MustExist     []item `json:"must_exist"`
+	MustNotExist  []item `json:"must_not_exist"`
+	EntityType    string `json:"entity_type"`
+	SubjectType   string `json:"subject_type"`
+	SnapToken     string `json:"snap_token"`
+	SchemaVersion string `json:"schema_version"`
+}
+
+type driver struct {
+	client     *ringward.Client
+	nextCommit func() (ringward.Commit, error, bool)
+	stopWatch  func()
+}
+
+func main() {
+	d := driver{stopWatch: func() {}}
+	input, output := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	input.UseNumber()
+	input.DisallowUnknownFields()
+	for {
+		var r request
+		if err := input.Decode(&r); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		result, err := d.handle(context.Background(), r)
+		reply := object{"result": result}
+		if err != nil {
+			reply = object{"error": plainError(err)}
+		}
+		if err := output.Encode(reply); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+func (d *driver) handle(ctx context.Context, r request) (any, error) {
+	switch r.Op {
+	case "connect":
+		return nil, d.connect(r)
+	case "using":
+		d.client = d.client.Using(r.settings()...)
+		return nil, nil
+	case "watch":
+		d.stopWatch()
+		d.nextCommit, d.stopWatch = iter.Pull2(d.client.Watch(ctx, r.SnapToken))
+		return nil, nil
+	case "next_commit":
+		commit, err, ok := d.nextCommit()
+		if !ok {
+			return nil, errors.New("the watch has ended")
+		}
+		return object{
+			"snap_token": commit.SnapToken,
+			"written":    plainFacts(commit.Written), "deleted": plainFacts(commit.Deleted), "pending": plainFacts(commit.Pending),
+		}, err
+	}
+	return manage(ctx, d.client, r)
+}
+
+func (d *driver) connect(r request) (err error) {
+	d.stopWatch()
+	if d.client != nil {
+		d.client.Close()
+	}
+	token := ringward.WithToken(r.Token)
+	if len(r.Tokens) > 0 {
+		calls := 0
+		token = ringward.WithTokenFunc(func(context.Context) (string, error) {
+			calls++
+			return r.Tokens[min(calls, len(r.Tokens))-1], nil
+		})
+	}
+	settings := mapped(r.settings(), func(s ringward.Setting) ringward.Option { return s })
+	d.client, err = ringward.New(r.Address, append(settings, token)...)
+	return err
+}
+
+func (r request) settings() (all []ringward.Setting) {
+	if r.Tenant != nil {
+		all = append(all, ringward.WithTenant(*r.Tenant))
+	}
+	if r.Timeout != nil {
+		all = append(all, ringward.WithTimeout(time.Duration(*r.Timeout*float64(time.Second))))
+	}
+	return all
+}
+
+// manage handles the operations on data, schemas and tenants.
+func manage(ctx context.Context, c *ringward.Client, r request) (any, error) {
+	writer := c.Using(ringward.WithReason(r.Reason))
+	switch r.Op {
+	case "relationships":
+		found, err := ringward.Collect(c.Relationships(ctx, r.match()))
+		return plainFacts(found), err
+	case "attributes":
+		found, err := ringward.Collect(c.Attributes(ctx, r.match()))
+		return plainFacts(found), err
+	case "write":
+		return plainResult(writer.Write(ctx, mapped(r.Facts, item.fact)...))
+	case "add":
+		return plainResult(writer.Add(ctx, mapped(r.Facts, item.fact)...))
+	case "delete":
+		return plainResult(writer.Delete(ctx, mapped(r.Selections, item.selection)...))
+	case "apply":
+		return plainResult(c.Apply(ctx, ringward.Change{
+			MustExist: mapped(r.MustExist, item.selection), MustNotExist: mapped(r.MustNotExist, item.selection),
+			Delete: mapped(r.Delete, item.selection), Write: mapped(r.Write, item.fact), Reason: r.Reason,
+		}))
+	case "write_schema":
+		return writer.WriteSchema(ctx, r.Schema)
+	case "read_schema":
+		return c.ReadSchema(ctx, r.Version)
+	case "create_tenant":
+		return nil, writer.CreateTenant(ctx, *r.Tenant, r.Name)
+	case "delete_tenant":
+		return nil, writer.DeleteTenant(ctx, *r.Tenant)
+	case "tenants":
+		found, err := ringward.Collect(c.Tenants(ctx))
+		return mapped(found, func(t ringward.Tenant) object { return object{"id": t.ID, "name": t.Name} }), err
+	}
+	return ask(ctx, c, r)
+}
+
+// ask handles checks and lookups.
+func ask(ctx context.Context, c *ringward.Client, r request) (any, error) {
+	subject := subjectOf(r.Subject)
+	target := func(entity string) ringward.Permission { return entityOf(entity).Permission(r.Permission) }
+	lookup := ringward.Lookup{Type: r.EntityType, Permission: r.Permission, Columns: map[string]ringward.Column{}}
+	options := []ringward.QueryOption{
+		ringward.ContextData(r.Context), ringward.Contextual(mapped(r.Contextual, item.fact)...),
+		ringward.SnapToken(r.SnapToken), ringward.SchemaVersion(r.SchemaVersion),
+	}
+	lookupOptions := mapped(options, func(o ringward.QueryOption) ringward.LookupOption { return o })
+	if r.Limit != nil {
+		lookupOptions = append(lookupOptions, ringward.Limit(*r.Limit))
+	}
+	switch r.Op {
+	case "check":
+		return c.Check(ctx, subject, target(*r.Entity), options...)
+	case "require":
+		return nil, c.Require(ctx, subject, target(*r.Entity), options...)
+	case "check_many":
+		return c.CheckMany(ctx, mapped(r.Checks, questionOf), options...)
+	case "filter":
+		return ringward.Filter(ctx, c, subject, r.Entities, target, options...)
+	case "explain":
+		found, err := c.Explain(ctx, subject, target(*r.Entity), options...)
+		return object{"allowed": found.Allowed, "sentence": found.Sentence, "evidence": plainFacts(found.Evidence)}, err
+	case "lookup_entities":
+		return ringward.Collect(c.LookupEntities(ctx, subject, lookup, lookupOptions...))
+	case "lookup_filter":
+		for _, name := range r.Columns {
+			lookup.Columns[name] = ringward.Column{}
+		}
+		found, err := c.LookupFilter(ctx, subject, lookup, lookupOptions...)
+		return plainCondition(found), err
+	case "lookup_subjects":
+		kind := ringward.SubjectType{Type: r.SubjectType}
+		if r.Relation != nil {
+			kind.Relation = *r.Relation
+		}
+		found, err := c.LookupSubjects(ctx, kind, target(*r.Entity), options...)
+		members := slices.DeleteFunc(r.Among, func(id string) bool { return !found.Contains(id) })
+		return object{"ids": found.IDs, "everyone": found.Everyone, "excluded": found.Excluded, "members": members}, err
+	}
+	panic("unknown op " + r.Op)
+}

@@ -1,0 +1,139 @@
+package ringward
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+
+	"ringward/internal/wire"
+)
+
+const listAttempts = 5
+
+// Lookup is a permission or relation of an entity type. For a list filter it also describes the entities' table.
+type Lookup struct {
+	Type, Permission string
+	// ID is the column with the entity's id.
+	ID Column
+	// Columns has the relations and boolean attributes that are columns, by name. A relation with several types of
+	// subject names one: "viewer@user" or "viewer@team#member".
+	Columns map[string]Column
+}
+
+// SubjectSets returns the type of the subject sets with this relation, such as the members of teams.
+func (l Lookup) SubjectSets() SubjectType { return SubjectType{l.Type, l.Permission} }
+
+// SubjectType selects what [Client.LookupSubjects] lists: subjects of a type, or with a relation subject sets.
+type SubjectType struct{ Type, Relation string }
+
+// LookupOption is a [QueryOption] or a [Limit].
+type LookupOption interface{ modify(*query) }
+
+// Limit makes a lookup fail with [ErrTooMany] if it has more ids or values. It never truncates the result.
+func Limit(count int) LookupOption { return QueryOption(func(q *query) { q.limit = &count }) }
+
+// Subjects is the IDs that have a permission; or, with Everyone, all subjects of the type except the Excluded.
+type Subjects struct {
+	Type     string
+	IDs      []string
+	Everyone bool
+	Excluded []string
+}
+
+// Contains reports whether the subject with this id has the permission. Pass the id without its type: "user:ann" may
+// be an id too, so it never counts as "ann", except that it is excluded if "ann" is.
+func (s Subjects) Contains(id string) bool {
+	if !s.Everyone {
+		return slices.Contains(s.IDs, id)
+	}
+	return isID(id) && !slices.Contains(s.Excluded, id) && !slices.Contains(s.Excluded, strings.TrimPrefix(id, s.Type+":"))
+}
+
+// All yields the ids. If Everyone is set, they cannot be listed, and it yields [ErrTooMany].
+func (s Subjects) All() iter.Seq2[string, error] {
+	return paged(func(string, int) ([]string, string, error) {
+		if s.Everyone {
+			return nil, "", fmt.Errorf("%w: every %s but %d has the permission; use Contains", ErrTooMany, s.Type, len(s.Excluded))
+		}
+		return s.IDs, "", nil
+	})
+}
+
+// LookupEntities yields the ids of the entities on which the subject has the permission.
+func (c *Client) LookupEntities(
+	ctx context.Context, subject Subject, lookup Lookup, options ...LookupOption,
+) iter.Seq2[string, error] {
+	q := newQuery(c, options)
+	encoded := q.subject(subject)
+	return paged(func(token string, count int) ([]string, string, error) {
+		if q.err != nil {
+			return nil, "", q.err
+		}
+		request := &wire.PermissionLookupEntityRequest{
+			TenantId: c.tenant, Metadata: q.lookupMetadata(), Context: q.wireContext,
+			EntityType: lookup.Type, Permission: lookup.Permission, Subject: encoded,
+			PageSize: pageSize, ContinuousToken: token,
+		}
+		page, err := read[wire.PermissionLookupEntityResponse](ctx, c, "/base.v1.Permission/LookupEntity", request)
+		if err == nil && q.limit != nil && count+len(page.EntityIds) > *q.limit {
+			err = fmt.Errorf("%w: %v has %s on more than %d entities of type %s; raise the limit, or pass candidates to Filter",
+				ErrTooMany, subject.AsSubject(), lookup.Permission, *q.limit, lookup.Type)
+		}
+		return page.EntityIds, page.ContinuousToken, err
+	})
+}
+
+// LookupSubjects returns all subjects of a type that have a permission.
+func (c *Client) LookupSubjects(ctx context.Context, kind SubjectType, target Target, options ...QueryOption) (Subjects, error) {
+	q := newQuery(c, options)
+	request := &wire.PermissionLookupSubjectRequest{
+		TenantId: c.tenant, Context: q.wireContext, PageSize: pageSize,
+		SubjectReference: &wire.RelationReference{Type: kind.Type, Relation: kind.Relation},
+		Metadata: &wire.PermissionLookupSubjectRequestMetadata{
+			SchemaVersion: q.metadata.SchemaVersion, SnapToken: q.metadata.SnapToken, Depth: c.depth,
+		},
+	}
+	request.Entity, request.Permission = q.target(target)
+	if q.err != nil {
+		return Subjects{}, q.err
+	}
+	for range listAttempts {
+		if found, hasChanged, err := c.listSubjects(ctx, request); !hasChanged {
+			return found, err
+		}
+	}
+	message := fmt.Sprintf("the subjects of %v changed during each of %d attempts to list them", target.AsPermission(), listAttempts)
+	return Subjects{}, &CallFailed{Code: codes.Aborted, Message: message, kind: ErrUnavailable}
+}
+
+// listSubjects joins all pages. If a wildcard starts or ends between two of them, the list must begin anew.
+func (c *Client) listSubjects(
+	ctx context.Context, request *wire.PermissionLookupSubjectRequest,
+) (found Subjects, hasChanged bool, err error) {
+	pages, err := Collect(paged(func(token string, _ int) ([]*wire.LookupSubjectsResponse, string, error) {
+		request.ContinuousToken = token
+		page, err := read[wire.LookupSubjectsResponse](ctx, c, "/ringward.v1.Lookup/Subjects", request)
+		return []*wire.LookupSubjectsResponse{page}, page.ContinuousToken, err
+	}))
+	if err != nil {
+		return Subjects{}, request.ContinuousToken != "" && failureIn(err).Reason == "ERROR_CODE_INVALID_CONTINUOUS_TOKEN", err
+	}
+	found = Subjects{Type: request.SubjectReference.Type, Everyone: pages[0].Everyone}
+	for _, page := range pages {
+		if page.Everyone != found.Everyone {
+			return Subjects{}, true, nil
+		}
+		found.IDs = append(found.IDs, page.SubjectIds...)
+		found.Excluded = append(found.Excluded, page.ExcludedIds...)
+	}
+	return found, false, nil
+}
+
+func (q *query) lookupMetadata() *wire.PermissionLookupEntityRequestMetadata {
+	m := q.metadata
+	return &wire.PermissionLookupEntityRequestMetadata{SchemaVersion: m.SchemaVersion, SnapToken: m.SnapToken, Depth: m.Depth}
+}

@@ -1,0 +1,217 @@
+"""Renders a schema as a Go package whose functions and methods return the client's plain values.
+
+An identifier depends on its name alone, and no two names have the same one. So a new name in the schema never changes
+the meaning of existing code. ``shared_with`` becomes ``SharedWith``. Where that conversion cannot be reversed or its
+result is reserved, the name stays as it is behind a prefix: ``X_sharedWith``, ``X_match``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+
+from ringward.model.attributes import AttributeKind
+from ringward.model.errors import InvalidRequest
+from ringward.schema.codegen import NOTICE
+from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
+
+_is_snake_case = re.compile(r"[a-z][a-z0-9]*(_[a-z][a-z0-9]*)*").fullmatch
+_is_reserved_type = re.compile(r"X|Types|.+(Ref|Columns)").fullmatch
+_is_reserved_member = re.compile(
+    r"X|ID|AsEntity|AsSubject|Everyone|Match|String|Subjects|WithColumns"
+    # go vet prescribes the signatures of these methods.
+    r"|Gob(De|En)code|(Unm|M)arshal(JSON|XML)|(Unr|R)ead(Byte|Rune)|WriteByte"
+).fullmatch
+_is_package_name = re.compile(
+    r"(?!(break|case|chan|const|continue|default|defer|else|fallthrough|for|func|go|goto|if|import|interface|map"
+    r"|package|range|return|select|struct|switch|type|var)$)[A-Za-z][A-Za-z0-9_]*"
+).fullmatch
+_VALUE_TYPES = {
+    AttributeKind.BOOLEAN: "bool",
+    AttributeKind.BOOLEAN_ARRAY: "[]bool",
+    AttributeKind.STRING: "string",
+    AttributeKind.STRING_ARRAY: "[]string",
+    AttributeKind.INTEGER: "int",
+    AttributeKind.INTEGER_ARRAY: "[]int",
+    AttributeKind.DOUBLE: "float64",
+    AttributeKind.DOUBLE_ARRAY: "[]float64",
+}
+_SHARED = """\
+import "ringward"
+
+type schemaAttribute[T any] struct {
+\tentity ringward.Entity
+\tname   string
+}
+
+// Is returns the attribute with a value.
+func (a schemaAttribute[T]) Is(value T) ringward.Attribute {
+\treturn ringward.Attribute{Entity: a.entity, Name: a.name, Value: value}
+}
+
+// Match selects the attribute, whatever its value.
+func (a schemaAttribute[T]) Match() ringward.Match {
+\treturn ringward.Match{}.Entity(a.entity).Attribute(a.name)
+}
+
+func schemaColumn(lookup ringward.Lookup, name string, column ringward.Column) {
+\tif column != (ringward.Column{}) {
+\t\tlookup.Columns[name] = column
+\t}
+}"""
+
+
+def render(schema: CompiledSchema, *, package: str) -> str:
+    """Return the source of one file, as gofmt would format it. Raises InvalidRequest for an invalid package name."""
+    if not _is_package_name(package):
+        raise InvalidRequest(f"{package!r} cannot name a Go package; use a word that is no keyword, such as 'schema'")
+    entities = schema.entities.values()
+    subjects = {target for entity in entities for targets in entity.relations.values() for target in targets}
+    types = _struct({_type_name(name): f"typeOf{_type_name(name)}" for name in schema.entities})
+    parts = [f"// {NOTICE}", f"package {package}", _SHARED]
+    parts.append(f"// Types has the entity types, for lookups and list filters.\nvar Types {types}")
+    for entity in entities:
+        parts += _entity(entity)
+        for name in (*entity.relations, *entity.permissions):
+            parts += _member(entity, name, is_subject=RelationTarget(entity.name, name) in subjects)
+        parts += _entity_type(entity)
+        parts += _columns(entity)
+        if entity.name in schema.wildcard_types:
+            parts += _wildcard(entity.name)
+    return "\n\n".join(parts) + "\n"
+
+
+def _entity(entity: EntityDefinition) -> Iterator[str]:
+    """Yield the declarations for one entity. Its type is a struct, to which no constant or integer converts."""
+    name, ref = entity.name, _type_name(entity.name, "Ref")
+    yield f"// {ref} is an entity of the type {name}.\ntype {ref} struct{{ id string }}"
+    yield _function("", f"{_type_name(name)}(id string) {ref}", f"{ref}{{id}}", doc=f"returns the {name} with this id")
+    receiver = f"e {ref}"
+    yield _function(receiver, "AsEntity() ringward.Entity", f'ringward.Entity{{Type: "{name}", ID: e.id}}')
+    yield _function(receiver, "AsSubject() ringward.Subject", "e.AsEntity()")
+    yield _function(receiver, "String() string", "e.AsEntity().String()")
+    doc = "selects the relationships and attributes of the entity"
+    yield _function(receiver, "Match() ringward.Match", "ringward.Match{}.Entity(e.AsEntity())", doc=doc)
+    for attribute, kind in entity.attributes.items():
+        result = f"schemaAttribute[{_VALUE_TYPES[kind]}]"
+        value = f'{result}{{e.AsEntity(), "{attribute}"}}'
+        yield _function(receiver, f"{_member_name(attribute)}() {result}", value, doc=f"is the attribute {attribute}")
+
+
+def _member(entity: EntityDefinition, name: str, *, is_subject: bool) -> Iterator[str]:
+    """Yield the declarations for a relation or permission. is_subject: some relation admits its subject sets."""
+    receiver, method = f"e {_type_name(entity.name, 'Ref')}", _member_name(name)
+    permission, is_relation = f'e.AsEntity().Permission("{name}")', name in entity.relations
+    doc = f"is the {'relation' if is_relation else 'permission'} {name}"
+    if not (is_relation or is_subject):
+        yield _function(receiver, f"{method}() ringward.Permission", permission, doc=doc)
+        return
+    own = _subject_type(RelationTarget(entity.name, name))
+    yield _function(receiver, f"{method}() {own}", f"{own}{{{permission}}}", doc=doc)
+    yield f"type {own} struct{{ p ringward.Permission }}"
+    yield _function(f"r {own}", "AsPermission() ringward.Permission", "r.p")
+    subject_set = "ringward.SubjectSet{Entity: r.p.Entity, Relation: r.p.Name}"
+    yield _function(f"r {own}", "AsSubject() ringward.Subject", subject_set)
+    if is_relation:
+        yield from _relation(entity, name)
+
+
+def _relation(entity: EntityDefinition, name: str) -> Iterator[str]:
+    """Yield the methods that write and select. Only the admitted subjects implement the interface that ``Is`` takes."""
+    receiver = f"r {_subject_type(RelationTarget(entity.name, name))}"
+    path = _joined(_type_name(entity.name), _member_name(name))
+    signature, doc = f"Is(subject subjectOf{path}) ringward.Relationship", "returns the relationship with a subject"
+    yield _function(receiver, signature, "r.p.Entity.Relationship(r.p.Name, subject)", doc=doc)
+    match = "ringward.Match{}.Entity(r.p.Entity).Relation(r.p.Name)"
+    yield _function(receiver, "Match() ringward.Match", match, doc="selects the relationships with any subject")
+    yield f"type subjectOf{path} interface {{\n\tringward.Subject\n\tcanBe{path}()\n}}"
+    wildcards = (f"every{_type_name(each)}" for each in entity.wildcards.get(name, ()))
+    for admitted in dict.fromkeys([*map(_subject_type, entity.relations[name]), *wildcards]):
+        yield f"func ({admitted}) canBe{path}() {{\n}}"
+
+
+def _entity_type(entity: EntityDefinition) -> Iterator[str]:
+    """Yield the declarations for a field of ``Types``."""
+    name, own, columns = entity.name, f"typeOf{_type_name(entity.name)}", _type_name(entity.name, "Columns")
+    yield f"type {own} struct{{ columns {columns} }}"
+    doc = "describes the table of the entities, for list filters"
+    yield _function(own, f"WithColumns(columns {columns}) {own}", f"{own}{{columns}}", doc=doc)
+    doc = "selects the subjects of the type in LookupSubjects"
+    yield _function(own, "Subjects() ringward.SubjectType", f'ringward.SubjectType{{Type: "{name}"}}', doc=doc)
+    doc = "selects the relationships and attributes of all entities of the type"
+    yield _function(own, "Match() ringward.Match", f'ringward.Match{{}}.EntityType("{name}")', doc=doc)
+    for member in (*entity.relations, *entity.permissions):
+        signature = f"{_member_name(member)}() ringward.Lookup"
+        yield _function(f"t {own}", signature, f't.columns.lookup("{member}")', doc=f"is the lookup of {member}")
+
+
+def _columns(entity: EntityDefinition) -> Iterator[str]:
+    """Yield a struct with a field for each column that a list filter can test."""
+    names = {}
+    for relation, targets in entity.relations.items():
+        for target in targets:
+            field = _member_name(relation)
+            if len(set(targets)) > 1:
+                field = _joined(field, *_target_names(target))
+            names[field] = f"{relation}@{target.type}#{target.relation}".rstrip("#")
+    names |= {_member_name(name): name for name, kind in entity.attributes.items() if kind is AttributeKind.BOOLEAN}
+    own, struct = _type_name(entity.name, "Columns"), _struct(dict.fromkeys(["ID", *names], "ringward.Column"))
+    yield f"// {own} names the columns of a table. Leave out those that it does not have.\ntype {own} {struct}"
+    statements = [
+        f'lookup := ringward.Lookup{{Type: "{entity.name}", Permission: permission, ID: c.ID}}',
+        "lookup.Columns = map[string]ringward.Column{}",
+        *(f'schemaColumn(lookup, "{name}", c.{field})' for field, name in names.items()),
+        "return lookup",
+    ]
+    yield f"func (c {own}) lookup(permission string) ringward.Lookup {_block(statements)}"
+
+
+def _wildcard(name: str) -> Iterator[str]:
+    own = f"every{_type_name(name)}"
+    yield _function(f"typeOf{_type_name(name)}", f"Everyone() {own}", f"{own}{{}}", doc=f"is the subject {name}:*")
+    yield f"type {own} struct{{}}"
+    yield _function(own, "AsSubject() ringward.Subject", f'ringward.Everyone{{Type: "{name}"}}')
+
+
+def _function(receiver: str, signature: str, result: str, *, doc: str = "") -> str:
+    comment = doc and f"// {signature.partition('(')[0]} {doc}.\n"
+    head = f"({receiver}) {signature}" if receiver else signature
+    return f"{comment}func {head} {_block(['return ' + result])}"
+
+
+def _struct(fields: Mapping[str, str]) -> str:
+    width = max(map(len, fields), default=0)
+    return "struct " + _block([f"{name:{width}} {kind}" for name, kind in fields.items()])
+
+
+def _block(lines: list[str]) -> str:
+    return "{\n" + "".join(f"\t{line}\n" for line in lines) + "}"
+
+
+def _subject_type(target: RelationTarget) -> str:
+    return "relation" + _joined(*_target_names(target)) if target.relation else _type_name(target.type, "Ref")
+
+
+def _target_names(target: RelationTarget) -> list[str]:
+    return [_type_name(target.type), *([_member_name(target.relation)] if target.relation else [])]
+
+
+def _type_name(name: str, suffix: str = "") -> str:
+    converted = _camel_case(name)
+    return converted + suffix if converted and not _is_reserved_type(converted) else f"X{suffix}_{name}"
+
+
+def _member_name(name: str) -> str:
+    converted = _camel_case(name)
+    return converted if converted and not _is_reserved_member(converted) else f"X_{name}"
+
+
+def _camel_case(name: str) -> str:
+    """Return an identifier without underscores; empty if the name could not be recovered from it."""
+    return "".join(map(str.capitalize, name.split("_"))) if _is_snake_case(name) else ""
+
+
+def _joined(*identifiers: str) -> str:
+    """Join two identifiers or more. If they contain the separator, their lengths come first."""
+    lengths = "".join(f"{len(each)}_" for each in identifiers)
+    return (f"X{lengths}" if any("_" in each for each in identifiers) else "") + "_".join(identifiers)
