@@ -14,7 +14,7 @@ import type {
   Scope,
   WatchOptions,
 } from "./options.js";
-import type { ColumnName, Entity, EntityType, Permission, Schema, TypeOf } from "./schema.js";
+import type { ColumnName, Entity, EntityType, EntityWith, Permission, Schema, TypeOf } from "./schema.js";
 import type {
   Attribute,
   Change,
@@ -105,11 +105,11 @@ export class Client<S extends Schema = Schema> {
   }
 
   /** Returns the permitted items, in order. `key` returns an item's `type:id`. */
-  filter<Item, E extends Entity<S>, P extends Permission<S, TypeOf<S, E>>>(
+  filter<Item, P extends string>(
     subject: Subject<S>,
     permission: P,
     items: Iterable<Item>,
-    options: CheckOptions<S> & { key: (item: Item) => E },
+    options: CheckOptions<S> & { key: (item: Item) => EntityWith<S, P> },
   ): Promise<Item[]>;
   /** Returns the permitted entities, in order. */
   filter<E extends Entity<S>>(

@@ -3,7 +3,7 @@
 import { wellFormed } from "./arguments.js";
 import { Reply } from "./decode.js";
 import { CallFailed, nodeError, proxyError, Unavailable } from "./errors.js";
-import type { ClientOptions } from "./options.js";
+import type { ClientOptions, FetchResponse } from "./options.js";
 import { abortable, RetryBudget, retried } from "./retries.js";
 
 const MAX_TIMEOUT_MS = 99_999_999; // Grpc-Timeout has eight digits. A longer timeout counts as none.
@@ -97,7 +97,7 @@ export class Connection {
     }
   }
 
-  async #open(call: Call, signal: AbortSignal, extraHeaders: Record<string, string>): Promise<Response> {
+  async #open(call: Call, signal: AbortSignal, extraHeaders: Record<string, string>): Promise<FetchResponse> {
     const reason = encodeURIComponent(wellFormed(call.reason ?? "", "reason").trim()).replaceAll("%20", " ");
     const token = await this.#currentToken();
     signal.throwIfAborted();

@@ -19,6 +19,14 @@ export interface FetchInit {
   redirect: "manual";
 }
 
+/** The part of `Response` that the client reads. The full types of undici and the DOM are incompatible. */
+export interface FetchResponse {
+  status: number;
+  headers: { get(name: string): string | null };
+  body: { getReader(): { read(): Promise<{ done: boolean; value?: Uint8Array | undefined }> } } | null;
+  text(): Promise<string>;
+}
+
 export interface ClientOptions<S extends Schema = Schema> extends Scope {
   /** The URL of the REST API. Default `http://localhost:3476`. */
   address?: string | undefined;
@@ -29,7 +37,7 @@ export interface ClientOptions<S extends Schema = Schema> extends Scope {
   /** How many levels a check may go down. Default 100. */
   depth?: number | undefined;
   /** Replaces the global fetch, for a private CA or a client certificate. It must pass on all of `init`. */
-  fetch?: ((url: string, init: FetchInit) => Promise<Response>) | undefined;
+  fetch?: ((url: string, init: FetchInit) => Promise<FetchResponse>) | undefined;
 }
 
 export interface CallOptions {

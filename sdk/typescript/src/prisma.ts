@@ -98,7 +98,7 @@ function testOf(name: string, column: Field, intBits: 32 | 64): ColumnTest<objec
     case "Boolean":
       return { isTrue: notNull({ equals: true }) };
     case "Int":
-      return { oneOf: (ids) => notNull({ in: integerIds(ids, intBits).map(BigInt) }) };
+      return { oneOf: (ids) => notNull({ in: integerIds(ids, intBits).map(safeInteger) }) };
     case "BigInt":
       return { oneOf: (ids) => notNull({ in: integerIds(ids, 64).map(BigInt) }) };
     case "String":
@@ -112,4 +112,10 @@ function testOf(name: string, column: Field, intBits: 32 | 64): ColumnTest<objec
         `${name} needs a String, Int, BigInt or Boolean of prisma.model.fields, got ${show(typeName ?? column.field)}`,
       );
   }
+}
+
+/** On SQLite an Int column has 64 bits. Dropping or rounding such an id could select a forbidden row. */
+function safeInteger(id: string): number {
+  if (Number.isSafeInteger(Number(id))) return Number(id);
+  throw new RangeError(`the id ${id} cannot be compared exactly with an Int field; declare the field as BigInt`);
 }

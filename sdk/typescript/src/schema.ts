@@ -45,6 +45,11 @@ export type Target<S extends Schema, T extends keyof S, R extends Relation<S, T>
 export type Permission<S extends Schema, T extends keyof S> = string &
   keyof { [K in keyof S]: Record<S[K]["permissions"][number] | Relation<S, K>, true> }[T];
 
+/** An entity of any type that has the permission. */
+export type EntityWith<S extends Schema, P> = {
+  [T in EntityType<S>]: [P] extends [Permission<S, T>] ? Entity<S, T> : never;
+}[EntityType<S>];
+
 /** A column of a list filter: a boolean attribute, or a relation as `owner` or `viewer@team#member`. */
 export type ColumnName<S extends Schema, T extends keyof S> = string &
   (
