@@ -1,0 +1,166 @@
+package ringward
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+
+	"ringward/internal/wire"
+)
+
+func TestEndOfContextEndsCallsPausesAndTokenFunctions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slowToken := WithTokenFunc(func(ctx context.Context) (string, error) { <-ctx.Done(); return "", ctx.Err() })
+		for _, f := range []*fake{newFake(t, hang), newFake(t, replies(busy(time.Minute))), newFake(t, hang, slowToken)} {
+			for _, run := range []func(context.Context) error{
+				func(ctx context.Context) error { return f.Require(ctx, ann, view) },
+				func(ctx context.Context) error { return errorOf(Collect(f.Watch(ctx, ""))) },
+				func(ctx context.Context) error { return errorOf(Collect(f.Watch(ctx, "s0"))) },
+			} {
+				ctx, cancel := context.WithCancel(t.Context())
+				time.AfterFunc(time.Second, cancel)
+				err := run(ctx)
+				wantError(t, err, context.Canceled, "")
+				want(t, errors.Is(err, ErrUnavailable), false)
+
+				ctx, cancel = context.WithTimeout(t.Context(), time.Second)
+				wantError(t, run(ctx), ErrUnavailable, "")
+				cancel()
+			}
+		}
+		err := newFake(t, hang).Using(WithTimeout(time.Second)).Require(t.Context(), ann, view)
+		wantError(t, err, context.DeadlineExceeded, "no answer")
+	})
+}
+
+func TestBudgetLimitsRetriesDuringOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, replies(busy(0)))
+		flood := func() int32 {
+			failures := make(chan error)
+			for range 100 {
+				go func() { failures <- f.Using(WithTenant("other")).Require(t.Context(), ann, view) }()
+			}
+			for range 100 {
+				wantError(t, <-failures, ErrUnavailable, "")
+			}
+			return f.calls.Swap(0)
+		}
+		want(t, flood() > 400, true)
+		want(t, flood(), 110)
+
+		wantError(t, errorOf(f.Write(t.Context(), owner)), ErrUnavailable, "")
+		want(t, f.calls.Swap(0), 5) // changes have their own budget
+
+		time.Sleep(2 * overloadWindow)
+		want(t, flood() > 400, true)
+	})
+}
+
+func TestFailingTokenFunctionIsAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cause, attempts := errors.New("no issuer"), 0
+		f := newFake(t, hang, WithTokenFunc(func(context.Context) (string, error) { attempts++; return "", cause }))
+		wantError(t, f.Require(t.Context(), ann, view), ErrUnavailable, "no issuer")
+		wantError(t, errorOf(f.Write(t.Context(), owner)), cause, "")
+		want(t, attempts, 5+1)
+	})
+}
+
+func TestInvalidTokenIsNotQuoted(t *testing.T) {
+	_, err := New("passthrough:///fake", WithToken("secret\n"))
+	wantError(t, err, ErrInvalidValue, "line end")
+	want(t, strings.Contains(err.Error(), "secret"), false)
+}
+
+func TestHeadersReplaceThoseOfTheContext(t *testing.T) {
+	f := newFake(t, func(_ int, stream grpc.ServerStream) error {
+		md, _ := metadata.FromIncomingContext(stream.Context())
+		return stream.SendMsg(&wire.ApplyResponse{SnapToken: fmt.Sprint(md["authorization"], md["ringward-change-reason"], md["trace"])})
+	}, WithToken("key"), WithReason("a+b é\n"))
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "other", "trace", "7")
+	result, _ := f.Write(ctx, owner)
+	want(t, result.SnapToken, "[Bearer key] [a%2Bb %C3%A9] [7]")
+}
+
+func TestCallsReachEachAddressOfAList(t *testing.T) {
+	var addresses []string
+	var reached atomic.Int32
+	for i := range 2 {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		wantError(t, err, nil, "")
+		serve(t, listener, func(_ any, stream grpc.ServerStream) error { reached.Or(1 << i); return stream.SendMsg(allowed) })
+		addresses = append(addresses, listener.Addr().String())
+	}
+	client := connect(t, "ipv4:"+strings.Join(addresses, ","))
+	for calls := 0; reached.Load() != 0b11 && calls < 100_000; calls++ {
+		wantError(t, client.Require(t.Context(), ann, view), nil, "")
+	}
+	want(t, reached.Load(), 0b11)
+}
+
+func TestPagesOfProxiesAreErrors(t *testing.T) {
+	for code, kind := range map[int]error{200: nil, 413: ErrTooLarge, 500: ErrUnavailable, 502: ErrUnavailable} {
+		proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(code)
+			fmt.Fprint(w, "<html></html>")
+		}))
+		proxy.Config.Protocols = new(http.Protocols)
+		proxy.Config.Protocols.SetUnencryptedHTTP2(true)
+		proxy.Start()
+		t.Cleanup(proxy.Close)
+		_, err := connect(t, proxy.Listener.Addr().String()).Write(t.Context(), owner)
+		want(t, err != nil, true)
+		want(t, failureIn(err).kind, kind)
+	}
+}
+
+func TestMalformedResponsesAreErrors(t *testing.T) {
+	ctx := t.Context()
+	from := func(reply any) *fake { return newFake(t, replies(reply)) }
+	empty, questions := from(&wire.Entity{}), []Question{{ann, view}, {ann, view}}
+	bulk := func(results ...*wire.PermissionCheckResponse) error {
+		return errorOf(from(&wire.PermissionBulkCheckResponse{Results: results}).CheckMany(ctx, questions))
+	}
+	filter := func(operator wire.Condition_Operator) error {
+		all := &wire.Condition{Operator: wire.Condition_OPERATOR_ALL, Operands: []*wire.Condition{{Operator: operator}}}
+		return errorOf(from(&wire.FilterResponse{Condition: all}).LookupFilter(ctx, ann, documents))
+	}
+	samePage := from(&wire.PermissionLookupEntityResponse{ContinuousToken: "a"})
+	noTuple := from(&wire.ReadRelationshipsResponse{Relationships: []*wire.Relationship{{}}})
+	noValue := from(&wire.AttributeReadResponse{Attributes: []*wire.Attribute{{Attribute: "size"}}})
+	for text, err := range map[string]error{
+		"CHECK_RESULT_UNSPECIFIED": empty.Require(ctx, ann, view),
+		"unknown verdict":          errorOf(empty.Explain(ctx, ann, view)),
+		"returned no snap token":   errorOf(empty.Write(ctx, owner)),
+		"no version":               errorOf(empty.WriteSchema(ctx, "")),
+		"creation":                 empty.CreateTenant(ctx, "a", "a"),
+		"deletion":                 empty.DeleteTenant(ctx, "a"),
+		"OPERATOR_UNSPECIFIED":     errorOf(empty.LookupFilter(ctx, ann, documents)),
+		"watch has no snap token":  errorOf(Collect(empty.Watch(ctx, "s0"))),
+		"1 results for 2":          bulk(allowed),
+		"verdict 9":                bulk(allowed, &wire.PermissionCheckResponse{Can: 9}),
+		"operator 9":               filter(9),
+		"NOT with 0":               filter(wire.Condition_OPERATOR_NOT),
+		"repeats the page":         errorOf(Collect(samePage.LookupEntities(ctx, ann, documents))),
+		"incomplete relationship":  errorOf(Collect(noTuple.Relationships(ctx, Match{}))),
+		`"size"`:                   errorOf(Collect(noValue.Attributes(ctx, Match{}))),
+		"operation 9":              errorOf(Collect(from(feed("s1", 9, false)).Watch(ctx, "s0"))),
+	} {
+		if failure := failureIn(err); failure.Code != codes.DataLoss || !strings.Contains(failure.Message, text) {
+			t.Errorf("got %v, want %q", err, text)
+		}
+	}
+}
