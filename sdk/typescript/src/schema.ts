@@ -41,9 +41,11 @@ export type AttributeName<S extends Schema, T extends keyof S> = keyof S[T]["att
 
 export type Target<S extends Schema, T extends keyof S, R extends Relation<S, T>> = S[T]["relations"][R][number];
 
+type Members<S extends Schema> = { [T in keyof S]: Record<S[T]["permissions"][number] | Relation<S, T>, true> };
+
+// With the template, a compile error lists the valid names instead of printing the whole schema.
 /** A permission or a relation. For a union of types, only the names that all of them have. */
-export type Permission<S extends Schema, T extends keyof S> = string &
-  keyof { [K in keyof S]: Record<S[K]["permissions"][number] | Relation<S, K>, true> }[T];
+export type Permission<S extends Schema, T extends keyof S> = `${keyof Members<S>[T] & string}`;
 
 /** An entity of any type that has the permission. */
 export type EntityWith<S extends Schema, P> = {

@@ -107,7 +107,7 @@ def test_other_runtimes(build, node, tmp_path, runtime):
     shutil.copytree(build, tmp_path, dirs_exist_ok=True)
     shutil.copy(TYPESCRIPT / ".npmrc", tmp_path)
     (tmp_path / "package.json").write_text(json.dumps({"type": "module", "dependencies": {package: version}}))
-    run("npm", "install", cwd=tmp_path)
+    run("npm", "install", "--ignore-scripts", cwd=tmp_path)
     main = f'import worker from "./test/runtimes.js"; await worker.test(null, {{ address: "{node.http}" }});'
     (tmp_path / "main.js").write_text(main)
     names = ["test/runtimes.js", *(each.relative_to(build) for each in build.glob("src/*.js"))]
