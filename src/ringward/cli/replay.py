@@ -12,8 +12,8 @@ import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to
-from ringward.cli.node_commands.schema import definition_in, schema_text_in
 from ringward.cli.progress import progress_shown
+from ringward.cli.schema_input import compiled_in, schema_text_in
 from ringward.cli.terminal import give_up, say
 from ringward.insight.replay.batches import replay_checks
 from ringward.insight.replay.comparison import ReplayComparison, ReplayedBatch
@@ -63,7 +63,7 @@ def replay(
     _ensure_apart(places, source, files)
     schema = schema_text_in(source) if source else ""
     if source:
-        definition_in(source, schema)  # faults are told with their line, before anything is asked
+        compiled_in(source, schema)  # faults are told with their line, before anything is asked
     reader = RecordReader(places, tenant=wanted_tenant, default_tenant=node.tenant)
     with ExitStack() as stack:
         asked = stack.enter_context(connected_to(against)) if against else node

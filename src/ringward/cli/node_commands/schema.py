@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from itertools import chain
 from typing import Any
 
@@ -12,10 +11,12 @@ import click
 from ringward.api.convert_schema import schema_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DOCUMENT_PATH
-from ringward.cli.node_commands.command import FAILED, ClientCommand
+from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.impact import ACCESS_CHANGES, ImpactOptions, impact_options, print_impacts, read_impacts
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
+from ringward.cli.schema_input import compiled_in, schema_text_in
+from ringward.cli.schema_types import types
 from ringward.cli.terminal import give_up, say, warn
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.cel_text import NotPrintable
@@ -23,18 +24,14 @@ from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pages import pages, read_schema, read_version
 from ringward.node_access.retries import TRANSIENT
 from ringward.node_access.schema_diff import SchemaChange, changes_between
-from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.parser import parse_schema
 from ringward.schema.printer import print_schema, shown_text
 from ringward.schema.warnings import schema_warnings
-from ringward.text.documents import UnusableFile, read_document
 from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
 from ringward.transfer.orphans import find_orphans, find_revived
-from ringward.transfer.store_validation import translated_schema
-from ringward.validation.reader import schema_of
 
 ORPHANS = 1
 
@@ -48,7 +45,7 @@ Examples:
   ringward schema diff schema.perm --fail-on-gain     in the pipeline of a pull request"""
 
 
-@click.group(epilog=_EPILOG, short_help="Write, read, list and compare schemas of a node.")
+@click.group(commands=[types], epilog=_EPILOG, short_help="Write, read, list and compare schemas of a node.")
 def schema() -> None:
     """Write, read, list and compare versions of a tenant's schema."""
 
@@ -204,8 +201,8 @@ def _compare(
 ) -> None:
     """Print the differences from a stored version, and end the command with the exit code of ``diff``."""
     before = read_schema(node, version)
-    changes = changes_between(before, definition_in(source, text, draft))
-    assert draft, "a text that does not compile has ended the command"
+    draft = compiled_in(source, text, draft)
+    changes = changes_between(before, schema_to_proto(draft))
     is_first = not before.entity_definitions
     stored = draft if is_first else compile_schema(read_text(node, version))
     orphans, revived = find_orphans(node, stored, draft), find_revived(node, stored, draft)
@@ -241,28 +238,3 @@ def _print_changes(changes: Sequence[SchemaChange]) -> None:
                 say(f"{sign} {owner}{text}", style=style)
     if not changes:
         say("nothing changes")
-
-
-def schema_text_in(source: str, *, translates: bool = True) -> str:
-    """The schema in a file, validation file or another system's store, as text. Ends the command if there is none."""
-    try:
-        document = read_document(source)
-        with suppress(UnusableFile, InvalidSchema, LimitExceeded):  # ours first: its comments may quote another's model
-            parse_schema(text := schema_of(document))
-            return text
-        translated = translated_schema(document, warn)
-        if translated and not translates:
-            give_up(f"{source} has a model of SpiceDB or OpenFGA; use `ringward import --schema write`", code=FAILED)
-        return translated or schema_of(document)
-    except UnusableFile as error:
-        give_up(*error.problems, code=FAILED)
-
-
-def definition_in(source: str, text: str, compiled: CompiledSchema | None = None) -> base_pb2.SchemaDefinition:
-    """The compiled form of the text from a file. Ends the command if it does not compile."""
-    try:
-        return schema_to_proto(compiled or compile_schema(text))
-    except InvalidSchema as error:
-        give_up(f"{source}: the schema is not valid\n{error.explain()}", code=FAILED)
-    except LimitExceeded as error:
-        give_up(f"{source}: {error}", code=FAILED)

@@ -1,0 +1,68 @@
+"""``ringward schema types``: writes the types of a schema for a client."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.node_commands.command import FAILED
+from ringward.cli.schema_input import compiled_in, schema_text_in
+from ringward.cli.terminal import give_up
+from ringward.model.errors import InvalidRequest
+from ringward.schema.codegen import NOTICE, go, python, typescript
+from ringward.text.text_file import written_text
+
+OUT_OF_DATE = 1
+
+_EPILOG = """\b
+Examples:
+  ringward schema types schema.perm --language typescript --output src/schema.ts
+  ringward schema types schema.perm --language go --output schema/schema.go
+  ringward schema types schema.perm --language python --output schema.py --check"""
+
+
+@click.command(epilog=_EPILOG, short_help="Write the types of a schema for a client.")
+@click.argument("source", type=DOCUMENT_PATH, metavar="FILE|URL")
+@click.option("--language", type=click.Choice(["typescript", "go", "python"]), required=True, help="Of the client.")
+@click.option("--output", "-o", type=DOCUMENT_PATH, default="-", help="The file to write; else standard output.")
+@click.option("--package", metavar="NAME", help="For Go: the name of the package; else schema.")
+@click.option("--check", is_flag=True, help="Write nothing; exit with 1 if the file is missing or out of date.")
+def types(source: str, *, language: str, output: str, package: str | None, check: bool) -> None:
+    """Write the entity types, relations, permissions and attributes of a schema as code. This needs no node.
+
+    With that code, a mistyped permission is an error of the compiler or the type checker. A file that this command did
+    not write is never replaced.
+
+    Exit code: 0 done, 1 the file is out of date, 2 the schema is not valid or a file cannot be used.
+    """
+    if check and output == "-":
+        raise click.UsageError("--check needs --output, the file to compare")
+    if package is not None and language != "go":
+        raise click.UsageError("--package is for --language go")
+    schema = compiled_in(source, schema_text_in(source))
+    try:
+        if language == "go":
+            code = go.render(schema, package=package or "schema")
+        else:
+            code = (python if language == "python" else typescript).render(schema)
+    except (InvalidRequest, ValueError) as error:
+        give_up(str(error), code=FAILED)
+    try:
+        _update(output, code, is_check=check)
+    except OSError as error:
+        give_up(f"{output}: {error.strerror}", code=FAILED)
+
+
+def _update(output: str, code: str, *, is_check: bool) -> None:
+    """Line ends and a byte-order mark, which a checkout on Windows may add, make no difference."""
+    present = Path(output).read_text("utf-8-sig", "replace") if output != "-" and Path(output).is_file() else ""
+    if present == code:
+        return
+    if is_check:
+        give_up(f"{output} is {'out of date' if present else 'missing'}; run this without --check", code=OUT_OF_DATE)
+    if present.strip() and NOTICE not in present:
+        give_up(f"{output} was not written by this command; remove it, or choose another file", code=FAILED)
+    with written_text(output) as emit:
+        emit(code)
