@@ -26,7 +26,7 @@ from ringward.proto.openapi.document import document_of, print_document
 SOURCES = Path(__file__).parent
 GENERATED = ("*_pb2.py", "*_pb2.pyi", "openapi.json")
 
-_IMPORTED_ONLY = ("google/api/annotations.proto", "google/api/http.proto")  # googleapis-common-protos has their modules
+_IMPORTED_ONLY = ("google/api/annotations.proto", "google/api/http.proto", "google/rpc/")  # googleapis-common-protos
 _OWN_IMPORT = re.compile(r"^from (?P<package>[\w.]+) import (?P<module>\w+_pb2)\b", re.MULTILINE)
 _OWN_NAME = re.compile(r"(?<=_builder\.BuildTopDescriptorsAndMessages\(DESCRIPTOR, ')(?=[\w.]+_pb2')")
 _STUB_CONSTANT = re.compile(r"^(\w+): _ClassVar\[int\]$", re.MULTILINE)
@@ -55,7 +55,7 @@ def generate(target: Path) -> None:
     Raises SystemExit if protoc refuses the files.
     """
     names = sorted(str(path.relative_to(SOURCES)) for path in SOURCES.rglob("*.proto"))
-    names = [name for name in names if name not in _IMPORTED_ONLY]
+    names = [name for name in names if not name.startswith(_IMPORTED_ONLY)]
     includes = [SOURCES, _well_known_types()]
     options = [f"-I{folder}" for folder in includes] + [f"--python_out={target}", f"--pyi_out={target}"]
     described = target / "described"

@@ -43,7 +43,7 @@ def test_no_folder_shadows_a_dependency_or_the_standard_library():
 def unlinked(tmp_path):
     """The sources as ``git -c core.symlinks=false clone`` writes them: a link is a file with its target."""
     folder = tmp_path / "source"
-    generated = shutil.ignore_patterns("__pycache__", "*.so", "*.egg-info")
+    generated = shutil.ignore_patterns("__pycache__", "*.so", "*.egg-info", "node_modules")
     for name in (*PARTS, "src"):
         shutil.copytree(ROOT / name, folder / name, symlinks=True, ignore=generated)
     for name in ("pyproject.toml", "setup.py", "MANIFEST.in", "README.md", "LICENSE"):

@@ -34,6 +34,18 @@ jobs:
       - uses: actions/setup-python@v6
         with: {python-version: "${{ matrix.python }}"}
       - run: make test
+  clients:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 25
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: actions/setup-python@v6
+        with: {python-version: "3.11"}
+      - uses: actions/setup-go@v6
+        with: {go-version: stable, cache: false}
+      - run: make check-clients
+      - run: make test CLIENTS=1 ARGS="-m clients"
   without-cel: # cel-expr-python has no wheel for 3.15
     runs-on: ubuntu-24.04
     timeout-minutes: 15

@@ -107,7 +107,7 @@ def toolchain_session(folder: Path, variables: dict[str, str]) -> Session:
     shutil.copytree(ROOT / "sdk", checkout / "sdk", ignore=shutil.ignore_patterns("node_modules", "build", "dist"))
     (folder / "node_modules").mkdir()  # or npm would install into a project further up
     own = {
-        "RINGWARD_CHECKOUT": str(checkout),
+        "CHECKOUT": str(checkout),  # without the prefix RINGWARD_, which a node would take for a setting
         "npm_config_cache": str(Path.home() / ".npm"),
         "npm_config_userconfig": str(Path.home() / ".npmrc"),
         "npm_config_audit": "false",

@@ -22,26 +22,14 @@ pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
 _, *PARTS = re.split(r"^##+ (.*)$", (ROOT / "docs/guides/languages.md").read_text("utf-8"), flags=re.MULTILINE)
 SECTIONS = {title: steps for title, text in zip(PARTS[::2], PARTS[1::2], strict=True) if (steps := steps_of(text))}
 START = SECTIONS.pop("Start a node")
-FIRST_PROGRAMS = ["curl", "Go", "TypeScript", "Java"]
-
-CHECK_TYPES = Command("npm install typescript@5.9.3 @types/node@24.10.1; npx tsc --strict --noEmit -m nodenext *.mts")
-BEFORE = {"gRPC in Go": [Command("npm install -C .buf @bufbuild/buf@1.76.0; PATH=$PWD/.buf/node_modules/.bin:$PATH")]}
-
-
-def caller(name: str, folder: str = ".") -> File:
-    """A program that uses a generated REST client; the page shows none."""
-    return File(f"{folder}/{name}", (Path(__file__).with_name("rest_callers") / name).read_text("utf-8"))
-
+[CURL] = SECTIONS.pop("Plain HTTP")
 
 AFTER: dict[str, list[Command | File]] = {
-    "TypeScript": [CHECK_TYPES],
-    "gRPC in TypeScript": [CHECK_TYPES],
-    "REST in TypeScript": [caller("editors.mts"), CHECK_TYPES, Command("node editors.mts", "[ 'ann' ]")],
-    "REST in Go and Java": [
-        caller("editors.go", "ringward-go/editors"),
-        Command("go -C ringward-go get gopkg.in/validator.v2@v2.0.1"),
-        Command("go -C ringward-go run ./editors", "[ann]"),
-        caller("Editors.java"),
+    "gRPC with buf": [
+        Command("npm install typescript@5.9.3 @types/node@24.10.1; npx tsc --strict --noEmit -m nodenext *.mts")
+    ],
+    "REST": [
+        File("Editors.java", Path(__file__).with_name("Editors.java").read_text("utf-8")),
         Command("mvn -q -f ringward-java compile dependency:copy-dependencies"),
         Command("java -cp 'ringward-java/target/classes:ringward-java/target/dependency/*' Editors.java", "[ann]"),
     ],
@@ -84,21 +72,16 @@ def failing_checks(status: int, body: bytes) -> Iterator[int]:
     assert b"of-the-write" in checks[0]
 
 
-@pytest.mark.parametrize("title", FIRST_PROGRAMS)
-def test_a_first_program_allows_the_owner_and_nobody_after_a_failure(title: str, session: Session) -> None:
-    *preparation, run = SECTIONS[title]
-    assert isinstance(run, Command)
-    for step in [*preparation, Command(run.script, run.shown or "… ann true bob false"), *AFTER.get(title, [])]:
-        session.do(step)
-
-    session.do(File("first.sh", run.script))
+def test_the_script_allows_the_owner_and_nobody_after_a_failure(session: Session) -> None:
+    session.do(Command(CURL.script, "… ann true bob false"))
+    session.do(File("first.sh", CURL.script))
     session.do(Command("RINGWARD_TOKEN=wrong bash first.sh", "… 401 …"))
     for status, body in [(503, b'{"code": 14}'), (200, b"{}"), (200, b"<html>"), (200, b"")]:
         with failing_checks(status, body) as port:
-            session.do(Command(f"sed -i -E 's|:[0-9]+/v1|:{port}/v1|' [fF]irst.*; bash first.sh | grep -c true", "… 0"))
+            session.do(Command(f"sed -i -E 's|:[0-9]+/v1|:{port}/v1|' first.sh; bash first.sh | grep -c true", "… 0"))
 
 
-@pytest.mark.parametrize("title", [title for title in SECTIONS if title not in FIRST_PROGRAMS])
-def test_a_generated_client_compiles_and_calls_the_node(title: str, session: Session) -> None:
-    for step in [*SECTIONS["curl"], *BEFORE.get(title, []), *SECTIONS[title], *AFTER.get(title, [])]:
+@pytest.mark.parametrize("title", SECTIONS)
+def test_generated_code_does_what_the_page_says(title: str, session: Session) -> None:
+    for step in [CURL, *SECTIONS[title], *AFTER.get(title, [])]:
         session.do(step)

@@ -24,6 +24,10 @@ def test_marked():
     subprocess.run(["consul"], check=True)
     subprocess.run(["sh", "-c", "consul"], check=True)
 
+@pytest.mark.clients
+def test_unmarked_but_for_clients():
+    subprocess.run(["consul"], check=True)
+
 def test_unmarked():
     subprocess.run([Path(__file__).with_name("consul")], check=True)
 
@@ -50,7 +54,7 @@ TestMachine.settings = settings(max_examples=50, stateful_step_count=2, database
 def run(tmp_path):
     """Runs the tests above on a machine that has Consul, and gives the output."""
     (tmp_path / "test_it.py").write_text(TESTS)
-    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = extended\n")
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = extended\n clients\n")
     (tmp_path / "consul").write_text("#!/bin/sh\n")
     (tmp_path / "consul").chmod(0o755)
     environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
@@ -69,7 +73,7 @@ def run(tmp_path):
 def test_only_a_marked_test_may_start_an_extended_program_and_properties_run_in_full(run, tmp_path):
     output = run()
     assert "test_marked PASSED" in output
-    assert "2 failed, 4 passed" in output
+    assert "2 failed, 5 passed" in output
     assert "Failed: this test needs consul, which make test does not provide" in output
     assert "\nthis test needs consul, which make test does not provide" in output
     assert len((tmp_path / "examples").read_text()) == 2 * 50
@@ -90,3 +94,9 @@ def test_a_quick_run_has_fewer_examples_and_says_what_it_left_out(run, tmp_path)
 def test_a_factor_scales_the_examples_and_leaves_out_no_test(run, tmp_path, factor, examples):
     assert "4 passed" in run(f"--examples={factor}", "-k", "not unmarked")
     assert len((tmp_path / "examples").read_text()) == 2 * examples
+
+
+@pytest.mark.extended
+def test_a_quick_run_has_the_tests_of_clients_only_on_request(run):
+    assert "Tests that need Node.js or Go left out: 1." in run("--quick", "-k", "clients")
+    assert "1 passed" in run("--quick", "--clients", "-k", "clients")

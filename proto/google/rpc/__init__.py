@@ -1,0 +1,1 @@
+"""The details of errors, for users who generate a client."""
