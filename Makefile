@@ -127,15 +127,17 @@ check-clients: setup clients ## format, lint and types of the clients in TypeScr
 	! gofmt -l sdk/go | grep .
 	go vet -C sdk/go ./...
 	go vet -C sdk/go/integration ./...
+	$(BIN)/python -m ringward.proto.generate_go --check
 
 fmt: setup ## format the code and mend what ruff can mend
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-proto: setup ## generate the Python modules, openapi.json and the API reference from the .proto files
+proto: setup ## generate Python, Go, openapi.json and the API reference from the .proto files; needs Go
 	$(BIN)/python -m ringward.proto.generate
 	$(BIN)/python -m ringward.proto.generate_client
 	$(BIN)/python -m ringward.cli.api_page
+	$(BIN)/python -m ringward.proto.generate_go
 
 console: ## format, build and check the console; needs Node.js
 	cd console && npm ci && npm run fmt && npm run build && npm run check

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 from functools import partial
+from time import monotonic
+
+import structlog
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, cache_key, question_key, scope_of
 from ringward.cluster.invoker.index.indexes import Indexes
@@ -20,14 +23,18 @@ from ringward.model.current_call import wants_reasons
 from ringward.model.errors import AuthzError
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
+from ringward.schema.warnings import context_warnings
 from ringward.storage.reads import EntityRead, Facts
 from ringward.storage.versions import IndexedStore
 from ringward.telemetry.histogram import Histogram
 from ringward.telemetry.spans import current_span, set_attribute
 
+log = structlog.get_logger(__name__)
+
 CACHE = "ringward.cache"
 """The attribute of a traced check that says where its answer came from: hit, near, miss, joined."""
 
+_WARNING_INTERVAL_S = 60
 _FEW = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 50)
 _MANY = (0, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 5_000, 20_000, 100_000)
 
@@ -118,6 +125,7 @@ class EvaluatingChecker:
         self.store = store
         self._indexes = indexes
         self._cache = cache
+        self._next_warning_at = 0.0
 
     def memory(self, at: ResolvedRequest, scope: str) -> RequestMemory:
         """The facts and sub-checks for one request. scope: see ``cache.scope_of``."""
@@ -125,6 +133,8 @@ class EvaluatingChecker:
 
     def check(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         """See ``Checker``."""
+        if request.context is not NO_CONTEXT:
+            self._warn_of_ignored_facts(request, at)
         memory = self.memory(at, _scope_of(request, at))
         run = CheckRun(memory, at.plan, at.snapshot, request, memory, wants_reasons=wants_reasons())
         decisions = run.start(at.max_steps)
@@ -138,6 +148,12 @@ class EvaluatingChecker:
             return _results(await run.finish(), at, run.tally)
         finally:
             self._count(run.tally)
+
+    def _warn_of_ignored_facts(self, request: CheckRequest, at: ResolvedRequest) -> None:
+        warning = next(context_warnings(at.plan.schema, request.context), None)
+        if warning and monotonic() >= self._next_warning_at:
+            self._next_warning_at = monotonic() + _WARNING_INTERVAL_S
+            log.warning("the context of a check does not fit the schema", tenant=request.tenant, reason=warning[:300])
 
     def _count(self, tally: Tally) -> None:
         self.rounds.observe(tally.rounds)

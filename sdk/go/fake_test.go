@@ -12,6 +12,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -65,7 +66,7 @@ func newFake(t *testing.T, handle handler, options ...Option) *fake {
 }
 
 func serve(t *testing.T, listener net.Listener, handle grpc.StreamHandler) {
-	server := grpc.NewServer(grpc.UnknownServiceHandler(handle))
+	server := grpc.NewServer(grpc.UnknownServiceHandler(handle), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}))
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
 }

@@ -8,12 +8,16 @@ import (
 	"iter"
 	"log/slog"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
 	"ringward/internal/wire"
 )
+
+// idleTimeout exceeds the 30 s between heartbeats. Pings miss a frozen node behind a proxy, which answers them.
+const idleTimeout = 45 * time.Second
 
 // Commit is what one transaction changed.
 type Commit struct {
@@ -42,6 +46,7 @@ type watcher struct {
 	client    *Client
 	snapToken string
 	failures  int // since the last complete message
+	silences  int // among these; each doubles the idle timeout, since a huge commit may take longer
 	yield     func(Commit, error) bool
 }
 
@@ -85,7 +90,12 @@ func (w *watcher) follow(ctx context.Context) error {
 	var changes []*wire.FeedChange
 	for {
 		var response wire.FeedResponse
-		if err := stream.RecvMsg(&response); err == io.EOF {
+		watchdog := time.AfterFunc(idleTimeout<<w.silences, cancel)
+		hasWatchdog := w.snapToken != "" || !watchdog.Stop() // without a token, there is no point to resume from
+		if err := stream.RecvMsg(&response); hasWatchdog && !watchdog.Stop() {
+			w.silences++
+			return &CallFailed{Code: codes.DeadlineExceeded, Message: w.client.address + " sent no heartbeat", kind: ErrUnavailable}
+		} else if err == io.EOF {
 			return &CallFailed{Code: codes.Unavailable, Message: w.client.address + " ended the stream", kind: ErrUnavailable}
 		} else if err != nil {
 			return w.client.failureOf(ctx, err)
@@ -103,7 +113,7 @@ func (w *watcher) follow(ctx context.Context) error {
 				return err
 			}
 		}
-		changes, w.failures = nil, 0
+		changes, w.failures, w.silences = nil, 0, 0
 	}
 }
 

@@ -1,9 +1,11 @@
 package ringward
 
 import (
+	"fmt"
 	"iter"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -57,5 +59,19 @@ func TestLeavingTheLoopEndsTheStream(t *testing.T) {
 		}
 		synctest.Wait()
 		want(t, len(ended), 1)
+	})
+}
+
+func TestWatchLeavesAStreamWithoutHeartbeatsAlthoughPingsAreAnswered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, func(number int, stream grpc.ServerStream) error {
+			time.Sleep(idleTimeout + time.Second)
+			stream.SendMsg(feed(fmt.Sprint("s", number), wire.FeedChange_OPERATION_DELETE, false))
+			return hang(number, stream)
+		})
+		for commit := range f.Watch(t.Context(), "s0") {
+			want(t, commit.SnapToken, "s2")
+			break
+		}
 	})
 }

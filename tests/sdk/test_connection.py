@@ -6,14 +6,16 @@ import subprocess
 import sys
 from contextlib import aclosing, closing
 from threading import Event
+from types import SimpleNamespace
 
 import grpc
 import pytest
 import trustme
 
-from ringward_client import Attribute, Client, Commit, Relationship, Tls, Unavailable, encoding, steps
+from ringward_client import Attribute, Client, Commit, Relationship, Tls, Unavailable, encoding, operations, steps
 from ringward_client.clients import stored_rows
 from tests.sdk.awaited import Awaited
+from tests.sdk.languages.proxies import Faults, grpc_proxy
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT, finished
 
@@ -203,3 +205,18 @@ async def test_a_deletion_may_wait_without_a_limit(connect, new_relay):
     relay.refusals = 1
     patient = Awaited(connect(relay.address, token=lambda: "key").client.using(timeout=float("inf")))
     assert (await patient.delete("document:plan#owner@user:ann")).deleted == 0
+
+
+async def test_a_watch_leaves_a_stream_without_heartbeats(connect, ringward_address, ringward_client, monkeypatch):
+    monkeypatch.setattr(operations, "_IDLE_S", 0.05)
+    start, end = ringward_client.write(), ringward_client.write("document:plan#owner@user:ann")
+    with grpc_proxy(SimpleNamespace(grpc=ringward_address), Faults(["hang"])) as address:
+        commits = connect(address).client.watch(start)
+        is_async = hasattr(commits, "aclose")
+        assert (await anext(commits) if is_async else next(commits)).snap_token == end
+        await commits.aclose() if is_async else commits.close()
+
+
+def test_a_tenant_of_none_gives_a_warning(ringward_client, ringward_tenant):
+    with pytest.warns(UserWarning, match=f"keeps the tenant '{ringward_tenant}'"):
+        assert not ringward_client.using(tenant=None).check(*QUESTION)

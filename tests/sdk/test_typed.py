@@ -41,7 +41,7 @@ from ringward_client import Client as Plain
 authz, ann, plan, sales = Client(), User("ann"), Document(7), Team("sales")
 plain: Plain = authz
 assert_type(authz.using(tenant="a").check(ann, "view", plan, context={"a": 1}), bool)
-authz.check(subject_set(sales, "admin"), "owner", plan)
+authz.check(sales.subject_set("admin"), "owner", plan)
 authz.check(None_("a"), "import", Class("b"))
 authz.check(ann, "veiw", plan)  # wrong
 authz.check(ann, "browse", plan)  # wrong
@@ -51,31 +51,34 @@ authz.require(ann, "veiw", plan)  # wrong
 authz.explain(ann, "veiw", plan)  # wrong
 authz.check_many([(ann, "view", plan), (ann, "browse", Folder(1))])
 authz.check_many([(ann, "view", Folder(1))])  # wrong
-assert_type(authz.filter(ann, "view", [plan]), list[Document])
+assert_type(authz.filter(ann, "view", ["a"], key=Document), list[str])
 assert_type(authz.filter(ann, "view", [1], key=lambda number: Document(number)), list[int])
-authz.filter(ann, "browse", [plan])  # wrong
-authz.lookup_entities(ann, "view", "document", limit=3)
-authz.lookup_entities(ann, "view", "folder")  # wrong
-authz.lookup_filter(ann, "view", "document", columns=["owner", "viewer@team#member"])
-authz.lookup_filter(ann, "view", "document", columns=["onwer"])  # wrong
-authz.lookup_subjects("user", "view", plan)
+authz.filter(ann, "browse", [1], key=Document)  # wrong
+authz.filter(ann, "browse", [1], key=lambda number: Document(number))  # wrong
+authz.lookup_entities(ann, "view", Document.type, limit=3)
+authz.lookup_entities(ann, "view", Folder.type)  # wrong
+authz.lookup_filter(ann, "view", Document.type, columns=["owner", "viewer@team#member"])
+authz.lookup_filter(ann, "veiw", Document.type)  # wrong
+authz.lookup_subjects(User.type, "view", plan)
 authz.lookup_subjects("usr", "view", plan)  # wrong
-authz.write(relationship(plan, "viewer", subject_set(sales, "member")), relationship(plan, "viewer", everyone("user")))
-relationship(Class(1), "def", Client_(1))
-relationship(plan, "viewer", subject_set(sales, "admin"))  # wrong
-relationship(plan, "owner", everyone("user"))  # wrong
-relationship(plan, "owner", sales)  # wrong
-relationship(plan, "view", ann)  # wrong
-authz.write(attribute(plan, "price", 3), attribute(plan, "tags", []))
-attribute(plan, "tags", "a")  # wrong
-authz.delete(match(plan, "owner"), match("document", subject=ann), match(subject=ann), match(plan, attribute="tags"))
-match(plan, "onwer")  # wrong
+authz.write(plan.relationship("viewer", sales.subject_set("member")), plan.relationship("viewer", User.everyone()))
+Class(1).relationship("def", Client_(1))
+plan.relationship("viewer", sales.subject_set("admin"))  # wrong
+plan.relationship("owner", User.everyone())  # wrong
+plan.relationship("owner", sales)  # wrong
+plan.relationship("view", ann)  # wrong
+authz.write(plan.attribute("price", 3), plan.attribute("tags", []))
+plan.attribute("tags", "a")  # wrong
+authz.delete(plan.match(relation="owner"), Document.match_all(subject=ann), plan.match(attribute="tags"))
+plan.match(relation="onwer")  # wrong
+plan.match(subject=None)  # wrong
+authz.using(tenant=None)  # wrong
 bare.Client().check(bare.User(1), "view", bare.User(2))  # wrong
 
 async def handler(authz: AsyncClient, permission: Document.Permission) -> None:
     assert_type(await authz.check(ann, permission, plan), bool)
     await authz.check(ann, permission, Folder(1))  # wrong
-    assert_type([each async for each in authz.lookup_entities(ann, "view", "document")], list[str])
+    assert_type([each async for each in authz.lookup_entities(ann, "view", Document.type)], list[str])
 """
 
 
@@ -106,16 +109,19 @@ def test_the_typed_values_reach_the_node(schema, ringward_address, ringward_tena
     ann, plan, sales = schema.User("ann"), schema.Document(7), schema.Team("sales")
     with schema.Client(ringward_address, tenant=ringward_tenant, timeout=60) as authz:
         authz.write(
-            schema.relationship(plan, "viewer", schema.subject_set(sales, "member")),
-            schema.relationship(sales, "member", ann),
-            schema.attribute(plan, "price", 3),
-            schema.attribute(plan, "tags", []),
+            plan.relationship("viewer", sales.subject_set("member")),
+            sales.relationship("member", ann),
+            plan.attribute("price", 3),
+            plan.attribute("tags", []),
         )
         assert authz.filter(ann, "view", [7, 8], key=schema.Document) == [7]
         assert list(authz.attributes(plan)) == [Attribute(plan, "price", 3.0), Attribute(plan, "tags", [])]
-        assert authz.delete(schema.match(subject=ann)).deleted == 1
+        assert authz.delete(schema.Team.match_all(subject=ann)).deleted == 1
+        assert not authz.lookup_subjects(schema.User.type, "view", plan)
+        with pytest.raises(InvalidReference, match=r"subject .* is None"):
+            plan.match(relation="viewer", subject=None)
         with pytest.raises(InvalidReference):
-            authz.write(schema.relationship(plan, "viewer", schema.User("*")))
+            authz.write(plan.relationship("viewer", schema.User("*")))
 
 
 def test_a_reference_is_its_text_also_after_a_copy(schema):

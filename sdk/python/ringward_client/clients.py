@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from functools import wraps
 from os import PathLike
 from pathlib import Path
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar, cast
+from warnings import warn
 
 from . import administration, operations
 from .connection import (
@@ -31,6 +32,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 Pem = bytes | str | PathLike[str] | None
 
+_SAME: Any = object()
 _CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
     ("grpc.lb_policy_name", "round_robin"),
     ("grpc.use_local_subchannel_pool", 1),  # a forked process must not find its parent's sockets
@@ -76,10 +78,14 @@ class _Base:
         self._blocking = Connection(channels, access, token_function)
         self._async = AsyncConnection(channels, access, token_function)
 
-    def using(self, *, tenant: str | None = None, timeout: float | None = None) -> Self:
+    def using(self, *, tenant: str = _SAME, timeout: float | None = None) -> Self:
         """Return a client for another tenant or with another timeout, on the same connections."""
         other = copy.copy(self)
-        if tenant is not None:
+        if cast("str | None", tenant) is None:  # often a missing claim or header; earlier releases accept it
+            warn(
+                f"using(tenant=None) keeps the tenant {self._scope.tenant!r}; pass an id or leave it out", stacklevel=2
+            )
+        elif tenant is not _SAME:
             other._scope = other._scope._replace(tenant=tenant)
         if timeout is not None:
             other._scope = other._scope._replace(timeout_s=timeout)

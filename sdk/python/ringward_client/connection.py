@@ -10,16 +10,18 @@ import re
 import sys
 import time
 from collections.abc import AsyncGenerator, Callable, Generator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from importlib import import_module
+from threading import Timer
 from typing import Any, TypeVar, cast
 from urllib.parse import quote
 from weakref import WeakSet
 
 import grpc
 
-from .errors import CallFailed, failure_of
+from .errors import CallFailed, Unavailable, failure_of
 from .steps import Call, Items, Pause, Receive, Steps
 from .tokens import TokenFunction, await_token, fetch_token
 
@@ -192,6 +194,10 @@ class _Caller:
     def _open(self, call: Call, loop: asyncio.AbstractEventLoop | None, token: str) -> Any:
         return self.channels.stub(call, loop, "unary_stream")(call.request, metadata=self._metadata_of(call, token))
 
+    def _silence(self, step: Receive) -> CallFailed:
+        text = f"{self.access.address} sent no heartbeat for {step.idle_s:g} s"
+        return Unavailable(text, grpc.StatusCode.DEADLINE_EXCEEDED)
+
     def _failure(self, error: grpc.RpcError, step: object) -> CallFailed:
         timeout_s = step.timeout_s if isinstance(step, Call) else None
         return failure_of(error, address=self.access.address, timeout_s=timeout_s or self.access.timeout_s)
@@ -209,9 +215,22 @@ class Connection(_Caller):
                 return sleep(step.seconds)
             if step.stream is None:
                 step.stream = self._open(step.call, None, self._token()[0])
-            return next(step.stream, None)
+            return self._receive(step)
         except grpc.RpcError as error:
             raise self._failure(error, step) from error
+
+    def _receive(self, step: Receive) -> Any:
+        if step.idle_s is None:
+            return next(step.stream, None)
+        began_at, watchdog = time.monotonic(), Timer(step.idle_s, step.cancel)
+        watchdog.daemon = True
+        watchdog.start()
+        try:
+            return next(step.stream, None)
+        finally:
+            watchdog.cancel()
+            if time.monotonic() - began_at >= step.idle_s:  # also with a message, since the stream may be cancelled
+                raise self._silence(step)
 
     def _token(self) -> tuple[str, float]:
         """Return the token function's token, if there is one, and the seconds that it took."""
@@ -271,7 +290,10 @@ class AsyncConnection(_Caller):
                 return await asyncio.sleep(step.seconds)
             if step.stream is None:
                 step.stream = self._open(step.call, loop, (await self._token(step.call))[0])
-            return await step.stream.read() or None  # grpc.aio.EOF is false
+            with suppress(TimeoutError):
+                async with asyncio.timeout(step.idle_s):
+                    return await step.stream.read() or None  # grpc.aio.EOF is false
+            raise self._silence(step)
         except grpc.RpcError as error:
             raise self._failure(error, step) from error
 

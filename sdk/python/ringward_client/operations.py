@@ -42,6 +42,7 @@ _FEED, _WATCH = "/ringward.v1.Feed/Watch", "/base.v1.Watch/Watch"  # the message
 _BULK_ITEMS = 100  # the contract's limit
 _PAGE_SIZE = 1000
 _LIST_ATTEMPTS = 5
+_IDLE_S = 45.0  # heartbeats come every 30 s. Pings miss a frozen node behind a proxy, which answers them itself
 _PAUSES_S = (0.05, 0.2, 0.5, 1.0)
 
 
@@ -318,19 +319,20 @@ def watch(scope: Scope, snap_token: str = "") -> Items[Commit]:
     Raises Unavailable only while it has no snap token to resume from.
     """
     snap_token = snap_token or (yield from _present_token(scope))
-    failures, method = 0, _FEED
+    failures, method, idle_s = 0, _FEED, _IDLE_S
     while True:
         request = message("base.v1.WatchRequest")(tenant_id=scope.tenant, snap_token=snap_token)
         step = Receive(Call(method, request, message("ringward.v1.FeedResponse"), scope.timeout_s))
+        step.idle_s = idle_s if snap_token else None
         changes: list[Any] = []
         try:
             while response := (yield step):
-                snap_token = response.changes.snap_token
+                snap_token, step.idle_s = response.changes.snap_token, idle_s
                 changes += response.changes.data_changes
                 if not response.changes.incomplete:
                     if changes:
                         yield [(yield from _commit_of(snap_token, changes))]
-                    changes, failures = [], 0
+                    changes, failures, idle_s = [], 0, _IDLE_S
             raise Unavailable(f"{scope.address} ended the stream", grpc.StatusCode.UNAVAILABLE)
         except CallFailed as error:
             if method == _FEED and error.code is grpc.StatusCode.UNIMPLEMENTED and not error.reason:
@@ -342,6 +344,7 @@ def watch(scope: Scope, snap_token: str = "") -> Items[Commit]:
                 raise
             log.log(logging.WARNING if failures else logging.INFO, "resuming a watch: %s", error)
             method = _FEED
+            idle_s *= 2 if error.code is grpc.StatusCode.DEADLINE_EXCEEDED else 1  # a huge commit may take longer
         finally:
             step.cancel()
         yield Pause(_jittered(_PAUSES_S[min(failures, len(_PAUSES_S) - 1)]))
@@ -359,8 +362,9 @@ def _can_resume(scope: Scope, error: CallFailed) -> bool:
 def _commit_of(snap_token: str, changes: list[Any]) -> Steps[Commit]:
     facts: dict[int, list[Any]] = {operation: [] for operation in _OPERATIONS}
     for number, change in enumerate(changes, 1):
-        if change.operation in facts:
-            facts[change.operation].append(encoding.changed_fact_of(change))
+        if change.operation not in facts:
+            raise CallFailed(f"a change has the unknown operation {change.operation}", grpc.StatusCode.DATA_LOSS)
+        facts[change.operation].append(encoding.changed_fact_of(change))
         if number % _CHANGES_PER_TURN == 0:
             yield Pause(0)  # a million deletions would block the application's event loop for seconds
     return Commit(snap_token, *map(tuple, facts.values()))

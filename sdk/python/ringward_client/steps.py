@@ -46,10 +46,14 @@ class Pause(NamedTuple):
 
 @dataclass(slots=True)
 class Receive:
-    """Read the next message of a stream, which the first such step opens; the result is None at its end."""
+    """Read the next message of a stream, which the first such step opens; the result is None at its end.
+
+    idle_s: after so long without a message, the stream is cancelled and the step raises Unavailable.
+    """
 
     call: Call
     stream: Any = None
+    idle_s: float | None = None
 
     def cancel(self) -> None:
         """End the stream, if it was opened."""

@@ -111,7 +111,7 @@ class Subjects:
         text = subject_id if isinstance(subject_id, str) else str(subject_id)
         bare = text.removeprefix(f"{self.type or text.partition(':')[0]}:")
         if self.everyone:
-            return self.excluded.isdisjoint((text, bare))
+            return bool(text) and self.excluded.isdisjoint((text, bare))
         if bare in self.ids and text not in self.ids:
             raise InvalidReference(f"expected an id without its type, such as {bare!r}, got {text!r}")
         return text in self.ids

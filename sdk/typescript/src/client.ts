@@ -262,7 +262,7 @@ export class Client<S extends Schema = Schema> {
 
   /** Returns the text of a schema version, by default the newest. Throws CallFailed with NOT_FOUND if there is none. */
   async readSchema(version = "", options: CallOptions = {}): Promise<string> {
-    const call = this.#calls(options)("backup/list-schemas", { version, page_size: 1, readable: true });
+    const call = this.#calls(options)("backup/list-schemas", { version, page_size: 1 });
     const [found] = (await this.#connection.send("read", call)).get("versions").list();
     if (found) return found.get("schema").string();
     const message = `tenant ${show(this.#options.tenant)} has no schema${version && ` version ${show(version)}`}`;

@@ -40,7 +40,8 @@ export function subject(value: unknown): { type: string; id: string; relation?: 
   return entity(value);
 }
 
-export function question([who, permission, what]: readonly unknown[]) {
+export function question([who, permission, what, ...more]: readonly unknown[]) {
+  if (more.length > 0) throw new TypeError(`a check has three parts, got a fourth: ${show(more[0])}`);
   return { subject: subject(who), permission: wellFormed(permission, "permission"), entity: entity(what) };
 }
 

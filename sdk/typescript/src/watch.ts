@@ -16,11 +16,12 @@ interface Feed {
 export async function* commits(connection: Connection, feed: Feed): AsyncGenerator<Commit, void> {
   let snapToken = feed.snapToken || (await presentToken(connection, feed));
   let failures = 0;
+  let silences = 0; // Each doubles the idle timeout, since a huge commit may take longer.
   while (true) {
     const call = feed.call("feed/watch", { snap_token: snapToken });
     let changes: decode.Reply[] = [];
     try {
-      for await (const message of connection.stream(call, feed.idleTimeoutMs)) {
+      for await (const message of connection.stream(call, feed.idleTimeoutMs * 2 ** silences)) {
         const part = message.get("changes");
         // An incomplete message has the token from before its transaction, so a new stream repeats all parts.
         snapToken = part.get("snap_token").string();
@@ -29,6 +30,7 @@ export async function* commits(connection: Connection, feed: Feed): AsyncGenerat
         if (changes.length > 0) yield commitOf(snapToken, changes);
         changes = [];
         failures = 0;
+        silences = 0;
       }
     } catch (error) {
       if (!(error instanceof CallFailed)) throw error;
@@ -36,6 +38,8 @@ export async function* commits(connection: Connection, feed: Feed): AsyncGenerat
       const canRenew = error.code === "UNAUTHENTICATED" && resumeAt && connection.renewsToken;
       snapToken ||= resumeAt;
       if (!snapToken || !(error instanceof Unavailable || canRenew)) throw error;
+      if (error.code === "DEADLINE_EXCEEDED") silences++;
+      if (failures > 0) console.warn(`ringward: resuming a watch: ${error.message}`);
     }
     await pause(backoffMs(failures++), call.signal);
   }

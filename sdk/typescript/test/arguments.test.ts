@@ -86,3 +86,7 @@ test("everyone as a list, or a missing id as a member", () => {
     ["007"],
   );
 });
+
+test("options inside an item of a bulk check", async () => {
+  await assert.rejects(client.checkMany([["user:a", "view", "doc:1", { contextual: GRANT }] as never]), /fourth/);
+});

@@ -32,7 +32,7 @@ _COMMANDS = {  # where each is, in the order in which help lists them
     "validate": "ringward.cli.validate:validate",
     "coverage": "ringward.cli.coverage:coverage",
     "ast": "ringward.cli.show_ast:show_ast",
-    "schema": "ringward.cli.node_commands.schema:schema",
+    "schema": "ringward.cli.schema_commands.schema:schema",
     "data": "ringward.cli.node_commands.data:data",
     "check": "ringward.cli.node_commands.questions:check",
     "lookup": "ringward.cli.node_commands.questions:lookup",

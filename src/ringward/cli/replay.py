@@ -13,7 +13,7 @@ import click
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to
 from ringward.cli.progress import progress_shown
-from ringward.cli.schema_input import compiled_in, schema_text_in
+from ringward.cli.schema_commands.sources import compiled_in, schema_text_in
 from ringward.cli.terminal import give_up, say
 from ringward.insight.replay.batches import replay_checks
 from ringward.insight.replay.comparison import ReplayComparison, ReplayedBatch

@@ -8,7 +8,7 @@ from ringward.model.errors import InvalidRequest, NotFound
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
-from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning, schema_warnings
+from ringward.schema.warnings import context_warnings, is_undeclared_wildcard, plain_id_warning, schema_warnings
 from ringward.text.documents import UnusableFile
 from ringward.validation.file import SubjectFilterCase, ValidationFile
 
@@ -42,6 +42,7 @@ def traps_in(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
     subjects = (case.subject_reference if isinstance(case, SubjectFilterCase) else case.subject for case in cases)
     for kind in sorted({subject.type for subject in subjects} - schema.entities.keys()):
         yield f"an assertion has a subject of the type {kind!r}, which is not in the schema"
+    yield from dict.fromkeys(warning for case in cases for warning in context_warnings(schema, case.context))
     contextual = (row for case in cases for row in case.context.tuples)
     for row in dict.fromkeys((*(key for key, _ in file.relationships), *contextual)):
         if is_undeclared_wildcard(schema, row):

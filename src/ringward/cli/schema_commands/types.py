@@ -8,7 +8,7 @@ import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED
-from ringward.cli.schema_input import compiled_in, schema_text_in
+from ringward.cli.schema_commands.sources import compiled_in, schema_text_in
 from ringward.cli.terminal import give_up
 from ringward.model.errors import InvalidRequest
 from ringward.schema.codegen import NOTICE, go, python, typescript

@@ -12,11 +12,17 @@ from ringward.api.convert_schema import schema_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import ClientCommand
-from ringward.cli.node_commands.impact import ACCESS_CHANGES, ImpactOptions, impact_options, print_impacts, read_impacts
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
-from ringward.cli.schema_input import compiled_in, schema_text_in
-from ringward.cli.schema_types import types
+from ringward.cli.schema_commands.impact import (
+    ACCESS_CHANGES,
+    ImpactOptions,
+    impact_options,
+    print_impacts,
+    read_impacts,
+)
+from ringward.cli.schema_commands.sources import compiled_in, schema_text_in
+from ringward.cli.schema_commands.types import types
 from ringward.cli.terminal import give_up, say, warn
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.cel_text import NotPrintable

@@ -1,0 +1,1 @@
+"""``ringward schema`` and its subcommands."""
