@@ -194,7 +194,7 @@ def test_a_schema_may_lie_beside_the_file(tmp_path: Path) -> None:
     document = read_document(f"{tmp_path}/f.yaml")
 
     assert read_validation_file(document).schema == "entity user {}"
-    assert schema_of(document) == "entity user {}"
+    assert schema_of(document)[0].text == "entity user {}"
 
 
 @pytest.mark.parametrize("schema", ["../s.perm", "/s.perm", "missing.perm"])
@@ -205,7 +205,7 @@ def test_a_schema_elsewhere_is_refused(schema: str) -> None:
 
 def test_a_bare_schema_is_returned_unchanged() -> None:
     for text in ("entity user {}", "entity user {}\nentity doc {\n  relation a @user\n}\n", "a: 1"):
-        assert schema_of(SourceDocument("f", text)) == text
+        assert schema_of(SourceDocument("f", text))[0].text == text
 
 
 @pytest.mark.parametrize("text", ["[1]", "just words", "a: [", "schema: {x: 1}"])

@@ -13,7 +13,7 @@ import click
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to
 from ringward.cli.progress import progress_shown
-from ringward.cli.schema_commands.sources import compiled_in, schema_text_in
+from ringward.cli.schema_commands.sources import compiled_in, schema_in
 from ringward.cli.terminal import give_up, say
 from ringward.insight.replay.batches import replay_checks
 from ringward.insight.replay.comparison import ReplayComparison, ReplayedBatch
@@ -39,7 +39,14 @@ Exit code: 0 nobody gains or loses access, 1 somebody does, 2 it failed, or reco
 
 @click.command(cls=ClientCommand, takes_tenant=False, epilog=_EPILOG, short_help="Tell whose access a schema changes.")
 @click.argument("places", nargs=-1, required=True, type=DOCUMENT_PATH, metavar="FILE...")
-@click.option("--schema", "source", type=DOCUMENT_PATH, metavar="FILE|URL", help="To answer under; else the latest.")
+@click.option(
+    "--schema",
+    "sources",
+    type=DOCUMENT_PATH,
+    multiple=True,
+    metavar="FILE|FOLDER|URL",
+    help="To answer under; else the latest. Repeat it for each file of a schema.",
+)
 @click.option("--against", default="", metavar="NODE", help="Another node to ask: HOST:PORT, or a saved connection.")
 @click.option("--tenant", "wanted_tenant", default="", help="Only its records; else those of all.")
 @click.option("--output", type=click.Choice([*REPORTS]), default="text", show_default=True, help="What to print.")
@@ -50,7 +57,7 @@ Exit code: 0 nobody gains or loses access, 1 somebody does, 2 it failed, or reco
 def replay(
     node: NodeClient,
     places: Sequence[str],
-    source: str | None,
+    sources: Sequence[str],
     against: str,
     wanted_tenant: str,
     files: Sequence[str],
@@ -60,14 +67,15 @@ def replay(
 
     FILE is from the decision log: JSON lines, also compressed; `-` is standard input. The schema need not be stored.
     """
-    _ensure_apart(places, source, files)
-    schema = schema_text_in(source) if source else ""
-    if source:
-        compiled_in(source, schema)  # faults are told with their line, before anything is asked
+    _ensure_apart(places, sources, files)
+    schema = ""
+    if sources := [*filter(None, sources)]:
+        compiled_in(composed := schema_in(sources))  # faults are told with their line, before anything is asked
+        schema = composed.text
     reader = RecordReader(places, tenant=wanted_tenant, default_tenant=node.tenant)
     with ExitStack() as stack:
         asked = stack.enter_context(connected_to(against)) if against else node
-        summary = ReplaySummary(source or "", asked.address, original=node.address if against else "")
+        summary = ReplaySummary(", ".join(sources), asked.address, original=node.address if against else "")
         comparison = ReplayComparison(asked, node, schema=schema, wants_reason=summary.wants_reason)
         try:
             reader.ensure_readable()
@@ -134,9 +142,9 @@ def _reports(files: Sequence[str], output: str) -> Iterator[Sequence[ReplayRepor
         raise UnusableFile(f"cannot write {place}: {(error.strerror or str(error)).lower()}") from error
 
 
-def _ensure_apart(places: Sequence[str], source: str | None, files: Sequence[str]) -> None:
+def _ensure_apart(places: Sequence[str], sources: Sequence[str], files: Sequence[str]) -> None:
     """End the command if a file is to be read and written, or standard input read twice."""
-    read = [*places, *([source] if source else [])]
+    read = [*places, *sources]
     if read.count(STANDARD_INPUT) > 1:
         raise click.UsageError("only one FILE can be -, standard input")
     for file in files:

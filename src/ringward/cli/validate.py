@@ -10,13 +10,13 @@ import click
 from rich.progress import track
 
 from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.schema_commands.sources import schema_problem
 from ringward.cli.terminal import console, is_watched, say, say_line, warn
 from ringward.model.errors import AuthzError, InvalidSchema
 from ringward.node.node import open_services
 from ringward.node.settings import NodeSettings
 from ringward.schema.source import MAX_SCHEMA_BYTES
 from ringward.text.documents import UnusableFile, read_document
-from ringward.text.escapes import one_line
 from ringward.transfer.store_validation import read_store
 from ringward.validation.admission import admit_data, traps_in
 from ringward.validation.clients import InProcessClient, ServiceClient
@@ -83,7 +83,7 @@ def print_problems(source: str, error: AuthzError) -> None:
         case UnusableFile(problems=problems):
             pass
         case InvalidSchema():
-            say(f"error: {one_line(source)}: the schema is not valid\n{error.explain()}", style="red", is_error=True)
+            say(f"error: {schema_problem(error, source)}", style="red", is_error=True)
             return
         case _:
             problems = (f"{source}: {error}",)

@@ -96,7 +96,10 @@ class InvalidSchema(InvalidRequest):
 
     line and column are 1-based and point at the offending character. ``str(error)`` is the contract's one-line form
     ``line:col: message``; ``explain()`` adds the source line, a caret and what would have been accepted there.
+    file: the user's file that has the text, if known. place: the fault as ``file:line``; the text may be a part of it.
     """
+
+    file = place = ""
 
     def __init__(
         self,
@@ -109,6 +112,7 @@ class InvalidSchema(InvalidRequest):
         hint: str = "",
     ) -> None:
         super().__init__(f"{line}:{column}: {message}", code)
+        self.message = message
         self.line = line
         self.column = column
         self.source_line = source_line

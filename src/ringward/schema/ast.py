@@ -107,11 +107,16 @@ Member = RelationNode | AttributeNode | PermissionNode
 
 @dataclass(frozen=True, slots=True)
 class EntityNode:
-    """``entity name { member … }``; member names are distinct."""
+    """``entity name { member … }``; member names are distinct.
+
+    body_start: the offset after the brace. is_extension: it begins with ``extend``; see ``parse_module``.
+    """
 
     name: Name
     members: tuple[Member, ...]
     span: TextSpan = field(compare=False)
+    body_start: int = field(default=0, compare=False)
+    is_extension: bool = False
 
     @property
     def relations(self) -> tuple[RelationNode, ...]:

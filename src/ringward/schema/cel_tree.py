@@ -143,6 +143,15 @@ def context_paths(tree: Node) -> set[tuple[str, ...]]:
     return paths
 
 
+def keys_beside_data(tree: Node) -> list[str]:
+    """The keys that an expression reads from ``context`` itself, which has only ``data``."""
+    nodes = list(nodes_of(tree))
+    if any(isinstance(node, Comprehension) and node.variable == "context" for node in nodes):
+        return []
+    selections = filter(None, map(_selection, nodes))
+    return sorted({key for node, key in selections if node in (Ident("context"), Ident(".context"))} - {"data"})
+
+
 def _selection(node: Node) -> tuple[Node, str] | None:
     """The operand and key of ``operand.key`` or ``operand["key"]``."""
     match node:

@@ -91,8 +91,7 @@ def _rule(node: RuleNode, source: SchemaText) -> Rule:
         return Rule.compile(node.name.text, parameters, node.body.text)
     except InvalidSchema as error:
         offset = source.offset(error.line, error.column, within=node.body.span)
-        message = str(error).removeprefix(f"{error.line}:{error.column}: ")
-        raise source.fault(offset, message, code=ErrorCode.SCHEMA_COMPILE, hint=error.hint) from error
+        raise source.fault(offset, error.message, code=ErrorCode.SCHEMA_COMPILE, hint=error.hint) from error
 
 
 def _parameters(node: RuleNode, source: SchemaText) -> Mapping[str, AttributeKind]:

@@ -7,6 +7,7 @@ as in Permify: the builder sees definitions in source order, so whichever fault 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import cache
 from importlib.resources import files
@@ -36,7 +37,7 @@ from ringward.schema.ast import (
 from ringward.schema.compiled import Operator
 from ringward.schema.source import SchemaText, TextSpan
 from ringward.schema.syntax_errors import unexpected
-from ringward.schema.tokens import MAX_NESTING, TokenLexer
+from ringward.schema.tokens import MAX_NESTING, TokenLexer, tokenise, with_extensions
 
 
 def parse_schema(text: str) -> SchemaNode:
@@ -47,6 +48,13 @@ def parse_schema(text: str) -> SchemaNode:
     """
     source = SchemaText.of(text)
     return SchemaNode(source, cast("tuple[EntityNode | RuleNode, ...]", _parse(source, "start")))
+
+
+def parse_module(text: str) -> SchemaNode:
+    """As parse_schema, for one of several files: it may have ``extend entity``, which only composition accepts."""
+    source = SchemaText.of(text)
+    definitions = _parse(source, "start", with_extensions(tokenise(source)))
+    return SchemaNode(source, cast("tuple[EntityNode | RuleNode, ...]", definitions))
 
 
 def parse_member(text: str) -> Member:
@@ -67,20 +75,20 @@ class _Parser:
         starts = ["start", "statement"]
         self._lark = Lark(grammar, parser="lalr", lexer=TokenLexer, transformer=self._builder, start=starts)
 
-    def parse(self, source: SchemaText, start: str) -> object:
+    def parse(self, source: SchemaText, start: str, tokens: Iterator[Token]) -> object:
         """What the builder makes of the start symbol."""
         self._builder.begin(source)
         try:
-            return self._lark.parse(cast("str", source), start=start)  # our lexer reads a Source, lark says str
+            return self._lark.parse(cast("str", tokens), start=start)  # our lexer reads tokens, lark says str
         except UnexpectedToken as error:
             raise unexpected(source, error) from None
         finally:
             self._builder.begin(_NOTHING)
 
 
-def _parse(source: SchemaText, start: str) -> object:
+def _parse(source: SchemaText, start: str, tokens: Iterator[Token] | None = None) -> object:
     with _LOCK:  # also while the parser is built, or each thread that comes meanwhile would build one
-        return _parser().parse(source, start)
+        return _parser().parse(source, start, tokens or tokenise(source))
 
 
 @cache
@@ -107,8 +115,8 @@ class _TreeBuilder(Transformer[Token, object]):
         """Forget the names of the text before."""
         self._source = source
         self._entity = ""
-        self._definitions: set[str] = set()
-        self._members: set[str] = set()
+        self._definitions: dict[str, Name] = {}
+        self._members: dict[str, Name] = {}
 
     def start(self, children: list[EntityNode | RuleNode | Token]) -> tuple[EntityNode | RuleNode, ...]:
         return tuple(child for child in children if not isinstance(child, Token))
@@ -116,15 +124,17 @@ class _TreeBuilder(Transformer[Token, object]):
     def statement(self, children: list[Member]) -> Member:
         return children[0]
 
-    def entity(self, children: list[_Head | Member | Token]) -> EntityNode:
-        head, *members, closing = children
-        (keyword, name), end = cast("_Head", head), cast("Token", closing)
-        return EntityNode(name, tuple(cast("list[Member]", members)), TextSpan(keyword.start, _span(end).end))
+    def entity(self, children: list[EntityNode | Member | Token]) -> EntityNode:
+        head, members, closing = cast("EntityNode", children[0]), children[1:-1], cast("Token", children[-1])
+        span = TextSpan(head.span.start, _span(closing).end)
+        return replace(head, members=tuple(cast("list[Member]", members)), span=span)
 
-    def entity_head(self, children: list[Token]) -> _Head:
-        head = self._definition_head(children)
-        self._entity, self._members = head[1].text, set()
-        return head
+    def entity_head(self, children: list[Token]) -> EntityNode:
+        keyword, name, brace = children
+        if not (is_extension := keyword.value == "extend"):
+            self._definition_head(children)
+        self._entity, self._members = name.value, {}
+        return EntityNode(_name(name), (), _span(keyword), _span(brace).end, is_extension)
 
     def rule_head(self, children: list[Token]) -> _Head:
         return self._definition_head(children)
@@ -196,22 +206,17 @@ class _TreeBuilder(Transformer[Token, object]):
         return RuleNode(name, tuple(parameters), _stripped(body), span)
 
     def _definition_head(self, children: list[Token]) -> _Head:
-        name = _name(children[1])
-        if name.text in self._definitions:
-            raise self._duplicate(name, name.text)
-        self._definitions.add(name.text)
-        return _span(children[0]), name
+        return self._head(children, self._definitions, "")
 
     def _member_head(self, children: list[Token]) -> _Head:
-        name = _name(children[1])
-        if name.text in self._members:
-            raise self._duplicate(name, f"{self._entity}#{name.text}")
-        self._members.add(name.text)
-        return _span(children[0]), name
+        return self._head(children, self._members, f"{self._entity}#")
 
-    def _duplicate(self, name: Name, label: str) -> InvalidSchema:
-        hint = f"{name.text!r} is declared above; a name is declared once"
-        return self._fault(name.span.start, f"duplication found for {label}", hint)
+    def _head(self, children: list[Token], declared: dict[str, Name], prefix: str) -> _Head:
+        name = _name(children[1])
+        if (first := declared.setdefault(name.text, name)) is not name:
+            hint = f"{name.text!r} is declared above, in line {self._source.position(first.span.start)[0]}"
+            raise self._fault(name.span.start, f"duplication found for {prefix}{name.text}", hint)
+        return _span(children[0]), name
 
     def _fault(self, offset: int, message: str, hint: str) -> InvalidSchema:
         return self._source.fault(offset, message, code=ErrorCode.SCHEMA_PARSE, hint=hint)

@@ -52,10 +52,10 @@ def shown_text(stored: str) -> str:
 
 
 def source_lines(schema: SchemaNode) -> dict[tuple[str, str], SourceLine]:
-    """Where each member stands in ``readable_text``, by entity type and name. Rules have the type ""."""
+    """Where each member stands in ``readable_text``, by entity type and name. Entities and rules have the type ""."""
     is_generated, source = _is_generated(schema), schema.source
 
-    def line_of(node: Member | RuleNode) -> SourceLine:
+    def line_of(node: Member | EntityNode | RuleNode) -> SourceLine:
         definition = ""
         if isinstance(node, RuleNode):
             definition = _on_one_line(node.body.text)
@@ -64,7 +64,7 @@ def source_lines(schema: SchemaNode) -> dict[tuple[str, str], SourceLine]:
         return SourceLine(source.position(node.span.start)[0], definition)
 
     members = {(entity.name.text, one.name.text): line_of(one) for entity in schema.entities for one in entity.members}
-    return members | {("", rule.name.text): line_of(rule) for rule in schema.rules}
+    return members | {("", one.name.text): line_of(one) for one in schema.definitions}
 
 
 def print_schema(schema: SchemaNode) -> str:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from ringward.schema.cel_tree import Node, context_paths, declared_parameters
+from ringward.schema.cel_tree import Node, context_paths, declared_parameters, keys_beside_data
 from ringward.schema.time_zones import INVALID_TIME_ZONE, invalid_time_zone
 
 MISSING_CONTEXT = "context.data has no key"
@@ -31,6 +31,8 @@ def failure_reason(message: str, tree: Node, data: Mapping[str, Any], *, reads_a
     if message == INVALID_TIME_ZONE:
         return invalid_time_zone(tree, {"context": {"data": data}})
     if message.startswith(_MISSING_KEY):
+        if keys := keys_beside_data(tree):
+            return f"{_MISSING_KEY}: {beside_data(keys[0])}"
         maybe_stored = {name for name in declared_parameters(tree) if not message.endswith(f'"{name}"')}
         if missing := sorted(set(_missing_paths(tree, data)) - maybe_stored):
             return f"{MISSING_CONTEXT} {', '.join(map(repr, missing))}"
@@ -38,6 +40,12 @@ def failure_reason(message: str, tree: Node, data: Mapping[str, Any], *, reads_a
         return message
     found = _WITHOUT_OPERANDS.match(message)
     return found[0] if found else "the details are omitted, as they may quote an attribute"
+
+
+def beside_data(key: str) -> str:
+    """Return what is wrong with ``context.key``."""
+    access = f".{key}" if key.isidentifier() else f"[{key!r}]"
+    return f"context{access} never exists, since a request's values are in context.data; write context.data{access}"
 
 
 def _missing_paths(tree: Node, data: Mapping[str, Any]) -> Iterator[str]:

@@ -15,7 +15,7 @@ from lark.common import LexerConf
 from lark.lexer import Lexer
 
 from ringward.model.errors import ErrorCode
-from ringward.schema.source import SchemaText
+from ringward.schema.source import SchemaText, TextSpan
 
 MAX_NESTING = 250
 """How deep parentheses, and the tree of an expression, may nest. The engine and clients walk these trees."""
@@ -88,14 +88,14 @@ BODY_PIECE = re.compile(
 
 
 class TokenLexer(Lexer):
-    """What the grammar reads from; lark makes one per parser and hands it the Source."""
+    """What the grammar reads from; lark makes one per parser and hands it the tokens."""
 
     def __init__(self, _conf: LexerConf) -> None:
         pass
 
-    def lex(self, data: SchemaText) -> Iterator[Token]:  # type: ignore[override]  # lark leaves the input's type open
-        """The tokens in order, up to the end of the text. Raises InvalidSchema where parentheses nest too deep."""
-        return tokenise(data)
+    def lex(self, data: Iterator[Token]) -> Iterator[Token]:  # type: ignore[override]  # lark leaves its type open
+        """The tokens as they are."""
+        return data
 
 
 def tokenise(source: SchemaText) -> Iterator[Token]:
@@ -133,6 +133,29 @@ def tokenise(source: SchemaText) -> Iterator[Token]:
             end = _end_of_body(source, position)
             yield Token("BODY", text[position:end], position, end_pos=end)
             position = end
+
+
+def with_extensions(tokens: Iterator[Token]) -> Iterator[Token]:
+    """The tokens, with one ENTITY of the value ``extend`` for each ``extend entity``. Elsewhere that word is a name."""
+    held = None
+    for token in tokens:
+        if held and token.type == "ENTITY":
+            yield Token("ENTITY", held.value, held.start_pos, end_pos=token.end_pos)
+            held = None
+            continue
+        if held:
+            yield held
+        if not (held := token if (token.type, token.value) == ("IDENT", "extend") else None):
+            yield token
+    if held:
+        yield held
+
+
+def comments_in(source: SchemaText, span: TextSpan) -> Iterator[TextSpan]:
+    """The comments in a span that has no rule body."""
+    for found in _TOKEN.finditer(source.text, *span):
+        if found.lastgroup == "blank" and found.group().startswith("/"):
+            yield TextSpan(*found.span())
 
 
 def without_block_comments(body: str) -> str:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Set
 
 from ringward.model.check import Context
 from ringward.model.identifiers import MAX_NAME_LENGTH
 from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.schema.cel_tree import keys_beside_data, tree_of
 from ringward.schema.compiled import (
     Arrow,
     CompiledSchema,
@@ -20,14 +22,23 @@ from ringward.schema.compiled import (
     leaves_of,
 )
 from ringward.schema.components import components
+from ringward.schema.rule_errors import beside_data
 
 _MAX_QUOTED = 200
 
+_Warnings = Iterator[tuple[tuple[str, str], str]]
+"""Texts, each with a key of ``CompiledSchema.lines``."""
+
 
 def schema_warnings(schema: CompiledSchema) -> Iterator[str]:
-    """Warnings about paths that allow anybody, and about names that requests cannot use."""
-    yield from _open_path_warnings(schema)
-    yield from _long_name_warnings(schema)
+    """The texts of ``warnings_by_line``."""
+    return (text for _, text in warnings_by_line(schema))
+
+
+def warnings_by_line(schema: CompiledSchema) -> Iterator[tuple[int, str]]:
+    """Each warning, with the line of the definition that it is about."""
+    for find in (_open_path_warnings, _precedence_warnings, _context_key_warnings, _long_name_warnings):
+        yield from ((schema.lines[key].number, text) for key, text in find(schema))
 
 
 def new_wildcard_warning(example: str, subject_type: str) -> str:
@@ -62,18 +73,56 @@ def context_warnings(schema: CompiledSchema, context: Context) -> Iterator[str]:
             yield f"a contextual attribute is ignored: the schema has no attribute {item.entity_type}${item.name}"
 
 
-def _long_name_warnings(schema: CompiledSchema) -> Iterator[str]:
+def _precedence_warnings(schema: CompiledSchema) -> _Warnings:
+    for (entity, name), line in schema.lines.items():
+        if entity and (read := _grouped(line.definition)) != line.definition:
+            text = (
+                f"{entity}#{name}: operators apply from left to right, so this means `{read[:_MAX_QUOTED]}`, "
+                "although `and` binds more tightly in most languages. Add the parentheses that you mean"
+            )
+            yield (entity, name), text
+
+
+def _grouped(expression: str) -> str:
+    """The expression with parentheses around each bare ``or`` that is followed by ``and``."""
+    parts = re.split(r"([()]|\b(?:or|and)\b)", expression)
+    starts, has_or = [0], [False]
+    for number, part in enumerate(parts):
+        if part == "(":
+            starts.append(number + 1)
+            has_or.append(False)
+        elif part == ")":
+            del starts[-1], has_or[-1]
+        elif part == "or":
+            has_or[-1] = True
+        elif part == "and" and has_or[-1]:
+            parts[starts[-1]] = "(" + parts[starts[-1]].lstrip()
+            parts[number - 1] = parts[number - 1].rstrip() + ") "
+            has_or[-1] = False
+    return "".join(parts)
+
+
+def _context_key_warnings(schema: CompiledSchema) -> _Warnings:
+    for name, rule in schema.rules.items():
+        for key in keys_beside_data(tree_of(rule.checked_expr)):
+            yield ("", name), f"rule {name}: {beside_data(key)}"
+
+
+def _long_name_warnings(schema: CompiledSchema) -> _Warnings:
     for entity in schema.entities.values():
         members = (*entity.relations, *entity.attributes, *entity.permissions)
         for path in ((entity.name,), *((entity.name, member) for member in members)):
             if len(path[-1]) > MAX_NAME_LENGTH:
                 yield (
-                    f"{'#'.join(name[:_MAX_QUOTED] for name in path)}: the name has {len(path[-1])} characters, "
-                    f"but requests can use only names of up to {MAX_NAME_LENGTH}; shorten it"
+                    (entity.name if path[1:] else "", path[-1]),
+                    (
+                        f"{'#'.join(name[:_MAX_QUOTED] for name in path)}: the name has {len(path[-1])} characters, "
+                        f"but requests can use only names of up to {MAX_NAME_LENGTH}; shorten it"
+                    ),
                 )
 
 
-def _open_path_warnings(schema: CompiledSchema) -> Iterator[str]:
+def _open_path_warnings(schema: CompiledSchema) -> _Warnings:
     """A warning for each path such as ``viewer.is_admin`` that tests a viewer's attribute and then allows anybody.
 
     The same path to a container, ``folder.is_public``, is intended. So only types that are used as subjects count.
@@ -85,9 +134,12 @@ def _open_path_warnings(schema: CompiledSchema) -> Iterator[str]:
                 ends = dict.fromkeys(target.type for target in entity.relations[arrow.relation])
                 for kind in (end for end in ends if arrow.name in open_members.get(end, ())):
                     yield (
-                        f"{entity.name}#{name}: {arrow.relation}.{arrow.name} allows any subject, strangers too, once "
-                        f"{arrow.name} holds for one {arrow.relation}, since {kind}#{arrow.name} does not depend on "
-                        f"who asks. To test the subject, write `{arrow.relation} and @{kind}.{arrow.name}`"
+                        (entity.name, name),
+                        (
+                            f"{entity.name}#{name}: {arrow.relation}.{arrow.name} allows any subject, strangers too, once "
+                            f"{arrow.name} holds for one {arrow.relation}, since {kind}#{arrow.name} does not depend on "
+                            f"who asks. To test the subject, write `{arrow.relation} and @{kind}.{arrow.name}`"
+                        ),
                     )
 
 

@@ -8,6 +8,7 @@ from functools import partial
 from itertools import chain
 from pathlib import Path
 
+from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.data_text import DataItem
 from ringward.text.documents import SourceDocument, UnusableFile
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
@@ -87,7 +88,14 @@ class ScenarioFile(FileReader):
     """The schema and data of a validation file, as a Source; a position is the number of an item."""
 
     def __init__(self, document: SourceDocument, context: ReadContext) -> None:
-        self._file = read_validation_file(document)
+        try:
+            self._file = read_validation_file(document)
+            if self._file.composed and not self._file.composed.is_verbatim:
+                self._file.composed.compile()  # later, an error would name a line of the composed text
+        except InvalidSchema as error:
+            raise UnusableFile(f"{error.file}: the schema is not valid\n{error.explain()}") from error
+        except LimitExceeded as error:
+            raise UnusableFile(f"{document.place}: {error}") from error
         for warning in self._file.warnings:
             context.warnings.add(warning)
         self._context = context

@@ -18,7 +18,7 @@ def admit_data(file: ValidationFile) -> CompiledSchema:
 
     Raises UnusableFile with a line for each that it does not, InvalidSchema for a faulty schema.
     """
-    schema = compile_schema(file.schema)
+    schema = file.composed.compile() if file.composed else compile_schema(file.schema)
     problems = []
     for relationship, _ in file.relationships:
         try:
@@ -37,7 +37,7 @@ def admit_data(file: ValidationFile) -> CompiledSchema:
 
 def traps_in(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
     """Warnings about the schema, about subjects of unknown types, and about each ``*`` that is a plain id."""
-    yield from schema_warnings(schema)
+    yield from map(str, file.composed.warnings(schema)) if file.composed else schema_warnings(schema)
     cases = [case for scenario in file.scenarios for case in scenario.cases]
     subjects = (case.subject_reference if isinstance(case, SubjectFilterCase) else case.subject for case in cases)
     for kind in sorted({subject.type for subject in subjects} - schema.entities.keys()):

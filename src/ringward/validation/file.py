@@ -22,6 +22,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.node_access.change_request import PatternChange
+from ringward.schema.composition import ComposedSchema
 
 
 class SubjectReference(NamedTuple):
@@ -134,6 +135,7 @@ class ValidationFile:
     """A whole file; the schema is its text, wherever that was kept.
 
     places: where each relationship and attribute stands first, as ``file:line``. warnings: what was passed over.
+    composed: the files that the schema is from.
     """
 
     schema: str
@@ -142,3 +144,4 @@ class ValidationFile:
     scenarios: tuple[Scenario, ...]
     places: Mapping[RelationTuple | Attribute, str] = field(default_factory=dict, compare=False)
     warnings: tuple[str, ...] = ()
+    composed: ComposedSchema | None = field(default=None, compare=False)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from typing import TypeVar
 
 from ringward.model.attributes import Attribute, list_warning
@@ -15,9 +16,10 @@ from ringward.model.periods import ALWAYS, Period, Relationship, parse_relations
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem, DataPattern, parse_stored
-from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, read_beside, read_document
+from ringward.schema.composition import ComposedSchema, SchemaFile
+from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, place_beside
 from ringward.text.field_reader import Field, FieldReader
-from ringward.text.located_yaml import Plain, YamlMap, YamlNode, YamlScalar, plain, read_yaml
+from ringward.text.located_yaml import Plain, YamlList, YamlMap, YamlNode, YamlScalar, plain, read_yaml
 from ringward.validation.file import (
     Case,
     ChangeCase,
@@ -31,6 +33,7 @@ from ringward.validation.file import (
     SubjectReference,
     ValidationFile,
 )
+from ringward.validation.schema_files import read_schema_files
 
 DEFAULT_DEPTH = 100
 LEAST_DEPTH = 3
@@ -39,7 +42,8 @@ _MAX_DEPTH = 1 << 30  # fits into a request, and no check gets that deep
 _SECTIONS = ("tenant_id", "schema", "relationships", "attributes", "scenarios")  # the tenant changes nothing here
 
 _KEY = re.compile(rf"^(?:{'|'.join(_SECTIONS)})[ \t]*:", re.MULTILINE)  # of a validation file; no schema has one
-_DEFINITION = re.compile(r"^[ \t]*(?:entity|rule)[ \t]+\w+[ \t]*[({]", re.MULTILINE)
+_BLOCK = re.compile(r"^schema[ \t]*:[ \t]*\|", re.MULTILINE)
+_DEFINITION = re.compile(r"^[ \t]*(?:extend[ \t]+)?(?:entity|rule)[ \t]+\w+[ \t]*[({]", re.MULTILINE)
 
 T = TypeVar("T")
 D = TypeVar("D", RelationTuple, Relationship, Attribute)
@@ -48,7 +52,7 @@ D = TypeVar("D", RelationTuple, Relationship, Attribute)
 def read_validation_file(document: SourceDocument, *, is_self_contained: bool = False) -> ValidationFile:
     """The file a document holds. Raises UnusableFile with everything that is wrong with it, each with its line.
 
-    is_self_contained: the schema is never taken for a path or an address.
+    is_self_contained: the schema is never taken for a path or an address. Also raises as ``ComposedSchema``.
     """
     if _DEFINITION.search(document.text) and not _KEY.search(document.text):
         place = document.place
@@ -56,8 +60,9 @@ def read_validation_file(document: SourceDocument, *, is_self_contained: bool = 
     return _ValidationFileReader(document, is_self_contained=is_self_contained).read(_parse(document))
 
 
-def schema_of(document: SourceDocument) -> str:
-    """The schema text in a validation file or in a file that is nothing but schema. Raises UnusableFile."""
+def schema_of(document: SourceDocument) -> list[SchemaFile]:
+    """The schema of a validation file, or of a file that is nothing but schema. Raises UnusableFile."""
+    itself = [SchemaFile(document.place, document.text)]
     is_yaml = _KEY.search(document.text) is not None or (
         document.place.lower().endswith((".yaml", ".yml")) and not _DEFINITION.search(document.text)
     )
@@ -66,13 +71,13 @@ def schema_of(document: SourceDocument) -> str:
     except UnusableFile:
         if is_yaml:
             raise
-        return document.text
+        return itself
     if not (isinstance(root, YamlMap) and "schema" in root.entries):
         if is_yaml:
             raise UnusableFile(f"{document.place}: schema is missing")
-        return document.text
+        return itself
     fields = FieldReader(document.place)
-    schema = _resolve_schema(document, fields.text(Field("schema", root.entries["schema"])))
+    schema = _resolve_schema(document, fields, Field("schema", root.entries["schema"]))
     if fields.problems:
         raise UnusableFile(*fields.problems)
     return schema
@@ -85,12 +90,18 @@ def _parse(document: SourceDocument) -> YamlNode:
         raise UnusableFile(str(error)) from error
 
 
-def _resolve_schema(document: SourceDocument, text: str) -> str:
-    """The schema itself, if it is not rather the address or path of one."""
-    if is_web_address(text.strip()):
-        return read_document(text.strip()).text
-    looks_like_a_path = text.strip() and "\n" not in text.strip() and "{" not in text
-    return read_beside(document, text.strip()).text if looks_like_a_path else text
+def _resolve_schema(document: SourceDocument, fields: FieldReader, field: Field) -> list[SchemaFile]:
+    """The schema itself, or the files that its path, address, or list of these names."""
+    if isinstance(field.node, YamlList) and field.node.items:
+        names = [fields.text(item).strip() for item in fields.items(field)]
+    else:
+        names = [(text := fields.text(field)).strip()]
+        if not is_web_address(names[0]) and (not names[0] or "\n" in names[0] or "{" in text):
+            is_block = _BLOCK.search(document.text)  # other styles may fold lines
+            return [SchemaFile(document.place, text, field.node.line + 1 if is_block else None)]
+    if not all(names):
+        raise UnusableFile(f"{document.place}: each item of the list must be a path")
+    return read_schema_files(name if is_web_address(name) else place_beside(document, name) for name in names)
 
 
 class _ValidationFileReader:
@@ -103,8 +114,9 @@ class _ValidationFileReader:
 
     def read(self, root: YamlNode) -> ValidationFile:
         sections = self._fields.section(Field("", root), _SECTIONS)
+        schema = self._schema(Field("", root), sections.get("schema"))
         file = ValidationFile(
-            schema=self._schema(Field("", root), sections.get("schema")),
+            schema="",
             relationships=self._parsed_items(sections.get("relationships"), self._timed_relationship),
             attributes=self._parsed_items(sections.get("attributes"), _parse_attribute),
             scenarios=tuple(self._scenario(field) for field in self._fields.items(sections.get("scenarios"))),
@@ -113,18 +125,20 @@ class _ValidationFileReader:
         )
         if self._fields.problems:
             raise UnusableFile(*self._fields.problems)
-        return file
+        composed = ComposedSchema(schema)
+        return replace(file, schema=composed.text, composed=composed)
 
-    def _schema(self, root: Field, field: Field | None) -> str:
+    def _schema(self, root: Field, field: Field | None) -> list[SchemaFile]:
         if field is None:
             self._fields.complain(root, "schema is missing")
-            return ""
-        text = self._fields.text(field)
+            return []
+        if self._is_self_contained:
+            return [SchemaFile(self._document.place, self._fields.text(field), None)]
         try:
-            return text if self._is_self_contained else _resolve_schema(self._document, text)
+            return _resolve_schema(self._document, self._fields, field)
         except UnusableFile as error:
             self._fields.complain(field, str(error))
-            return ""
+            return []
 
     def _parsed_items(self, field: Field | None, parse: Callable[[str], D]) -> tuple[D, ...]:
         values = []

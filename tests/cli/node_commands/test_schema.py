@@ -83,7 +83,7 @@ def test_a_comment_stays_a_comment_in_a_validation_file(ringward: Run, tmp_path:
     text, file = f'\n  // "\\ 😀{character}entity hidden {{}}\n{COMMENTED}', tmp_path / "export.yaml"
     ringward("schema", "write", "-", stdin=text)
     ringward("export", str(file))
-    assert schema_of(read_document(str(file))) == text
+    assert schema_of(read_document(str(file)))[0].text == text
     assert "\x1b" not in ringward("schema", "read").output
 
 

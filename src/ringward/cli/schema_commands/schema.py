@@ -10,7 +10,6 @@ import click
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.api.rest.json_form import to_object
-from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
@@ -21,7 +20,7 @@ from ringward.cli.schema_commands.impact import (
     print_impacts,
     read_impacts,
 )
-from ringward.cli.schema_commands.sources import compiled_in, schema_text_in
+from ringward.cli.schema_commands.sources import compiled_in, schema_argument, schema_in
 from ringward.cli.schema_commands.types import types
 from ringward.cli.terminal import give_up, say, warn
 from ringward.model.errors import InvalidSchema, LimitExceeded
@@ -33,9 +32,9 @@ from ringward.node_access.schema_diff import SchemaChange, changes_between
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.composition import ComposedSchema
 from ringward.schema.parser import parse_schema
 from ringward.schema.printer import print_schema, shown_text
-from ringward.schema.warnings import schema_warnings
 from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
 from ringward.transfer.orphans import find_orphans, find_revived
 
@@ -57,7 +56,7 @@ def schema() -> None:
 
 
 @schema.command(cls=ClientCommand, writes=True, short_help="Store a schema as the new latest version.")
-@click.argument("source", type=DOCUMENT_PATH, metavar="FILE|URL")
+@schema_argument
 @click.option("--dry-run", is_flag=True, help="Store nothing; print what `schema diff` prints.")
 @click.option(
     "--fail-on-orphans", is_flag=True, help="Store nothing, and exit with 1, if stored data would stop counting."
@@ -69,7 +68,7 @@ def schema() -> None:
 @output_option
 def write(
     node: NodeClient,
-    source: str,
+    sources: Sequence[str],
     *,
     dry_run: bool,
     fail_on_orphans: bool,
@@ -82,10 +81,11 @@ def write(
     `-` is standard input. Stored data that the new version does not admit stays where it is and counts for nothing,
     until a later version admits it again. Warnings name both. With a --fail-on option that applies, nothing is stored.
     """
-    text, options = schema_text_in(source, translates=dry_run), ImpactOptions(**more)
-    compiled = _compile_and_warn(node, text)
+    composed = schema_in(sources, translates=dry_run)
+    text, options = composed.text, ImpactOptions(**more)
+    compiled = _compile_and_warn(node, composed)
     if dry_run:
-        _compare(node, source, text, compiled, version="", output=output, options=options)
+        _compare(node, composed, compiled, version="", output=output, options=options)
         return
     latest = read_latest_version(node) if skip_unchanged else None
     if latest and compiled and _is_unchanged(latest.text, compiled.text):
@@ -136,11 +136,11 @@ def list_versions(node: NodeClient, output: str) -> None:
 
 
 @schema.command(cls=ClientCommand, short_help="Show what a new version would change, and who gains or loses access.")
-@click.argument("source", type=DOCUMENT_PATH, metavar="FILE|URL")
+@schema_argument
 @click.option("--version", default="", metavar="VERSION", help="The stored version to compare with; else the latest.")
 @impact_options
 @output_option
-def diff(node: NodeClient, source: str, version: str, output: str, **more: Any) -> None:
+def diff(node: NodeClient, sources: Sequence[str], version: str, output: str, **more: Any) -> None:
     """Compare the schema in a file with the tenant's: statements, rows that stop or start counting, and access.
 
     Who gains and who loses access is found over all stored data, and needs the role insight. A store or model
@@ -149,9 +149,9 @@ def diff(node: NodeClient, source: str, version: str, output: str, **more: Any) 
     Exit code: 0 all stored data fits, 1 some would be orphaned, 2 the schema is not valid or the node does not answer,
     3 a --fail-on option applies.
     """
-    text = schema_text_in(source)
-    compiled = _compile_and_warn(node, text)
-    _compare(node, source, text, compiled, version=version, output=output, options=ImpactOptions(**more))
+    composed = schema_in(sources)
+    compiled = _compile_and_warn(node, composed)
+    _compare(node, composed, compiled, version=version, output=output, options=ImpactOptions(**more))
 
 
 def _is_unchanged(stored: str, text: str) -> bool:
@@ -159,12 +159,12 @@ def _is_unchanged(stored: str, text: str) -> bool:
     return stored.strip() == text.strip() or stored == print_schema(parse_schema(text))
 
 
-def _compile_and_warn(node: NodeClient, text: str) -> CompiledSchema | None:
+def _compile_and_warn(node: NodeClient, composed: ComposedSchema) -> CompiledSchema | None:
     try:
-        compiled = compile_schema(text)
+        compiled = composed.compile() if composed.is_verbatim else compiled_in(composed)
     except (InvalidSchema, LimitExceeded):
         return None  # the command reports it
-    for warning in chain(schema_warnings(compiled), stored_warnings(node, compiled)):
+    for warning in chain(map(str, composed.warnings(compiled)), stored_warnings(node, compiled)):
         warn(warning)
     return compiled
 
@@ -197,8 +197,7 @@ def _report_revived(node: NodeClient, stored: CompiledSchema, compiled: Compiled
 
 def _compare(
     node: NodeClient,
-    source: str,
-    text: str,
+    composed: ComposedSchema,
     draft: CompiledSchema | None,
     *,
     version: str,
@@ -207,7 +206,7 @@ def _compare(
 ) -> None:
     """Print the differences from a stored version, and end the command with the exit code of ``diff``."""
     before = read_schema(node, version)
-    draft = compiled_in(source, text, draft)
+    text, draft = composed.text, compiled_in(composed, draft)
     changes = changes_between(before, schema_to_proto(draft))
     is_first = not before.entity_definitions
     stored = draft if is_first else compile_schema(read_text(node, version))

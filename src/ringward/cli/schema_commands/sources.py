@@ -2,41 +2,68 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+
+import click
 
 from ringward.api.convert_schema import schema_to_proto
+from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED
 from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.compiler import compile_schema
-from ringward.schema.parser import parse_schema
+from ringward.schema.composition import ComposedSchema, SchemaFile
 from ringward.text.documents import UnusableFile, read_document
+from ringward.text.escapes import one_line
 from ringward.transfer.store_validation import translated_schema
 from ringward.validation.reader import schema_of
+from ringward.validation.schema_files import is_folder, read_schema_files
+
+schema_argument = click.argument("sources", type=DOCUMENT_PATH, nargs=-1, required=True, metavar="FILE|FOLDER|URL...")
 
 
-def schema_text_in(source: str, *, translates: bool = True) -> str:
-    """The schema in a file, validation file or another system's store, as text. Ends the command if there is none."""
-    try:
-        document = read_document(source)
+def schema_in(sources: Sequence[str], *, translates: bool = True, code: int = FAILED) -> ComposedSchema:
+    """The schema in files and folders, a validation file or another system's store.
+
+    Ends the command with the exit code if there is none, or if its files cannot be composed.
+    """
+    with _reported(sources[0], code):
+        if len(sources) > 1 or is_folder(sources[0]):
+            return ComposedSchema(read_schema_files(sources))
+        document = read_document(sources[0])
         with suppress(UnusableFile, InvalidSchema, LimitExceeded):  # ours first: its comments may quote another's model
-            parse_schema(text := schema_of(document))
-            return text
+            composed = ComposedSchema(schema_of(document))
+            if all(file.tree for file in composed.files):
+                return composed
         translated = translated_schema(document, warn)
         if translated and not translates:
-            give_up(f"{source} has a model of SpiceDB or OpenFGA; use `ringward import --schema write`", code=FAILED)
-        return translated or schema_of(document)
-    except UnusableFile as error:
-        give_up(*error.problems, code=FAILED)
+            raise UnusableFile(f"{sources[0]} has a model of SpiceDB or OpenFGA; use `ringward import --schema write`")
+        return ComposedSchema([SchemaFile(document.place, translated, None)] if translated else schema_of(document))
 
 
-def compiled_in(source: str, text: str, compiled: CompiledSchema | None = None) -> CompiledSchema:
-    """Compile the text from a file. Ends the command if a node would refuse it."""
+def compiled_in(
+    schema: ComposedSchema, compiled: CompiledSchema | None = None, *, code: int = FAILED
+) -> CompiledSchema:
+    """Compile a schema, unless that is done. Ends the command with the exit code if a node would refuse it."""
+    with _reported(schema.files[0].name if len(schema.files) == 1 else f"{len(schema.files)} files", code):
+        schema_to_proto(compiled := compiled or schema.compile())
+    return compiled
+
+
+def schema_problem(error: InvalidSchema, source: str = "") -> str:
+    """The lines that report an error. source: named if the error does not know its file."""
+    place = error.place and f"\n  at {one_line(error.place)}"
+    return f"{one_line(error.file or source)}: the schema is not valid\n{error.explain()}{place}"
+
+
+@contextmanager
+def _reported(source: str, code: int) -> Iterator[None]:
     try:
-        schema_to_proto(compiled := compiled or compile_schema(text))
+        yield
+    except UnusableFile as error:
+        give_up(*error.problems, code=code)
     except InvalidSchema as error:
-        give_up(f"{source}: the schema is not valid\n{error.explain()}", code=FAILED)
+        give_up(schema_problem(error, source), code=code)
     except LimitExceeded as error:
         give_up(f"{source}: {error}", code=FAILED)
-    return compiled

@@ -8,7 +8,7 @@ import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED
-from ringward.cli.schema_commands.sources import compiled_in, schema_text_in
+from ringward.cli.schema_commands.sources import compiled_in, schema_argument, schema_in
 from ringward.cli.terminal import give_up
 from ringward.model.errors import InvalidRequest
 from ringward.schema.codegen import NOTICE, go, python, typescript
@@ -24,12 +24,12 @@ Examples:
 
 
 @click.command(epilog=_EPILOG, short_help="Write the types of a schema for a client.")
-@click.argument("source", type=DOCUMENT_PATH, metavar="FILE|URL")
+@schema_argument
 @click.option("--language", type=click.Choice(["typescript", "go", "python"]), required=True, help="Of the client.")
 @click.option("--output", "-o", type=DOCUMENT_PATH, default="-", help="The file to write; else standard output.")
 @click.option("--package", metavar="NAME", help="For Go: the name of the package; else schema.")
 @click.option("--check", is_flag=True, help="Write nothing; exit with 1 if the file is missing or out of date.")
-def types(source: str, *, language: str, output: str, package: str | None, check: bool) -> None:
+def types(sources: tuple[str, ...], *, language: str, output: str, package: str | None, check: bool) -> None:
     """Write the entity types, relations, permissions and attributes of a schema as code. This needs no node.
 
     With that code, a mistyped permission is an error of the compiler or the type checker. A file that this command did
@@ -41,7 +41,7 @@ def types(source: str, *, language: str, output: str, package: str | None, check
         raise click.UsageError("--check needs --output, the file to compare")
     if package is not None and language != "go":
         raise click.UsageError("--package is for --language go")
-    schema = compiled_in(source, schema_text_in(source))
+    schema = compiled_in(schema_in(sources))
     try:
         if language == "go":
             code = go.render(schema, package=package or "schema")

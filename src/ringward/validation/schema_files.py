@@ -1,0 +1,47 @@
+"""Finds and reads the ``.perm`` files of a schema."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterable, Iterator
+
+from ringward.schema.composition import SchemaFile
+from ringward.text.documents import STANDARD_INPUT, UnusableFile, read_document
+
+
+def read_schema_files(sources: Iterable[str]) -> list[SchemaFile]:
+    """Read the files of ``schema_paths``. Raises UnusableFile."""
+    return [SchemaFile(each.place, each.text) for each in map(read_document, schema_paths(sources))]
+
+
+def schema_paths(sources: Iterable[str]) -> list[str]:
+    """Return the sources, with the ``.perm`` files below each folder in its place, and each file once.
+
+    Hidden files and folders are left out, such as editors' copies and the versions in a mounted ConfigMap. Raises
+    UnusableFile for a folder that has no such file or cannot be read completely.
+    """
+    paths: list[str] = []
+    for source in sources:
+        if not (found := list(_files_below(source, set())) if is_folder(source) else [source]):
+            raise UnusableFile(f"{source}: this folder has no .perm file")
+        paths += found
+    return sorted({os.path.realpath(path): path for path in sorted(paths)}.values())
+
+
+def is_folder(source: str) -> bool:
+    """Whether an argument names a folder."""
+    return source != STANDARD_INPUT and os.path.isdir(source)
+
+
+def _files_below(folder: str, visited: set[str]) -> Iterator[str]:
+    visited.add(os.path.realpath(folder))
+    try:
+        for path in sorted(os.path.join(folder, name) for name in os.listdir(folder) if not name.startswith(".")):
+            if not stat.S_ISDIR(os.stat(path).st_mode):  # raises for a broken link, which may be a team's folder
+                if path.lower().endswith(".perm"):
+                    yield path
+            elif os.path.realpath(path) not in visited:
+                yield from _files_below(path, visited)
+    except OSError as error:
+        raise UnusableFile(f"{error.filename}: cannot read: {error.strerror}") from error
