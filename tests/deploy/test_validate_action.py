@@ -202,3 +202,13 @@ def test_action_steps_run_the_scripts_without_interpolating_inputs() -> None:
     steps = action["runs"]["steps"]
     assert [step["run"] for step in steps] == ["$GITHUB_ACTION_PATH/install", "$GITHUB_ACTION_PATH/validate"]
     assert set(action["outputs"]) == {"result", "assertions", "held"}
+
+
+@pytest.mark.extended
+def test_an_error_in_one_of_several_schema_files_is_annotated_there(tmp_path: Path) -> None:
+    for name, text in {"tests/a.yaml": "schema: ../schema", "schema/b.perm": "\nextend entity a {}"}.items():
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).write_text(text, encoding="utf-8")
+    assert validated(tmp_path, "tests/a.yaml").annotations == [
+        "::error file=schema/b.perm,line=2,title=ringward validate::there is no entity a to extend"
+    ]

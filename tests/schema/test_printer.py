@@ -120,7 +120,7 @@ def test_lines_point_into_the_shown_text(text: str) -> None:
     schema = compile_schema(text)
     lines = schema.text.split("\n")
     for (entity, name), line in schema.lines.items():
-        keywords = ("relation", "attribute", "permission") if entity else ("rule",)
+        keywords = ("relation", "attribute", "permission") if entity else ("rule", "entity")
         assert any(f"{keyword} {name}" in lines[line.number - 1] for keyword in keywords)
 
 
@@ -129,7 +129,12 @@ def test_a_definition_is_one_line_without_comments() -> None:
         "entity e {\n  relation a @e\n  action p = (a) or // why\n    a /* x */ not a\n}\n"
         "rule r(s string) {\n  s == 'a  // b' // why\n  || false\n}"
     ).lines
-    assert lines == {("e", "a"): (2, ""), ("e", "p"): (3, "(a) or a not a"), ("", "r"): (6, "s == 'a  // b' || false")}
+    assert lines == {
+        ("", "e"): (1, ""),
+        ("e", "a"): (2, ""),
+        ("e", "p"): (3, "(a) or a not a"),
+        ("", "r"): (6, "s == 'a  // b' || false"),
+    }
 
 
 @given(schemas())

@@ -7,6 +7,7 @@ from typing import cast
 from lark import Token, UnexpectedToken
 
 from ringward.model.errors import ErrorCode, InvalidSchema
+from ringward.schema.foreign_syntax import foreign_hint
 from ringward.schema.source import SchemaText, did_you_mean
 from ringward.schema.tokens import KEYWORDS
 
@@ -45,7 +46,8 @@ def unexpected(source: SchemaText, error: UnexpectedToken) -> InvalidSchema:
     got = _kind(token.type)
     offset = len(source.text) if got == "EOF" else cast("int", token.start_pos)
     wanted = [kind for kind in _MESSAGE_ORDER if kind in {_kind(k) for k in error.accepts}]
-    return source.fault(offset, _message(wanted, got), code=ErrorCode.SCHEMA_PARSE, hint=_hint(token, wanted, got))
+    hint = foreign_hint(source.text, offset, is_top_level="ENTITY" in wanted) or _hint(token, wanted, got)
+    return source.fault(offset, _message(wanted, got), code=ErrorCode.SCHEMA_PARSE, hint=hint)
 
 
 def _kind(terminal: str) -> str:

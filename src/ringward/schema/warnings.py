@@ -113,13 +113,11 @@ def _long_name_warnings(schema: CompiledSchema) -> _Warnings:
         members = (*entity.relations, *entity.attributes, *entity.permissions)
         for path in ((entity.name,), *((entity.name, member) for member in members)):
             if len(path[-1]) > MAX_NAME_LENGTH:
-                yield (
-                    (entity.name if path[1:] else "", path[-1]),
-                    (
-                        f"{'#'.join(name[:_MAX_QUOTED] for name in path)}: the name has {len(path[-1])} characters, "
-                        f"but requests can use only names of up to {MAX_NAME_LENGTH}; shorten it"
-                    ),
+                text = (
+                    f"{'#'.join(name[:_MAX_QUOTED] for name in path)}: the name has {len(path[-1])} characters, "
+                    f"but requests can use only names of up to {MAX_NAME_LENGTH}; shorten it"
                 )
+                yield (entity.name if path[1:] else "", path[-1]), text
 
 
 def _open_path_warnings(schema: CompiledSchema) -> _Warnings:
@@ -133,14 +131,12 @@ def _open_path_warnings(schema: CompiledSchema) -> _Warnings:
             for arrow in dict.fromkeys(leaf for leaf in _granting_leaves(rewrite) if isinstance(leaf, Arrow)):
                 ends = dict.fromkeys(target.type for target in entity.relations[arrow.relation])
                 for kind in (end for end in ends if arrow.name in open_members.get(end, ())):
-                    yield (
-                        (entity.name, name),
-                        (
-                            f"{entity.name}#{name}: {arrow.relation}.{arrow.name} allows any subject, strangers too, once "
-                            f"{arrow.name} holds for one {arrow.relation}, since {kind}#{arrow.name} does not depend on "
-                            f"who asks. To test the subject, write `{arrow.relation} and @{kind}.{arrow.name}`"
-                        ),
+                    text = (
+                        f"{entity.name}#{name}: {arrow.relation}.{arrow.name} allows any subject, strangers too, once "
+                        f"{arrow.name} holds for one {arrow.relation}, since {kind}#{arrow.name} does not depend on "
+                        f"who asks. To test the subject, write `{arrow.relation} and @{kind}.{arrow.name}`"
                     )
+                    yield (entity.name, name), text
 
 
 def _subject_types(schema: CompiledSchema) -> Set[str]:
