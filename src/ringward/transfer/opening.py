@@ -15,6 +15,7 @@ from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import KindOf
 from ringward.transfer.file_source import FileSource
+from ringward.transfer.foreign.spicedb import SPICEDB_START
 from ringward.transfer.foreign.store_file import parse_yaml, store_file_of
 from ringward.transfer.json_file import JsonFile
 from ringward.transfer.reading import FileReader, ReadContext, ReadOptions
@@ -33,7 +34,7 @@ _SCHEMA_START = re.compile(
     r"(?:\s|#[^\n]*|//[^\n]*|/\*.*?\*/)*+"
     r"(?:(?P<model>model(?:\s|#[^\n]*)++schema\s|module[ \t]+[\w-]+\s+(?:type|extend|condition|#)"
     r'|\{.*?"type_?[dD]efinitions"\s*:\s*\[)'
-    r"|(?P<schema>(?:definition|caveat)\s+[\w/]+\s*[{(]|use[ \t]+\w+\s+(?:definition|caveat|use|/)))",
+    rf"|(?P<schema>{SPICEDB_START}))",
     re.DOTALL,
 )
 

@@ -27,6 +27,9 @@ from ringward.transfer.source import RowRules, Source, has_ended
 from ringward.validation.file import ValidationFile
 
 _STORE = re.compile(r"^(?:model|model_file|schemaFile)[ \t]*:|^[ \t]+definition[ \t]+[\w/]+[ \t]*\{", re.MULTILINE)
+_INLINE_COMPOSABLE = re.compile(
+    r"""\A(?>.*?^schema[ \t]*:).*?(?:import\s*\\?["']|partial\s+\w+\s*\{)""", re.MULTILINE | re.DOTALL
+)
 _NATIVE = re.compile(r"^scenarios[ \t]*:", re.MULTILINE)
 
 
@@ -54,7 +57,8 @@ def translated_schema(document: SourceDocument, warn: Callable[[str], None]) -> 
 
 def _root_of(document: SourceDocument) -> YamlNode | None:
     key = "model_file" if Path(document.place).name == "fga.mod" else schema_key(document.text)
-    if not (key or _STORE.search(document.text)) or _NATIVE.search(document.text):
+    may_be_store = key or _STORE.search(document.text) or _INLINE_COMPOSABLE.match(document.text)
+    if not may_be_store or _NATIVE.search(document.text):
         return None
     return store_of_schema(document, key) if key else parse_yaml(document)
 

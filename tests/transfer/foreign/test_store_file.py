@@ -68,3 +68,8 @@ def opened(tmp_path: Path, content: str) -> Source:
     file = tmp_path / "store.yaml"
     file.write_text(content)
     return open_source(str(file), ReadOptions(), lambda *_: None)
+
+
+def test_a_list_of_schema_files_makes_a_validation_file(tmp_path: Path) -> None:
+    (tmp_path / "user.perm").write_text("entity user {}")
+    assert "entity user" in opened(tmp_path, "schema: [user.perm]").schemas()[0]

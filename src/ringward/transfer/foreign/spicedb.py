@@ -1,55 +1,125 @@
 """Translates SpiceDB's schemas.
 
 In that language, unions bind more tightly than intersections and exclusions.
+
+The first pass checks the syntax of each file, and keeps a cursor at each statement. The second translates from these
+cursors, so the members of a partial are read again for each definition that includes it.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, Sequence, Set
+from copy import copy
+
 from ringward.schema.source import with_line_feeds
+from ringward.text.documents import SourceDocument, UnusableFile, read_document
+from ringward.transfer.foreign.conditions import take_condition
+from ringward.transfer.foreign.spicedb_composition import (
+    ImportResolver,
+    Inclusion,
+    Partials,
+    ZedBlock,
+    ZedFile,
+    ZedMember,
+    inclusion_note,
+)
 from ringward.transfer.foreign.tokens import Tokens, tokenize
 from ringward.transfer.foreign.translation import Expression, Operation, Translated, Translation, leaves
 
+SPICEDB_START = (
+    r"""(?:definition|caveat|partial)\s+[\w/]+\s*[{(]|import\s*["']"""
+    r"|use[ \t]+\w+(?:[\s;]+(?:definition|caveat|partial|import|use|/)|/[/*])"
+)
+"""A pattern for the first statement of a schema."""
+
+_WORD = r"""(?:\w|/(?![/*]))+|\.\.\.|"{3}[^"\n]*"{3}|"[^"\n]*"|'[^'\n]*'"""
 _LOOSE = {"&": "and", "-": "not"}
 
 
-def translate_spicedb(text: str, place: str, first_line: int = 1) -> Translated:
-    """Return the schema in our language. Raises UnusableFile for what is not supported, with each line."""
-    tokens = Tokens(tokenize(with_line_feeds(text), first_line, word=r"[\w/]+"), place)
+def translate_spicedb(
+    text: str, place: str, first_line: int = 1, *, read: Callable[[str], SourceDocument] = read_document
+) -> Translated:
+    """Return the schema in our language. Raises UnusableFile for what is not supported, with each file and line.
+
+    read: returns an imported file.
+    """
+    blocks = list(ImportResolver(read, _parse).blocks(_parse(SourceDocument(place, text), first_line)))
+    partials = Partials(blocks)
+    if blocks and all(block.keyword == "partial" for block in blocks):
+        raise UnusableFile(f"{place}: the schema has only partials; use the file that imports it")
     schema = Translation(place)
-    while tokens.next:
-        line = tokens.line
-        match tokens.take("definition", "caveat", "use", "partial", "import"):
-            case "definition":
-                _definition(tokens, schema)
-            case "caveat":
-                if tokens.next == "expiration":
-                    schema.complain(line, "caveat expiration: the name stands for a relationship's end; rename it")
-                schema.take_condition(tokens, "caveat", needs_all_values=False)
-            case "use":
-                tokens.take()
-            case word:
-                schema.complain(line, f"{word} {tokens.take()}: compile the schema into one file first")
-                break
+    for block in blocks:
+        tokens, schema.place = copy(block.start), block.start.place
+        if block.keyword == "definition":
+            _definition(tokens, schema, members=partials.expand(block))
+        elif block.keyword == "caveat":
+            if block.name == "expiration":
+                schema.complain(tokens.line, "caveat expiration: the name stands for a relationship's end; rename it")
+            schema.take_condition(tokens, "caveat", needs_all_values=False)
+    schema.place = place
     return schema.finish(allows_dangling_arrows=True)
 
 
-def _definition(tokens: Tokens, schema: Translation) -> None:
-    line, name = tokens.line, schema.take_type(tokens)
-    schema.begin_type(name, line)
+def _parse(document: SourceDocument, first_line: int = 1) -> ZedFile:
+    """``use import`` and ``use partial`` are optional, as they were in earlier versions of zed."""
+    tokens = Tokens(tokenize(with_line_feeds(document.text), first_line, word=_WORD), document.place)
+    imports, blocks, flags = [], [], set()
+    while tokens.next:
+        keyword = tokens.take("definition", "caveat", "use", "partial", "import")
+        start, name = copy(tokens), tokens.take()
+        match keyword:
+            case "use":
+                flags.add(name)
+            case "import":
+                if len(name) == 1 or name[0] not in "\"'":
+                    raise UnusableFile(f"{start.where}: expected a path in quotes, got {name!r}")
+                imports.append(Inclusion(name.strip(name[0]), start.where))
+            case "caveat":
+                take_condition(tokens, name, needs_all_values=False)
+                blocks.append(ZedBlock(keyword, start))
+            case _:
+                blocks.append(ZedBlock(keyword, start, list(_body(tokens, flags))))
+        tokens.skip(";")
+    return ZedFile(document, imports, blocks)
+
+
+def _body(tokens: Tokens, flags: Set[str]) -> Iterator[ZedMember | Inclusion]:
+    scratch = Translation(tokens.place)  # its problems are found again in the second pass, if the member is used
+    scratch.begin_type("", tokens.line)
     tokens.take("{")
     while not tokens.skip("}"):
-        line = tokens.line
-        kind, member = tokens.take("relation", "permission"), schema.take_member(tokens)
-        schema.begin_member(name, member, line)
-        if kind == "relation":
-            tokens.take(":")
-            schema.relations[name][member] = _targets(tokens, schema)
+        start = copy(tokens)
+        if tokens.skip("..."):
+            yield Inclusion(tokens.take(), start.where)
         else:
-            tokens.take("=")
-            schema.permissions[name][member] = _expression(tokens, schema)
+            _member(tokens, scratch, type_="")
+            words = tokens.taken_since(start)
+            if "self" in flags and "self" in words:  # a file without the flag may define a relation of that name
+                raise UnusableFile(f"{start.where}: 'self' is not supported; store a relationship instead")
+            yield ZedMember(words[1], start, len(" ".join(words)))
         tokens.skip(";")
+
+
+def _definition(tokens: Tokens, schema: Translation, *, members: Sequence[ZedMember]) -> None:
+    line, name = tokens.line, schema.take_type(tokens)
+    schema.begin_type(name, line)
+    for member in members:
+        schema.place = member.start.place
+        _member(copy(member.start), schema, type_=name, note=inclusion_note(member))
     if any("nil" in leaves(each) for each in schema.permissions[name].values()):
         schema.add_empty(name, "nil")
+
+
+def _member(tokens: Tokens, schema: Translation, *, type_: str, note: str = "") -> None:
+    line = tokens.line
+    kind, member = tokens.take("relation", "permission"), schema.take_member(tokens)
+    schema.begin_member(type_, member, line, note=note)
+    if kind == "relation":
+        tokens.take(":")
+        schema.relations[type_][member] = _targets(tokens, schema)
+    else:
+        tokens.take("=")
+        schema.permissions[type_][member] = _expression(tokens, schema)
 
 
 def _targets(tokens: Tokens, schema: Translation) -> list[str]:

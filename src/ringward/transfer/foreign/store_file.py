@@ -7,12 +7,13 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from ringward.model.errors import InvalidRequest
-from ringward.text.documents import SourceDocument, UnusableFile, place_beside, read_beside
+from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, place_beside, read_document
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
+from ringward.text.text_file import TextFile
 from ringward.transfer.condition_cells import parse_limited_item
 from ringward.transfer.foreign.openfga import translate_modules, translate_openfga
-from ringward.transfer.foreign.spicedb import translate_spicedb
+from ringward.transfer.foreign.spicedb import SPICEDB_START, translate_spicedb
 from ringward.transfer.foreign.translation import Translated
 from ringward.transfer.json_file import JsonMapper
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
@@ -20,7 +21,11 @@ from ringward.transfer.source import Rejected, Row, RowItem
 
 OpenFile = Callable[[str], FileReader]
 
-_SPICEDB_SCHEMA = re.compile(r"^\s*(/\*.*\*/\s*)?(definition|caveat|use)\s+[\w/]+", re.MULTILINE)
+_SPICEDB_SCHEMA = re.compile(
+    r"^\s*(/\*.*\*/\s*)?(definition|caveat|use)\s+[\w/]+"
+    rf"|\A(?s:\s|//[^\n]*|/\*.*?\*/)*+(?:{SPICEDB_START})",
+    re.MULTILINE,
+)
 _SPICEDB_KEYS = ("schema", "schemaFile", "relationships", "attributes")
 _OPENFGA_KEYS = ("model", "model_file", "tuples", "tuple_file", "tuple_files")
 _KEYS_WITHOUT_DATA = ("name", "tests", "assertions", "validation", "scenarios")
@@ -48,7 +53,13 @@ class _StoreFile(FileReader):
             if file:
                 self._context.warnings.add(f"{file_key} is not read, because the file has a {key} of its own")
             return SourceDocument(self._document.place, text), node.line + ("\n" in text)
-        return (read_beside(self._document, _text(self._document, file, file_key)), 1) if file else None
+        return (self._read(place_beside(self._document, _text(self._document, file, file_key))), 1) if file else None
+
+    def _read(self, place: str) -> SourceDocument:
+        """Read a file of the schema, and record it, so that an import does not resume after it has changed."""
+        if not is_web_address(place):
+            self._context.files.append(TextFile(place))
+        return read_document(place)
 
     def _reported(self, schema: Translated) -> Sequence[str]:
         """Return the text of a translated schema, and record the names that have changed."""
@@ -71,8 +82,8 @@ class SpiceDbFile(_StoreFile):
         document, line = found
         if re.search(r"^schema:", document.text, re.MULTILINE):  # schemaFile may name another YAML file
             node = _required(document, "schema")
-            return self._reported(translate_spicedb(_text(document, node, "schema"), document.place, node.line + 1))
-        return self._reported(translate_spicedb(document.text, document.place, line))
+            document, line = SourceDocument(document.place, _text(document, node, "schema")), node.line + 1
+        return self._reported(translate_spicedb(document.text, document.place, line, read=self._read))
 
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says."""
@@ -116,7 +127,8 @@ class OpenFgaFile(_StoreFile):
         if not document.place.endswith(".mod"):
             return self._reported(translate_openfga(document.text, document.place, line))
         names = [_text(document, node, "contents") for node in _items(_required(document, "contents"))]
-        return self._reported(translate_modules([read_beside(document, name) for name in names], document.place))
+        modules = [self._read(place_beside(document, name)) for name in names]
+        return self._reported(translate_modules(modules, document.place))
 
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says."""
@@ -153,7 +165,7 @@ def store_file_of(
         return OpenFgaFile(document, root, context, open_file=open_file)
     schema = root.entries.get("schema")
     has_other_schema = isinstance(schema, YamlScalar) and schema.text and not _SPICEDB_SCHEMA.search(schema.text)
-    if has_other_schema or not root.entries.keys() & _SPICEDB_KEYS:
+    if has_other_schema or isinstance(schema, YamlList) or not root.entries.keys() & _SPICEDB_KEYS:
         return None
     return SpiceDbFile(document, root, context, keys=_SPICEDB_KEYS)
 

@@ -14,7 +14,7 @@ _MAX_NESTING = 250  # the parsers are recursive
 
 
 class Tokens:
-    """A cursor over tokens. place: their file."""
+    """A cursor over tokens; a shallow copy moves independently. place: their file."""
 
     def __init__(self, tokens: Iterable[Token], place: str) -> None:
         self.place = place
@@ -36,15 +36,24 @@ class Tokens:
         """The line of the next word or sign; at the end the last."""
         return self._found[min(self._next, len(self._found) - 1)][1] if self._found else 1
 
+    @property
+    def where(self) -> str:
+        """The place of the next word or sign, as ``file:line``."""
+        return f"{self.place}:{self.line}"
+
+    def taken_since(self, earlier: Tokens) -> list[str]:
+        """Return the words and signs from an earlier copy of this cursor up to here."""
+        return [text for text, _ in self._found[earlier._next : self._next]]
+
     def take(self, *expected: str) -> str:
         """Take the next word or sign. Raises UnusableFile if something else is expected, or if there is none."""
         token = self.next
         if not token or (expected and token not in expected):
             wanted = " or ".join(map(repr, expected)) or "more"
-            raise UnusableFile(f"{self.place}:{self.line}: expected {wanted}, got {token or 'the end'!r}")
+            raise UnusableFile(f"{self.where}: expected {wanted}, got {token or 'the end'!r}")
         self._nesting += {"(": 1, ")": -1}.get(token, 0)
         if self._nesting > _MAX_NESTING:
-            raise UnusableFile(f"{self.place}:{self.line}: parentheses nest deeper than {_MAX_NESTING} levels")
+            raise UnusableFile(f"{self.where}: parentheses nest deeper than {_MAX_NESTING} levels")
         self._next += 1
         return token
 

@@ -59,6 +59,7 @@ class _Definition(NamedTuple):
     name: str
     place: str
     mentions: dict[str, str]
+    note: str
 
     def place_of(self, word: str) -> str:
         return self.mentions.get(word, self.place)
@@ -130,15 +131,18 @@ class Translation:
         self.relations.setdefault(name, {})
         self.permissions.setdefault(name, {})
 
-    def begin_member(self, type_: str, name: str, line: int, *, part_of: str = "") -> None:
-        """Record where a name is defined, and report it if it is invalid or taken. part_of: the user's member."""
+    def begin_member(self, type_: str, name: str, line: int, *, part_of: str = "", note: str = "") -> None:
+        """Record where a name is defined, and report it if it is invalid or taken.
+
+        part_of: the user's member. note: ends the messages that depend on the type's other members.
+        """
         if fault := name_fault(name):
             self.complain(line, f"{fault}; rename it, in tuples too")
         if (type_, name) in self._defined:
             self.complain(line, f"{name!r} is already defined at {self._defined[type_, name].place}")
         self._mentions = {}
         self._defined[type_, name] = self._defined.get((type_, part_of)) or _Definition(
-            name, f"{self.place}:{line}", self._mentions
+            name, f"{self.place}:{line}", self._mentions, note
         )
 
     def complain(self, line: int, problem: str) -> None:
@@ -164,7 +168,7 @@ class Translation:
         for type_, relation in [(type_, name) for type_, relations in self.relations.items() for name in relations]:
             self._add_grant_types(type_, relation, stored=stored)
         if self.problems:
-            raise UnusableFile(*self.problems, _ADVICE)
+            raise UnusableFile(*dict.fromkeys(self.problems), _ADVICE)
         lines = [line for type_ in self.relations for line in self._entity(type_)]
         text = "\n".join([*(line for line, _ in lines), *rules])
         try:
@@ -185,10 +189,10 @@ class Translation:
             owners = [re.split("[# ]", target)[0] for target in self.relations[type_].get(relation, ())]
             owners = [owner for owner in owners if owner in self.relations]
             if owners and not any((owner, name) in self._defined for owner in owners):
-                place = self._defined[type_, permission].place_of(name)
+                origin = self._defined[type_, permission]
                 problem = f"no type of {self._original(relation)!r} has {self._original(name)!r}"
                 reports = self._warnings if allows_dangling else self.problems
-                reports.append(f"{place}: {problem}, so this arrow never holds")
+                reports.append(f"{origin.place_of(name)}: {problem}, so this arrow never holds{origin.note}")
             for owner in owners:
                 self.add_empty(owner, name)
 
@@ -247,7 +251,7 @@ class Translation:
         text, origin = lines[error.line - 1]
         word = next(iter(re.findall(r"\w+", text[error.column - 1 :])), "")
         word = word if word in origin.mentions else origin.name
-        return f"{origin.place_of(word)}: {self._original(word)!r}: {problem}"
+        return f"{origin.place_of(word)}: {self._original(word)!r}: {problem}{origin.note}"
 
     def _original(self, local: str) -> str:
         return next((name for (_, each), name in self._originals.items() if each == local), local)
