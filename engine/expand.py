@@ -41,6 +41,10 @@ MOST_NODES = 100_000
 NODES_PER_TURN = 100
 """Nodes added, in a few milliseconds, before other tasks run."""
 
+_ADVICE = (
+    "list who has the permission with LookupSubject (REST: permissions/lookup-subject, or `ringward lookup`),"
+    " and the direct grants with ReadRelationships"
+)
 _COMBINATIONS = {
     Operator.UNION: Combination.UNION,
     Operator.INTERSECTION: Combination.INTERSECTION,
@@ -158,6 +162,6 @@ class _Expander:
     def _count(self, depth: int) -> None:
         self._nodes += 1
         if depth > MOST_LEVELS:
-            raise LimitExceeded(f"the tree is more than {MOST_LEVELS} levels deep")
+            raise LimitExceeded(f"the tree is more than {MOST_LEVELS} levels deep; {_ADVICE}")
         if self._nodes > MOST_NODES:
-            raise LimitExceeded(f"the tree has more than {MOST_NODES} nodes")
+            raise LimitExceeded(f"the tree has more than {MOST_NODES} nodes; {_ADVICE}")

@@ -269,3 +269,13 @@ def _bulk(questions: list[str]) -> pb.PermissionBulkCheckRequest:
             for row in rows
         ],
     )
+
+
+async def test_expand_of_a_deep_folder_names_a_call_that_answers(client: Client) -> None:
+    await client.write("folder:0#viewer@user:ann", *(f"folder:{n + 1}#parent@folder:{n}" for n in range(20)))
+    asked = {"tenant_id": TENANT, "entity": {"type": "folder", "id": "20"}, "permission": "view"}
+    with pytest.raises(grpc.aio.AioRpcError, match=r"the tree is more than 40 levels deep; .*LookupSubject") as refused:
+        await client.call("Permission.Expand", pb.PermissionExpandRequest(**asked, metadata={}))
+    assert refused.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+    lookup = pb.PermissionLookupSubjectRequest(**asked, metadata={"depth": 100}, subject_reference={"type": "user"})
+    assert (await client.call("Permission.LookupSubject", lookup)).subject_ids == ["ann"]
