@@ -172,3 +172,76 @@ scenarios:
         warnings = (await run_file(PlaygroundRequest(file=file))).warnings
     assert [each.message.split()[-1] for each in warnings] == ["user#baned", "user$locked"]
     assert [each["reason"] for each in logs if "context" in each["event"]] == [warnings[0].message]
+
+
+LINK = "album:a#link@link:x"
+START, END = "2020-06-01T00:00:00Z", "2020-07-01T00:00:00Z"
+LINKS = """
+entity user {}
+entity link { relation bearer @user }
+entity album { relation link @link; permission view = link.bearer }
+"""
+
+
+async def explain_link(times=f"from {START} until {END}", **scenario):
+    """The explanation of a check that brings the link; it must agree with the result."""
+    context = {"tuples": ["link:x#bearer@user:ben"]}
+    scenario["checks"] = [
+        {"entity": "album:a", "subject": "user:ben", "context": context, "assertions": {"view": True}}
+    ]
+    file = json.dumps({"schema": LINKS, "relationships": [f"{LINK} {times}"], "scenarios": [scenario]})
+    response = await run_file(PlaygroundRequest(file=file, explain=len(scenario.get("changes", ())) + 1))
+    assert (response.problems, response.explained.error) == ([], "")
+    assert response.explained.explanation.text.startswith("ALLOWED" if response.assertions[-1].passed else "DENIED")
+    return response.explained
+
+
+@pytest.mark.parametrize(
+    ("at", "line"),
+    [
+        ("1960-01-01T00:00:00Z", f"Starts: {LINK} on 1 Jun 2020"),
+        ("2020-05-31T23:59:59Z", f"Starts: {LINK} on 1 Jun 2020 00:00 UTC until 1 Jul 2020"),
+        (START, "Access: ends on 1 Jul 2020"),
+        ("2020-06-30T23:59:59.500Z", "Access: ends on 1 Jul 2020"),
+        (END, f"Expired: {LINK} on 1 Jul 2020"),
+        ("2999-12-31T23:59:59Z", f"Expired: {LINK} on 1 Jul 2020"),
+    ],
+)
+async def test_an_explanation_has_the_starts_and_ends_as_of_its_scenario(at, line):
+    explanation = (await explain_link(at=at)).explanation
+    assert line in explanation.text
+    assert explanation.at.ToJsonString() == at
+
+
+@pytest.mark.parametrize("times", [f"until {END}", "until 1970-01-01T00:01Z", "from 9999-01-01T00:00Z"])
+async def test_a_link_that_does_not_hold_now_comes_with_its_whole_path(times):
+    explained = await explain_link(times)
+    assert [one.tuple.relation for one in explained.explanation.events] == ["link"]
+    assert {one.tuple.relation for one in explained.restored} == {"link", "bearer"}
+
+
+@pytest.mark.parametrize("at", ["0001-01-01T00:00Z", "1970-01-01T00:00Z", "9999-12-31T23:59:59Z"])
+async def test_the_first_and_last_times_keep_their_verdicts(at):
+    starting, ending = [await explain_link(f"{word} 1970-01-01T00:00Z", at=at) for word in ("from", "until")]
+    assert starting.explanation.can != ending.explanation.can
+
+
+@pytest.mark.parametrize(("times", "starts"), [(f"from {START}", [START]), (f"until {END}", [])])
+async def test_evidence_has_a_start_only_if_the_file_gives_one(times, starts):
+    evidence = (await explain_link(times, at="2020-06-15T00:00Z")).explanation.evidence
+    assert [one.since.ToJsonString() for one in evidence if one.HasField("since")] == starts
+
+
+@pytest.mark.parametrize(
+    ("at", "change", "line"),
+    [
+        (START, {"delete": [LINK]}, "Revoked:"),
+        (START, {"require": [LINK]}, "Access: ends"),
+        (START, {"forbid": [LINK], "delete": [LINK]}, "Access: ends"),
+        ("2020-01-01T00:00Z", {"forbid": [LINK], "write": [LINK]}, "ALLOWED"),
+        ("2020-01-01T00:00Z", {"require": [LINK], "write": [LINK]}, "Starts:"),
+        (END, {"write": [LINK]}, "ALLOWED"),
+    ],
+)
+async def test_an_explanation_sees_only_the_changes_that_were_applied(at, change, line):
+    assert line in (await explain_link(at=at, changes=[change])).explanation.text

@@ -63,15 +63,17 @@ class CheckedAssertion(_message.Message):
     def __init__(self, scenario: _Optional[str] = ..., kind: _Optional[str] = ..., title: _Optional[str] = ..., line: _Optional[int] = ..., passed: _Optional[bool] = ..., expected: _Optional[str] = ..., actual: _Optional[str] = ..., ids: _Optional[_Iterable[str]] = ..., context: _Optional[str] = ...) -> None: ...
 
 class ExplainedAssertion(_message.Message):
-    __slots__ = ("subject", "permission", "entity", "explanation", "error")
+    __slots__ = ("subject", "permission", "entity", "explanation", "error", "restored")
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     PERMISSION_FIELD_NUMBER: _ClassVar[int]
     ENTITY_FIELD_NUMBER: _ClassVar[int]
     EXPLANATION_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_FIELD_NUMBER: _ClassVar[int]
     subject: str
     permission: str
     entity: str
     explanation: _insight_pb2.ExplainResponse
     error: str
-    def __init__(self, subject: _Optional[str] = ..., permission: _Optional[str] = ..., entity: _Optional[str] = ..., explanation: _Optional[_Union[_insight_pb2.ExplainResponse, _Mapping[str, object]]] = ..., error: _Optional[str] = ...) -> None: ...
+    restored: _containers.RepeatedCompositeFieldContainer[_insight_pb2.Evidence]
+    def __init__(self, subject: _Optional[str] = ..., permission: _Optional[str] = ..., entity: _Optional[str] = ..., explanation: _Optional[_Union[_insight_pb2.ExplainResponse, _Mapping[str, object]]] = ..., error: _Optional[str] = ..., restored: _Optional[_Iterable[_Union[_insight_pb2.Evidence, _Mapping[str, object]]]] = ...) -> None: ...

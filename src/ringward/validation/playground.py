@@ -10,6 +10,7 @@ import resource
 import signal
 import socket
 import sys
+from collections.abc import Sequence
 from contextlib import suppress
 
 from ringward.api.rpc.inspect import fault_to_proto
@@ -19,12 +20,21 @@ from ringward.model.errors import AuthzError, InvalidSchema
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.node.node import open_services
 from ringward.node.settings import NodeSettings
+from ringward.node_access.change_request import PatternChange
 from ringward.proto.ringward.v1 import playground_pb2 as pb
-from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
 from ringward.text.documents import SourceDocument, UnusableFile
 from ringward.validation.admission import admit_data, traps_in
-from ringward.validation.clients import InProcessClient, ServiceClient
-from ringward.validation.file import ChangeCase, CheckCase, EntityFilterCase, EveryoneExcept, SubjectFilterCase
+from ringward.validation.clients import InProcessClient
+from ringward.validation.explaining import explain_check
+from ringward.validation.file import (
+    ChangeCase,
+    ChangeResult,
+    CheckCase,
+    EntityFilterCase,
+    EveryoneExcept,
+    SubjectFilterCase,
+    ValidationFile,
+)
 from ringward.validation.reader import read_validation_file
 from ringward.validation.runner import (
     Answer,
@@ -87,12 +97,16 @@ async def _run(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
     response = pb.PlaygroundResponse(warnings=map(_remark, [*file.warnings, *traps_in(file, schema)][:_MAX_LISTED]))
     async with open_services(NodeSettings()) as services:
         server = InProcessClient(services)
-        await load(server, file)
-        for number, assertion in enumerate(assertions, 1):
-            response.assertions.append(checked := _result_to_proto(await settle(server, assertion)))
-            chosen = request.explain_id or next(iter(checked.ids), "")
-            if number == request.explain and (case := _as_check(assertion, chosen)):
-                response.explained.CopyFrom(await _explain(server, assertion, case))
+        times = await load(server, file)
+        results = [await settle(server, assertion) for assertion in assertions]
+    response.assertions.extend(map(_result_to_proto, results))
+    if 0 < request.explain <= len(results):
+        assertion, ids = assertions[request.explain - 1], response.assertions[request.explain - 1].ids
+        if case := _as_check(assertion, request.explain_id or next(iter(ids), "")):
+            changes = _applied_changes(results, assertion.tenant)
+            response.explained.CopyFrom(
+                await _explain(file, case, permission=assertion.permission, at=times[assertion.tenant], changes=changes)
+            )
     if response.ByteSize() > _MAX_RESPONSE_BYTES:
         raise too_much(f"has more than {_MAX_RESPONSE_BYTES} bytes of results")
     return response
@@ -148,14 +162,18 @@ def _as_check(assertion: Assertion, chosen: str) -> CheckCase | None:
             return None
 
 
-async def _explain(server: ServiceClient, assertion: Assertion, case: CheckCase) -> pb.ExplainedAssertion:
-    found = pb.ExplainedAssertion(subject=str(case.subject), permission=assertion.permission, entity=str(case.entity))
+def _applied_changes(results: Sequence[AssertionResult], tenant: str) -> Sequence[PatternChange]:
+    applied = (one.assertion for one in results if one.actual is ChangeResult.APPLIED)
+    return [one.case.change for one in applied if one.tenant == tenant and isinstance(one.case, ChangeCase)]
+
+
+async def _explain(
+    file: ValidationFile, case: CheckCase, *, permission: str, at: float, changes: Sequence[PatternChange]
+) -> pb.ExplainedAssertion:
+    found = pb.ExplainedAssertion(subject=str(case.subject), permission=permission, entity=str(case.entity))
     try:
-        request = ExplainRequest.FromString(check_request(case, assertion.permission).SerializeToString())
-        request.tenant_id = assertion.tenant
-        response = await server.answer("/ringward.v1.Insight/Explain", request)
-        found.explanation.ParseFromString(response.SerializeToString())
-    except (AuthzError, OverflowError) as error:
+        found.MergeFrom(await explain_check(file, check_request(case, permission), at=at, changes=changes))
+    except (AuthzError, OverflowError, ValueError) as error:  # a number or a time may be out of range
         found.error = str(error)
     return found
 

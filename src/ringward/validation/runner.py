@@ -45,6 +45,7 @@ Ids = frozenset[str]
 Answer = bool | Ids | EveryoneExcept | ChangeResult | Undecided
 
 TENANT = "t1"
+MAX_PER_WRITE = 1000
 
 
 class Result(Enum):
@@ -137,14 +138,20 @@ def assertions_of(file: ValidationFile) -> list[Assertion]:
     return assertions
 
 
-async def load(server: ServiceClient, file: ValidationFile) -> None:
-    """Write the schema, then the data. Raises AuthzError where the server refuses, InvalidSchema for the schema."""
-    times = {TENANT: None} | {_tenant_of(number, one): one.at for number, one in enumerate(file.scenarios)}
+async def load(server: ServiceClient, file: ValidationFile) -> dict[str, float]:
+    """Write the schema, then the data; return the Unix time of each tenant's data.
+
+    Raises AuthzError where the server refuses, InvalidSchema for the schema.
+    """
+    now = time.time()
+    times = {TENANT: now}
+    times |= {_tenant_of(number, one): now if one.at is None else one.at for number, one in enumerate(file.scenarios)}
     for tenant, at in times.items():
         client = _TenantClient(server, tenant)
         await client.answer(WRITE_SCHEMA, schema_request(file))
-        for request in data_requests(file, time.time() if at is None else at):
+        for request in data_requests(file, at):
             await client.answer(WRITE_DATA, request)
+    return times
 
 
 async def settle(server: ServiceClient, assertion: Assertion) -> AssertionResult:
@@ -223,9 +230,6 @@ async def _all_ids(server: ServiceClient, method: str, page_request: Callable[[s
         token = page.continuous_token
 
 
-_MOST_PER_WRITE = 1000
-
-
 def schema_request(file: ValidationFile) -> service_pb2.SchemaWriteRequest:
     """Write the file's schema."""
     return service_pb2.SchemaWriteRequest(tenant_id=TENANT, schema=file.schema)
@@ -235,10 +239,10 @@ def data_requests(file: ValidationFile, at: float) -> Iterator[service_pb2.DataW
     """Write the data that holds at a Unix time, in pieces as large as a server takes; none if there is no data."""
     tuples = [tuple_to_proto(key) for key, period in file.relationships if period.holds_at(at)]
     attributes = [attribute_to_proto(item) for item in file.attributes]
-    for start in range(0, len(tuples), _MOST_PER_WRITE):
-        yield _data_request(tuples=tuples[start : start + _MOST_PER_WRITE])
-    for start in range(0, len(attributes), _MOST_PER_WRITE):
-        yield _data_request(attributes=attributes[start : start + _MOST_PER_WRITE])
+    for start in range(0, len(tuples), MAX_PER_WRITE):
+        yield _data_request(tuples=tuples[start : start + MAX_PER_WRITE])
+    for start in range(0, len(attributes), MAX_PER_WRITE):
+        yield _data_request(attributes=attributes[start : start + MAX_PER_WRITE])
 
 
 def check_request(case: CheckCase, permission: str) -> service_pb2.PermissionCheckRequest:

@@ -1,0 +1,40 @@
+"""Builds the services that write and explain, over a store in memory whose clock the caller sets."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime
+
+from ringward.api.rpc.data import ChangesService, DataService
+from ringward.api.rpc.schema import SchemaService
+from ringward.api.services import Services
+from ringward.insight.explain.explainer import Explainer
+from ringward.insight.impact.comparer import SchemaComparer
+from ringward.insight.replay.replayer import Replayer
+from ringward.insight.service import InsightService
+from ringward.node.check_stack import CheckStack
+from ringward.node.decision_log import NO_DECISION_LOG
+from ringward.node.settings import NodeSettings
+from ringward.storage.sqlite.store import SqliteStorage
+
+
+@asynccontextmanager
+async def open_simulation(clock: Callable[[], float]) -> AsyncIterator[Services]:
+    """Schema, Data, Changes and Insight. clock: Unix seconds. Reading relationships applies the due starts and ends."""
+    settings = NodeSettings()
+    storage = await SqliteStorage.open(None, clock=clock)
+    try:
+        invoker = CheckStack.over(storage, settings).invoker()
+        data = DataService(storage, invoker, settings.database.max_data_per_write)
+        insight = InsightService(
+            Explainer(storage, invoker, lambda: datetime.fromtimestamp(clock(), UTC)),
+            Replayer(invoker, mark=storage.mark),
+            SchemaComparer(storage, invoker),
+            NO_DECISION_LOG.streams,
+            storage,
+        )
+        schema = SchemaService(storage, invoker)
+        yield Services.of({"Schema": schema, "Data": data, "Changes": ChangesService(data), "Insight": insight})
+    finally:
+        await storage.close()

@@ -1,0 +1,81 @@
+"""Explains a check of a validation file as a node would at the time of its scenario.
+
+The runner stores only the relationships that hold at that time, without their starts and ends. So the check is
+explained on a second store, which gets them with their times and whose clock then moves to the scenario's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from ringward.api.convert import tuple_from_proto
+from ringward.api.services import Services
+from ringward.model.errors import AuthzError
+from ringward.model.periods import Relationship
+from ringward.node.simulation import open_simulation
+from ringward.node_access.change_request import APPLY, PatternChange, apply_request
+from ringward.node_access.data_text import DataItem
+from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
+from ringward.proto.base.v1.service_pb2 import PermissionCheckRequest, RelationshipReadRequest
+from ringward.proto.ringward.v1.insight_pb2 import EVENT_KIND_ENDS, Evidence, ExplainRequest, ExplainResponse
+from ringward.proto.ringward.v1.playground_pb2 import ExplainedAssertion
+from ringward.validation.clients import WRITE_SCHEMA
+from ringward.validation.file import ValidationFile
+from ringward.validation.runner import MAX_PER_WRITE, TENANT, schema_request
+
+
+async def explain_check(
+    file: ValidationFile, check: PermissionCheckRequest, *, at: float, changes: Sequence[PatternChange]
+) -> ExplainedAssertion:
+    """Return the explanation and the restored path at a Unix time. Raises as Explain does.
+
+    changes: those that the runner applied. Their preconditions are left out: here they would match pending rows too.
+    """
+    request = ExplainRequest.FromString(check.SerializeToString())
+    past = [row for row in file.relationships if any(bound is not None and bound <= at for bound in row.period)]
+    written = set(past)
+    clock = 0.0
+    async with open_simulation(lambda: clock) as services:
+        await services.answer(WRITE_SCHEMA, schema_request(file))
+        await _write(services, [row for row in past if not row.period.has_ended(clock)])
+        clock = at
+        read = RelationshipReadRequest(tenant_id=TENANT, metadata={}, filter={}, page_size=1)
+        await services.answer("/base.v1.Data/ReadRelationships", read)  # waits for the starts and ends
+        await _write(services, [row for row in file.relationships if row not in written])
+        await _write(services, file.attributes)
+        for change in (PatternChange(delete=one.delete, write=one.write) for one in changes):
+            if not change.is_empty:
+                await services.answer(APPLY, apply_request(TENANT, change))
+        explanation = await _explain(services, request)
+        restored = await _restored_path(services, request, explanation)
+    rewritten = {row.key for change in changes for row in change.write if isinstance(row, Relationship)}
+    starts = {key: period.starts_at for key, period in past if key not in rewritten}
+    for evidence in explanation.evidence:
+        evidence.ClearField("since")  # the store's may be only the time of loading
+        if (start := starts.get(tuple_from_proto(evidence.tuple))) is not None:
+            evidence.since.FromSeconds(start)
+    return ExplainedAssertion(explanation=explanation, restored=restored)
+
+
+async def _write(services: Services, items: Sequence[DataItem]) -> None:
+    for start in range(0, len(items), MAX_PER_WRITE):
+        await services.answer(APPLY, apply_request(TENANT, PatternChange(write=items[start : start + MAX_PER_WRITE])))
+
+
+async def _explain(services: Services, request: ExplainRequest) -> ExplainResponse:
+    response = await services.answer("/ringward.v1.Insight/Explain", request)
+    return ExplainResponse.FromString(response.SerializeToString())
+
+
+async def _restored_path(services: Services, request: ExplainRequest, found: ExplainResponse) -> Sequence[Evidence]:
+    """The path that a denied check had before its removals, or will have after its starts."""
+    absent = [event.tuple for event in found.events if event.kind != EVENT_KIND_ENDS]
+    if found.can == CHECK_RESULT_ALLOWED or not absent:
+        return ()
+    with_absent = ExplainRequest(context={"tuples": absent})
+    with_absent.MergeFrom(request)
+    with suppress(AuthzError):  # it only completes the picture
+        if (restored := await _explain(services, with_absent)).can == CHECK_RESULT_ALLOWED:
+            return restored.evidence
+    return ()
