@@ -36,6 +36,9 @@ relationships:
   - album:wedding#link@link:9f2c
   - album:wedding#banned@user:eve
 
+  # This link works for one month.
+  - album:party#link@link:71ab from 2030-06-01T00:00Z until 2030-07-01T00:00Z
+
 scenarios:
   - name: a public album is open to all but the banned
     checks:
@@ -75,3 +78,30 @@ scenarios:
       - entity_type: album
         subject: user:ben
         assertions: {view: [parade]}
+
+  - name: a link opens nothing before its start
+    at: 2030-05-15T12:00Z
+    checks:
+      - entity: album:party
+        subject: user:ben
+        context:
+          tuples: [link:71ab#bearer@user:ben]
+        assertions: {view: false}
+
+  - name: a link works until its end
+    at: 2030-06-15T12:00Z
+    checks:
+      - entity: album:party
+        subject: user:ben
+        context:
+          tuples: [link:71ab#bearer@user:ben]
+        assertions: {view: true}
+
+  - name: an expired link opens nothing
+    at: 2030-07-15T12:00Z
+    checks:
+      - entity: album:party
+        subject: user:ben
+        context:
+          tuples: [link:71ab#bearer@user:ben]
+        assertions: {view: false}

@@ -122,6 +122,7 @@ export interface Explanation extends Forecast {
   events: Event[];
   other_paths: string;
   unknown_ids: UnknownId[];
+  at: string | null;
 }
 
 export interface Replayed {
@@ -220,6 +221,7 @@ export interface PlaygroundRun {
     permission: string;
     entity: string;
     explanation: Explanation | null;
+    restored: Evidence[];
     error: string;
   } | null;
 }

@@ -4,7 +4,7 @@ import { HighlightStyle, indentOnInput, StreamLanguage, syntaxHighlighting } fro
 import { lintGutter, setDiagnostics } from "@codemirror/lint";
 import { unifiedMergeView } from "@codemirror/merge";
 import { EditorState } from "@codemirror/state";
-import { EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view";
+import { Decoration, EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
 
 /** A problem to underline: the word at a column, or else the line. */
@@ -38,6 +38,7 @@ const schema = StreamLanguage.define({
       return "comment";
     }
     if (stream.match(/^\/\/.*/)) return "comment";
+    if (stream.match(/^extend(?=\s+entity\b)/)) return "keyword";
     if (stream.match(/^(entity|relation|permission|action|attribute|rule|and|or|not)\b/)) return "keyword";
     if (stream.match(/^(@[\w#:*]+|(boolean|string|integer|double)\b)/)) return "typeName";
     if (stream.match(/^("(\\.|[^"\\])*"|'(\\.|[^'\\])*'|\d+)/)) return "string";
@@ -52,6 +53,8 @@ const rows = StreamLanguage.define({
   token(stream) {
     if (stream.sol() && stream.match(/^\s*(#|\/\/).*/)) return "comment";
     if (stream.match(/^[#$]\w+/)) return "keyword";
+    if (stream.match(/^(from|until)(?= +\d)/)) return "keyword";
+    if (stream.match(/^\d{4}-\d\d-\S+/)) return "string";
     if (stream.match(/^\w+(?=:)/)) return "typeName";
     if (!stream.match(/^(:[^#$\s]*|\w+)/)) stream.next();
     return null;
@@ -91,6 +94,19 @@ const theme = EditorView.theme({
   ".cm-deletedChunk": { backgroundColor: "var(--bad-soft)" },
 });
 
+/** Indents the rest of a wrapped line deeper than its start. Lines with tabs are left alone: their stops would move. */
+const hangingIndent = EditorView.decorations.compute(["doc"], ({ doc }) => {
+  const lines = Array.from({ length: doc.lines }, (_, index) => doc.line(index + 1));
+  const marks = lines
+    .filter(({ text }) => text && !text.includes("\t"))
+    .map(({ text, from }) => {
+      const width = Math.min(text.search(/[^ ]|$/) + 2, 16);
+      const style = `text-indent: -${width}ch; padding-left: calc(${width}ch + 6px)`;
+      return Decoration.line({ attributes: { style } }).range(from);
+    });
+  return Decoration.set(marks);
+});
+
 /** root: in a shadow root CodeMirror uses constructed style sheets, which the content security policy allows. */
 export function createEditor(root: ShadowRoot, { label, text, language, hint, original, onChange }: EditorOptions) {
   const editing = onChange && [
@@ -107,6 +123,8 @@ export function createEditor(root: ShadowRoot, { label, text, language, hint, or
     doc: text,
     extensions: [
       lineNumbers(),
+      EditorView.lineWrapping,
+      hangingIndent,
       LANGUAGES[language ?? "schema"],
       hint ? placeholder(`For example:\n\n${hint}`) : [],
       syntaxHighlighting(colours),

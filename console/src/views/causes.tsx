@@ -15,8 +15,9 @@ import { href, type Params } from "../route";
 import { ByInline, FactWords, Name, Named, Subject } from "./facts";
 import { blockingFacts } from "./path";
 
+/** Without a tenant, as in the playground, there are no links to other questions. */
 interface CausesProps {
-  tenant: string;
+  tenant?: string;
   params: Params;
   explanation: Explanation;
 }
@@ -75,7 +76,9 @@ export function Outlook({ tenant, params, explanation }: CausesProps) {
         )}
         {otherPaths === SOME_PATHS && [
           " There are other paths. ",
-          params.paths !== "all" && <a href={href("why", tenant, { ...params, paths: "all" })}>Show all paths</a>,
+          tenant && params.paths !== "all" && (
+            <a href={href("why", tenant, { ...params, paths: "all" })}>Show all paths</a>
+          ),
         ]}
       </li>
       {isAllowed && <Events events={events} />}
@@ -148,7 +151,7 @@ function EventWords({ event }: { event: Event }) {
   );
 }
 
-function Unknown({ tenant, params, unknown }: { tenant: string; params: Params; unknown: UnknownId }) {
+function Unknown({ tenant, params, unknown }: { tenant?: string; params: Params; unknown: UnknownId }) {
   const text = entityText(unknown.entity);
   const [field, relation] = params.entity === text ? ["entity", ""] : ["subject", params.subject?.slice(text.length)];
   return (
@@ -158,9 +161,13 @@ function Unknown({ tenant, params, unknown }: { tenant: string; params: Params; 
         const similar = `${unknown.entity.type}:${id}`;
         return [
           index ? " or " : " Did you mean ",
-          <a class="mono" href={href("why", tenant, { ...params, decision: "", [field]: similar + relation })}>
-            {similar}
-          </a>,
+          tenant ? (
+            <a class="mono" href={href("why", tenant, { ...params, decision: "", [field]: similar + relation })}>
+              {similar}
+            </a>
+          ) : (
+            <code>{similar}</code>
+          ),
           index === length - 1 && "?",
         ];
       })}

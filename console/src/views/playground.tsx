@@ -1,5 +1,5 @@
 // The view "Playground": edits a validation file in three panes, and runs it while the user types.
-import { useRef, useState } from "preact/hooks";
+import { useMemo, useRef, useState } from "preact/hooks";
 import { call } from "../api";
 import { download } from "../format";
 import { pause, useLoad } from "../loading";
@@ -9,7 +9,9 @@ import { Choice } from "../parts/fields";
 import { Card, Muted } from "../parts/layout";
 import { Await, Notice } from "../parts/states";
 import { go, href, useRoute } from "../route";
-import { EXAMPLES, type Example, join, type Pane, type Panes } from "./examples";
+import { EXAMPLES, type Example } from "./examples";
+import { OpenButton, readModel } from "./opening";
+import { join, type Pane, type Panes } from "./panes";
 import { type Chosen, type Finding, findingsOf, Reasons, Results, Score } from "./results";
 
 const EDITORS = [
@@ -22,7 +24,7 @@ const EDITORS = [
   {
     pane: "Relationships",
     language: "rows",
-    about: "and attributes, one per line",
+    about: "and attributes",
     hint: "document:plan#owner@user:ann\ndocument:news$public|boolean:true",
   },
   {
@@ -37,18 +39,27 @@ const LAST_EDITED = "ringward.playground";
 const placeOf = (name: string) => `ringward.playground.${name}`;
 const isEdited = (name: string) => sessionStorage.getItem(placeOf(name)) !== null;
 
-export const hasPlaygroundEdits = () => [...EXAMPLES.keys()].some(isEdited);
+/** The file that was opened last is listed after the examples, under this name. */
+const OPENED = "file";
+const OPENED_FILE = "ringward.playground-file";
+
+function models(): Map<string, Example> {
+  const opened = sessionStorage.getItem(OPENED_FILE);
+  return opened ? new Map(EXAMPLES).set(OPENED, JSON.parse(opened)) : EXAMPLES;
+}
+
+export const hasPlaygroundEdits = () => [...models().keys()].some(isEdited);
 
 export function Playground() {
   const { tenant, params } = useRoute();
   const [resets, setResets] = useState(0);
   const name = params.example ?? sessionStorage.getItem(LAST_EDITED) ?? "roles";
-  const example = EXAMPLES.get(name);
+  const example = useMemo(() => models().get(name), [name, resets]);
   return example ? (
     <Workspace key={`${name} ${resets}`} {...{ tenant, name, example }} onReset={() => setResets(resets + 1)} />
   ) : (
-    <Notice title={`There is no example ${name}`}>
-      <a href={href("playground", tenant)}>Open the first one</a>
+    <Notice title={name === OPENED ? "No file is open in this tab" : `There is no example ${name}`}>
+      <a href={href("playground", tenant, { example: "roles" })}>Open the first example</a>
     </Notice>
   );
 }
@@ -60,7 +71,9 @@ function Workspace(props: { tenant: string; name: string; example: Example; onRe
   const [panes, setPanes] = useState<Panes>(() => JSON.parse(sessionStorage.getItem(place) ?? "null") ?? example.panes);
   const [chosen, setChosen] = useState<Chosen>({ explain: 1, explain_id: "" });
   const [cursor, setCursor] = useState<Finding>();
-  const lines = join(panes);
+  const [refusal, setRefusal] = useState("");
+  const fileName = `${name === OPENED ? example.title.replace(/\.\w+$/, "") : name}.yaml`;
+  const lines = join({ head: example.head, panes });
   const file = lines.map(({ text }) => text).join("\n");
   const isEmpty = !panes.Schema.trim();
   const previous = useRef<ReturnType<typeof findingsOf>>(undefined);
@@ -79,9 +92,25 @@ function Workspace(props: { tenant: string; name: string; example: Example; onRe
       return edited;
     });
   const reset = () => {
-    if (!confirm("Discard your edits of this example?")) return;
+    if (!confirm(`Discard your edits of ${name === OPENED ? example.title : "this example"}?`)) return;
     sessionStorage.removeItem(place);
     onReset();
+  };
+  const open = async (files: File[]) => {
+    try {
+      const opened = await readModel(files);
+      const question = `Opening ${opened.title} discards your edits of ${models().get(OPENED)?.title}. Go on?`;
+      if (isEdited(OPENED) && !confirm(question)) return;
+      sessionStorage.setItem(OPENED_FILE, JSON.stringify(opened));
+      sessionStorage.removeItem(placeOf(OPENED));
+      sessionStorage.setItem(LAST_EDITED, OPENED);
+      go("playground", tenant, { example: OPENED });
+      onReset();
+    } catch (error) {
+      setRefusal(
+        `Cannot open ${files.length === 1 ? files[0]?.name : `${files.length} files`}: ${(error as Error).message}.`,
+      );
+    }
   };
   return (
     <div class="stack playground">
@@ -89,25 +118,31 @@ function Workspace(props: { tenant: string; name: string; example: Example; onRe
         <Choice
           label="Example"
           value={name}
-          options={[...EXAMPLES].map(([key, { title }]) => [
+          options={[...models()].map(([key, { title }]) => [
             key,
             isEdited(key) ? `${key === "model" ? "Your model" : title} (edited)` : title,
           ])}
           onChange={(key) => go("playground", tenant, { example: key })}
         />
         <p class="muted">{example.about}</p>
-        <button type="button" disabled={panes === example.panes} onClick={reset}>
-          Discard edits
-        </button>
-        <button
-          type="button"
-          class="primary"
-          disabled={isEmpty}
-          onClick={() => download(`${name}.yaml`, new Blob([file]))}
-        >
-          Download {name}.yaml
-        </button>
+        <div class="toolbar">
+          <OpenButton onOpen={open} />
+          <button type="button" disabled={panes === example.panes} onClick={reset}>
+            Discard edits
+          </button>
+          <button type="button" class="primary" disabled={isEmpty} onClick={() => download(fileName, new Blob([file]))}>
+            Download {fileName}
+          </button>
+        </div>
       </div>
+      {refusal && (
+        <p class="banner bad inline spread" role="alert">
+          {refusal}
+          <button type="button" onClick={() => setRefusal("")}>
+            Close
+          </button>
+        </p>
+      )}
       <div class="panes">
         {EDITORS.map(({ pane, about, ...options }) => (
           <Card key={pane} title={pane} actions={<Muted>{about}</Muted>}>

@@ -1,12 +1,13 @@
 // The results of the playground: errors, assertions, and the reasons for one of them.
 import { useMemo } from "preact/hooks";
-import { countText } from "../format";
-import type { Explanation, PlaygroundRun } from "../messages";
+import { countText, factText } from "../format";
+import type { Explanation, Fact, PlaygroundRun } from "../messages";
 import type { Mark } from "../parts/codemirror";
 import { Graph } from "../parts/graph";
-import { Card, Muted, Verdict, WithIds } from "../parts/layout";
-import type { FileLine, Pane } from "./examples";
-import { Named, Prose } from "./facts";
+import { Card, Muted, Time, Verdict, WithIds } from "../parts/layout";
+import { Causes, eventsBesides, Outlook } from "./causes";
+import { FactWords, Named, Prose } from "./facts";
+import type { FileLine, Pane } from "./panes";
 import { orderedEvidence, pathOf } from "./path";
 import { Changes, StepItem } from "./why";
 
@@ -147,13 +148,39 @@ export function Reasons({ run: { results, explained }, chosen, onChoose }: Props
   );
 }
 
-function Explained({ subject, entity, explanation }: { subject: string; entity: string; explanation: Explanation }) {
-  const path = useMemo(() => pathOf(explanation, subject, []), [explanation, subject]);
+function Explained(props: { subject: string; entity: string; explanation: Explanation; restored: Fact[] }) {
+  const { subject, entity, explanation, restored } = props;
+  const path = useMemo(() => pathOf(explanation, subject, restored), [explanation, subject]);
+  const params = { subject, entity };
+  const timed = orderedEvidence(explanation).filter(({ since, until }) => since || until);
+  const hasTimes = timed.length > 0 || explanation.events.length > 0 || explanation.until_unknown;
+  const events = eventsBesides(explanation.events, timed);
   return (
-    <Named.Provider value={{ subject, entity }}>
-      <p>
-        <Verdict can={explanation.can} /> <Prose text={explanation.sentence} />
-      </p>
+    <Named.Provider value={params}>
+      <div class="answer">
+        <Verdict can={explanation.can} />
+        <div class="reasons">
+          <Causes {...{ params, explanation }} />
+          <p>
+            <Prose text={explanation.sentence} />
+          </p>
+          {hasTimes && <Outlook params={params} explanation={{ ...explanation, events }} />}
+          <ul class="outlook">
+            {timed.map((fact) => (
+              <li key={factText(fact)}>
+                <FactWords fact={fact} />
+                {fact.since && [" from ", <Time time={fact.since} />]}
+                {fact.until && [" until ", <Time time={fact.until} />]}
+              </li>
+            ))}
+            {hasTimes && explanation.at && (
+              <li>
+                As of <Time time={explanation.at} />
+              </li>
+            )}
+          </ul>
+        </div>
+      </div>
       <Graph label={`The path from ${subject} to ${entity}`} {...path} />
       <h3>Evaluation</h3>
       <ul class="steps">
