@@ -89,9 +89,10 @@ class NodeClient(_WaitingConnection):
 
     def acting_for(self, token: str, tenant: str) -> NodeClient:
         """A client over the same connection, with another token and tenant."""
-        return NodeClient(
-            self.channels, replace(self.access, token=token, tenant=tenant), busy_wait_s=self._busy_wait_s
-        )
+        access = replace(self.access, token=token, tenant=tenant)
+        client = NodeClient(self.channels, access, busy_wait_s=self._busy_wait_s)
+        client._pinged.channels = self._pinged.channels
+        return client
 
     def without_timeout(self) -> NodeClient:
         """A client whose calls wait as long as the node answers pings. It has its own connection, so close it."""

@@ -35,6 +35,11 @@ def changes_between(before: pb.SchemaDefinition, after: pb.SchemaDefinition) -> 
     return [*removed, *changed, *added]
 
 
+def statements_of(schema: pb.SchemaDefinition) -> list[tuple[str, str]]:
+    """Titles and texts, equal for two schemas that have no changes between them. Raises as ``parts_of``."""
+    return [(part.title, _in_any_order(part)) for part in parts_of(schema)]
+
+
 def _in_any_order(part: SchemaPart) -> str:
     """The text; targets of a relation are sorted, as their order says nothing."""
     if part.kind != "relation":

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -19,8 +19,10 @@ from ringward.proto.ringward.v1 import insight_pb2 as pb
 ACCESS_CHANGES = 3
 """The exit code of --fail-on-gain and --fail-on-loss."""
 
+REFUSALS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED)
+"""The codes of a node that will not compare schemas for this caller."""
+
 _MAX_TIME_LIMIT_S = 3600
-_REFUSALS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED)
 _STYLES = {"widens": "red", "narrows": "yellow", "unknown": "yellow"}
 
 _F = TypeVar("_F", bound=Callable[..., Any])
@@ -69,8 +71,10 @@ def impact_options(command: _F) -> _F:
     return command
 
 
-def read_impacts(node: NodeClient, text: str, version: str, options: ImpactOptions) -> list[pb.PermissionImpact] | None:
-    """The impact on each permission. If the node refuses, warns and returns None, or ends a command that may fail."""
+def comparison_of(
+    node: NodeClient, text: str, version: str, options: ImpactOptions
+) -> Iterator[pb.CompareSchemaResponse]:
+    """The node's progress and results for a draft. Raises CallFailed."""
     request = pb.CompareSchemaRequest(
         tenant_id=node.tenant,
         schema=text,
@@ -78,16 +82,26 @@ def read_impacts(node: NodeClient, text: str, version: str, options: ImpactOptio
         time_limit_ms=max(1, round(options.time_limit * 1000)),
         examples=options.examples,
     )
+    return node.stream("/ringward.v1.Insight/CompareSchema", request, pb.CompareSchemaResponse)
+
+
+def unknown_access(error: CallFailed) -> str:
+    """The message for a failed comparison."""
+    reason = "the node cannot compare schemas; upgrade it" if error.code is grpc.StatusCode.UNIMPLEMENTED else error
+    return f"who gains or loses access is unknown: {reason}"
+
+
+def read_impacts(node: NodeClient, text: str, version: str, options: ImpactOptions) -> list[pb.PermissionImpact] | None:
+    """The impact on each permission. If the node refuses, warns and returns None, or ends a command that may fail."""
     responses = [pb.CompareSchemaResponse()]
     try:
         with progress_bar(lambda: "comparing access", share=lambda: responses[-1].progress or None) as tell:
-            for response in node.stream("/ringward.v1.Insight/CompareSchema", request, pb.CompareSchemaResponse):
+            for response in comparison_of(node, text, version, options):
                 responses.append(response)
                 tell()
     except CallFailed as error:
-        reason = "the node cannot compare schemas; upgrade it" if error.code is grpc.StatusCode.UNIMPLEMENTED else error
-        problem = f"who gains or loses access is unknown: {reason}"
-        if options.may_fail or error.code not in _REFUSALS:
+        problem = unknown_access(error)
+        if options.may_fail or error.code not in REFUSALS:
             give_up(problem, code=FAILED)
         warn(problem)
         return None

@@ -13,6 +13,8 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
+from ringward.cli.schema_commands.findings import ORPHANS, changes_value, findings_value, print_changes
+from ringward.cli.schema_commands.format import format_files
 from ringward.cli.schema_commands.impact import (
     ACCESS_CHANGES,
     ImpactOptions,
@@ -20,6 +22,8 @@ from ringward.cli.schema_commands.impact import (
     print_impacts,
     read_impacts,
 )
+from ringward.cli.schema_commands.rollout.options import pop_rollout_options, rollout_options
+from ringward.cli.schema_commands.rollout.run import Rollout
 from ringward.cli.schema_commands.sources import compiled_in, schema_argument, schema_in
 from ringward.cli.schema_commands.types import types
 from ringward.cli.terminal import give_up, say, warn
@@ -28,7 +32,7 @@ from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pages import pages, read_schema, read_version
 from ringward.node_access.retries import TRANSIENT
-from ringward.node_access.schema_diff import SchemaChange, changes_between
+from ringward.node_access.schema_diff import changes_between
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
@@ -38,19 +42,20 @@ from ringward.schema.printer import print_schema, shown_text
 from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
 from ringward.transfer.orphans import find_orphans, find_revived
 
-ORPHANS = 1
-
 _EPILOG = """\b
 Examples:
   ringward schema write schema.perm --dry-run     what would change, and who would gain or lose access
   ringward schema write schema.perm
   ringward schema write schema.perm --skip-unchanged --fail-on-orphans     in a deployment script
+  ringward schema write schema/ --all-tenants --fail-on-gain     a folder of .perm files, to every tenant
   ringward schema read > schema.perm
   ringward schema list
   ringward schema diff schema.perm --fail-on-gain     in the pipeline of a pull request"""
 
 
-@click.group(commands=[types], epilog=_EPILOG, short_help="Write, read, list and compare schemas of a node.")
+@click.group(
+    commands=[format_files, types], epilog=_EPILOG, short_help="Write, read, list and compare schemas of a node."
+)
 def schema() -> None:
     """Write, read, list and compare versions of a tenant's schema."""
 
@@ -65,6 +70,7 @@ def schema() -> None:
     "--skip-unchanged", is_flag=True, help="Store nothing if the latest version has this text; print that one."
 )
 @impact_options
+@rollout_options
 @output_option
 def write(
     node: NodeClient,
@@ -76,13 +82,22 @@ def write(
     output: str,
     **more: Any,
 ) -> None:
-    """Store the schema in a file, or in a validation file, as the tenant's latest version, and print the version.
+    """Store a schema as the tenant's latest version, and print the version.
 
-    `-` is standard input. Stored data that the new version does not admit stays where it is and counts for nothing,
-    until a later version admits it again. Warnings name both. With a --fail-on option that applies, nothing is stored.
+    Give a file, several .perm files or folders of them, or a validation file; `-` is standard input. Stored data that
+    the new version does not admit stays where it is and counts for nothing, until a later version admits it again.
+    Warnings name both. With a --fail-on option that applies, nothing is stored, in any tenant.
+
+    Of many tenants, current ones get no new version, so a second run finishes an interrupted one. Those whose schema
+    differs from the others' are named and left out, with exit code 4.
     """
+    many = pop_rollout_options(more)
     composed = schema_in(sources, translates=dry_run)
     text, options = composed.text, ImpactOptions(**more)
+    if many:
+        rollout = Rollout(options=many, impact=options, output=output, dry_run=dry_run, fail_on_orphans=fail_on_orphans)
+        rollout.run(node, composed)
+        return
     compiled = _compile_and_warn(node, composed)
     if dry_run:
         _compare(node, composed, compiled, version="", output=output, options=options)
@@ -139,17 +154,23 @@ def list_versions(node: NodeClient, output: str) -> None:
 @schema_argument
 @click.option("--version", default="", metavar="VERSION", help="The stored version to compare with; else the latest.")
 @impact_options
+@rollout_options
 @output_option
 def diff(node: NodeClient, sources: Sequence[str], version: str, output: str, **more: Any) -> None:
-    """Compare the schema in a file with the tenant's: statements, rows that stop or start counting, and access.
+    """Compare a schema with the tenant's: statements, rows that stop or start counting, and access.
 
-    Who gains and who loses access is found over all stored data, and needs the role insight. A store or model
-    of SpiceDB or OpenFGA is translated, as by `ringward import`.
+    Give a file, several .perm files or folders of them, or a validation file. A store or model of SpiceDB or OpenFGA is
+    translated, as by `ringward import`. Who gains and who loses access is found over all stored data, and needs the
+    role insight.
 
     Exit code: 0 all stored data fits, 1 some would be orphaned, 2 the schema is not valid or the node does not answer,
-    3 a --fail-on option applies.
+    3 a --fail-on option applies, 4 one of many tenants has a schema that differs from the others'.
     """
+    many = pop_rollout_options(more)
     composed = schema_in(sources)
+    if many:
+        Rollout(options=many, impact=ImpactOptions(**more), output=output, dry_run=True).run(node, composed)
+        return
     compiled = _compile_and_warn(node, composed)
     _compare(node, composed, compiled, version=version, output=output, options=ImpactOptions(**more))
 
@@ -212,20 +233,12 @@ def _compare(
     stored = draft if is_first else compile_schema(read_text(node, version))
     orphans, revived = find_orphans(node, stored, draft), find_revived(node, stored, draft)
     if output == "text":
-        _print_changes(changes)
+        print_changes(changes)
         for line in (*(f"orphaned: {each}" for each in orphans), *(f"revived: {each}" for each in revived)):
             say(line, style="yellow")
     impacts = read_impacts(node, text, version, options) if (changes and not is_first) or options.may_fail else []
     if output != "text":
-        value = {
-            "changes": [{"part": each.part, "before": each.before, "after": each.after} for each in changes],
-            **{
-                key: [{"data": each.what, "count": each.count, "example": each.example} for each in rows]
-                for key, rows in (("orphans", orphans), ("revived", revived))
-            },
-            "access": None if impacts is None else [to_object(each) for each in impacts],
-        }
-        print_one(value, "", output)
+        print_one({"changes": changes_value(changes), **findings_value(orphans, revived, impacts)}, "", output)
     elif impacts:
         say()
         print_impacts(impacts, options)
@@ -233,13 +246,3 @@ def _compare(
         give_up(*violations, code=ACCESS_CHANGES)
     if orphans:
         raise click.exceptions.Exit(ORPHANS)
-
-
-def _print_changes(changes: Sequence[SchemaChange]) -> None:
-    for change in changes:
-        owner = f"{change.entity}: " if change.entity else ""
-        for sign, text, style in (("-", change.before, "red"), ("+", change.after, "green")):
-            if text:
-                say(f"{sign} {owner}{text}", style=style)
-    if not changes:
-        say("nothing changes")

@@ -1,0 +1,43 @@
+"""Formats the changed statements and rows of a schema comparison, for one tenant and for many."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from ringward.api.rest.json_form import to_object
+from ringward.cli.terminal import say
+from ringward.node_access.schema_diff import SchemaChange
+from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
+from ringward.transfer.orphans import Orphans
+
+ORPHANS = 1
+"""The exit code if stored data would stop counting."""
+
+
+def changes_value(changes: Sequence[SchemaChange]) -> list[object]:
+    """The statements as a JSON value."""
+    return [{"part": each.part, "before": each.before, "after": each.after} for each in changes]
+
+
+def findings_value(
+    orphans: Sequence[Orphans] | None, revived: Sequence[Orphans] | None, impacts: Sequence[PermissionImpact] | None
+) -> dict[str, object]:
+    """The effects on a tenant's data as a JSON value. None stands for what was not compared."""
+    return {
+        **{
+            key: rows and [{"data": each.what, "count": each.count, "example": each.example} for each in rows]
+            for key, rows in (("orphans", orphans), ("revived", revived))
+        },
+        "access": impacts and [to_object(each) for each in impacts],
+    }
+
+
+def print_changes(changes: Sequence[SchemaChange]) -> None:
+    """Print the old statements after ``-``, and the new ones after ``+``."""
+    for change in changes:
+        owner = f"{change.entity}: " if change.entity else ""
+        for sign, text, style in (("-", change.before, "red"), ("+", change.after, "green")):
+            if text:
+                say(f"{sign} {owner}{text}", style=style)
+    if not changes:
+        say("nothing changes")

@@ -1,0 +1,1 @@
+"""``schema write`` and ``schema diff`` for many tenants."""

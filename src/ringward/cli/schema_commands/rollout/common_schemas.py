@@ -1,0 +1,55 @@
+"""Decides from the tenants' version histories which of them have a schema that a rollout may replace.
+
+The latest versions alone cannot tell: after a rollout, only customised tenants are left to count. So a schema counts
+for every tenant that ever had it. A canary or an early interruption looks the same as a few customised tenants, and is
+treated like them.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+SchemaHistory = tuple[str, ...]
+"""The fingerprints of a tenant's versions, oldest first."""
+
+_LEAD = 2  # a smaller ratio between two groups of tenants counts as a tie
+
+
+class CommonSchemas:
+    """The histories of all visible tenants, also those that are not selected. target: the new schema's fingerprint."""
+
+    def __init__(self, histories: Iterable[SchemaHistory], target: str) -> None:
+        self._target = target
+        self._histories = Counter(filter(None, histories))
+        self._total = self._histories.total()
+        self._had = Counter(schema for history in self._histories.elements() for schema in set(history))
+        self._had_by_current = {schema for history in self._histories if history[-1] == target for schema in history}
+
+    def difference(self, history: SchemaHistory) -> str:
+        """Why the latest schema of a history must not be replaced unasked; empty if it may."""
+        latest = history[-1]
+        if not self._has_majority(latest) or self._had[latest] < _LEAD * self._largest_group_without(latest):
+            return f"only {self._had[latest]} of {self._total} tenants with a schema ever had this one"
+        if self._had_by_current and latest not in self._had_by_current:
+            return "no current tenant ever had this schema"
+        if self._was_rolled_back(history):
+            return "rolled back to an earlier schema, unlike the others"
+        return ""
+
+    def _has_majority(self, schema: str) -> bool:
+        return 2 * self._had[schema] > self._total
+
+    def _largest_group_without(self, schema: str) -> int:
+        groups = Counter(history[-1] for history in self._histories.elements() if schema not in history)
+        return max(groups.values(), default=0)
+
+    def _was_rolled_back(self, history: SchemaHistory) -> bool:
+        """Whether it left a common schema for one that the others had before that."""
+        latest = history[-1]
+        common = (one for one in reversed(history) if one == self._target or self._has_majority(one))
+        left = next((one for one in common if one != latest), None)
+        return left is not None and self._count_moves(latest, left) >= _LEAD * self._count_moves(left, latest)
+
+    def _count_moves(self, first: str, later: str) -> int:
+        return sum(count for one, count in self._histories.items() if first in one and later in one[one.index(first) :])

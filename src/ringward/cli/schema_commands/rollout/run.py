@@ -1,0 +1,198 @@
+"""Runs a rollout in three passes over the tenants: read their histories, compare them all, and only then write.
+
+It keeps no state of its own, so any later run finishes an interrupted one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from functools import cache
+from threading import Event
+from time import monotonic
+
+import grpc
+
+from ringward.cli.node_commands.command import FAILED
+from ringward.cli.node_commands.output import print_one
+from ringward.cli.progress import progress_bar
+from ringward.cli.schema_commands.findings import ORPHANS
+from ringward.cli.schema_commands.impact import ACCESS_CHANGES, ImpactOptions
+from ringward.cli.schema_commands.rollout import report
+from ringward.cli.schema_commands.rollout.common_schemas import CommonSchemas
+from ringward.cli.schema_commands.rollout.options import RolloutOptions
+from ringward.cli.schema_commands.rollout.report import Tenants, lines_of
+from ringward.cli.schema_commands.rollout.tenants import UNUSABLE_SCHEMA, SchemaStatus, TenantRollout, fingerprint
+from ringward.cli.schema_commands.sources import compiled_in, schema_in
+from ringward.cli.terminal import console, give_up, say, warn
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.composition import ComposedSchema
+from ringward.transfer.backup.catalog import list_tenant_ids
+from ringward.transfer.backup.state import client_for
+
+DIFFERENT_TENANTS = 4
+"""The exit code if tenants with a different schema were left out unasked."""
+
+_THREADS = 2  # a node runs two comparisons at once, and waiting would use up their time limit
+_MAX_TIMEOUTS = 4
+_LINE_EVERY_S = 5.0
+_NOT_TRIED = "not tried, because the node does not answer"
+_NOT_STORED = "the schema was not stored in any tenant"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rollout:
+    """One run of ``schema write`` or, as a dry run, of ``schema diff``."""
+
+    options: RolloutOptions
+    impact: ImpactOptions
+    output: str
+    dry_run: bool
+    fail_on_orphans: bool = False
+
+    def run(self, node: NodeClient, composed: ComposedSchema) -> None:
+        """Plan, compare and write. Ends the command unless its exit code is 0."""
+        draft = compiled_in(composed)
+        for warning in composed.warnings(draft):
+            warn(str(warning))
+        tenants = self._plan(node, draft)
+        different = [one for one in tenants if one.status is SchemaStatus.DIFFERENT]
+        left_out = set() if self.options.overwrite_different else {one.id for one in different}
+        pending = [one for one in tenants if one.status is not SchemaStatus.CURRENT and one.id not in left_out]
+        report.print_summary(tenants, is_error=self.output != "text")
+        if self.output == "text":
+            report.print_statements(pending, draft)
+        try:
+            self._compare(pending, draft)
+            self._enforce(pending)
+            if not self.dry_run:
+                self._write(pending, composed.text)
+        finally:
+            if self.output != "text":
+                print_one(report.report_value(tenants, pending, draft), "", self.output)
+        if left_out and not self.options.skip_different:
+            give_up(
+                f"different tenants left out: {len(left_out)}; review each with `schema diff --tenant`, then choose"
+                " --skip-different or --overwrite-different, or name the schemas to replace with --previous",
+                code=DIFFERENT_TENANTS,
+            )
+
+    def _plan(self, node: NodeClient, draft: CompiledSchema) -> Tenants:
+        """The selected tenants with their status. Ends the command if one cannot be read: it could change the plan."""
+        previous = {fingerprint(compiled_in(schema_in([source])).text) for source in self.options.previous}
+        ids, has_unregistered = list_tenant_ids(node)
+        if not has_unregistered:
+            warn(f"{node.address} lists only tenants that were created: name any others with --tenant")
+        visible = {tenant: TenantRollout(client_for(node, tenant)) for tenant in ids}
+        selected = [visible[tenant] for tenant in _matching(ids, self.options.tenants or ["*"])]
+        known = selected if previous else list(visible.values())
+        _for_each(known, TenantRollout.read, "reading")
+        _require_success(known, _NOT_STORED)
+        target = fingerprint(draft.text)
+        difference = cache(CommonSchemas((one.history for one in known), target).difference)
+        for tenant in (one for one in selected if one.history):
+            if tenant.history[-1] == target:
+                tenant.status = SchemaStatus.CURRENT
+                continue
+            if tenant.history[-1] not in previous:
+                tenant.reason = "not a schema that --previous names" if previous else difference(tenant.history)
+            tenant.status = SchemaStatus.DIFFERENT if tenant.reason else SchemaStatus.OUTDATED
+        if self.impact.fail_on_gain:
+            _for_each(
+                [one for one in selected if not one.history], lambda one: one.check_first_schema(draft), "reading"
+            )
+            _require_success(selected, _NOT_STORED)
+        return selected
+
+    def _compare(self, tenants: Tenants, draft: CompiledSchema) -> None:
+        def compare(tenant: TenantRollout) -> None:
+            tenant.compare_data(draft)
+            if self.dry_run or self.impact.may_fail:
+                tenant.compare_access(draft.text, self.impact)
+
+        _for_each(tenants, compare, "comparing")
+        for line in (
+            *lines_of(tenants, lambda one: one.warnings),
+            *lines_of(tenants, lambda one: (f"orphaned: {each}" for each in one.orphans or ())),
+            *lines_of(tenants, lambda one: (f"revived: {each}" for each in one.revived or ())),
+        ):
+            warn(line)
+        if self.output == "text":
+            report.print_access(tenants, self.impact)
+
+    def _enforce(self, tenants: Tenants) -> None:
+        """End the command if a --fail-on option applies, or may. The codes take precedence as for one tenant."""
+        outcome = () if self.dry_run else (_NOT_STORED,)
+        if self.dry_run or self.fail_on_orphans or self.impact.may_fail:
+            _require_success(tenants, *outcome)
+        orphans = lines_of(tenants, lambda one: ["stored data would stop counting"] if one.orphans else [])
+        violations = lines_of(tenants, lambda one: one.violations)
+        if orphans and (not violations if self.dry_run else self.fail_on_orphans):
+            give_up(*orphans, *violations, *outcome, code=ORPHANS)
+        if violations:
+            give_up(*violations, *outcome, code=ACCESS_CHANGES)
+
+    def _write(self, tenants: Tenants, text: str) -> None:
+        """Write the largest group first, so that after an interruption the current tenants have had its schema."""
+        ordered = [one for group in report.by_schema(tenants) for one in group if not one.error]
+        try:
+            _for_each(ordered, lambda one: one.write(text), "writing")
+        except KeyboardInterrupt:
+            warn("interrupted; run the command again to finish")
+            raise
+        say(f"written: {sum(one.is_written for one in tenants)} of {len(tenants)}", is_error=self.output != "text")
+        _require_success(tenants, "run the command again to finish")
+
+
+def _matching(ids: Sequence[str], patterns: Sequence[str]) -> list[str]:
+    """The ids that match any pattern. Ends the command if a pattern matches none."""
+    found: set[str] = set()
+    for pattern in patterns:
+        if not (matches := {tenant for tenant in ids if fnmatchcase(tenant, pattern)}):
+            give_up(f"no tenant matches {pattern!r}; visible tenants: {len(ids)}", code=FAILED)
+        found |= matches
+    return sorted(found)
+
+
+def _require_success(tenants: Tenants, *outcome: str) -> None:
+    if problems := lines_of(tenants, lambda one: [one.error]):
+        give_up(*problems, *outcome, code=FAILED)
+
+
+def _for_each(tenants: Tenants, step: Callable[[TenantRollout], None], activity: str) -> None:
+    """Run a step for each tenant, show the progress, and record failures. Stops once the node does not answer."""
+    stopped, timeouts = Event(), []
+
+    def attempt(tenant: TenantRollout) -> None:
+        if stopped.is_set():
+            tenant.error = _NOT_TRIED
+            return
+        try:
+            step(tenant)
+        except UNUSABLE_SCHEMA as error:
+            tenant.error = f"the stored schema is not usable: {error}; replace it with --tenant"
+        except CallFailed as error:
+            tenant.error = str(error)
+            if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:
+                timeouts.append(tenant)
+            if error.code is grpc.StatusCode.UNAVAILABLE or len(timeouts) >= _MAX_TIMEOUTS:
+                stopped.set()
+
+    def progress() -> str:
+        return f"{activity}: {done} of {len(tenants)} tenants"
+
+    pool, done, printed_s = ThreadPoolExecutor(_THREADS), 0, monotonic()
+    is_log = not console(is_error=True).is_terminal
+    try:
+        with progress_bar(progress, share=lambda: done / len(tenants)) as tell:
+            for _ in pool.map(attempt, tenants):
+                done += 1
+                tell()
+                if is_log and monotonic() - printed_s > _LINE_EVERY_S:
+                    say(progress(), is_error=True)
+                    printed_s = monotonic()
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)  # after Ctrl-C, closing the connection ends the running calls

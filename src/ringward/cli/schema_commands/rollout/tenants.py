@@ -1,0 +1,148 @@
+"""Reads, compares and writes the schema of one tenant in a rollout. Runs on threads, and prints nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from functools import lru_cache
+from hashlib import sha256
+
+import grpc
+
+from ringward.api.convert_schema import schema_to_proto
+from ringward.cli.node_commands.warnings import stored_warnings
+from ringward.cli.schema_commands.impact import REFUSALS, ImpactOptions, comparison_of, unknown_access
+from ringward.cli.schema_commands.rollout.common_schemas import SchemaHistory
+from ringward.model.errors import InvalidSchema, LimitExceeded
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.data_text import DataPattern
+from ringward.node_access.pages import read_items, schema_versions
+from ringward.node_access.schema_diff import statements_of
+from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
+from ringward.schema.compiled import CompiledSchema, Operator, Rewrite, RuleCall, SetOperation
+from ringward.schema.compiler import compile_schema
+from ringward.transfer.backup.catalog import read_latest_version, read_versions, write_version
+from ringward.transfer.orphans import Orphans, find_orphans, find_revived
+
+UNUSABLE_SCHEMA = (InvalidSchema, LimitExceeded, NotPrintable)
+
+compile_cached = lru_cache(maxsize=32)(compile_schema)
+
+
+class SchemaStatus(StrEnum):
+    """How a tenant's schema relates to the new one, before anything is written."""
+
+    CURRENT = "current"
+    OUTDATED = "outdated"
+    NO_SCHEMA = "no_schema"
+    DIFFERENT = "different"
+
+
+@dataclass(slots=True)
+class TenantRollout:
+    """What is known of one tenant; each method adds to it, and raises CallFailed or one of UNUSABLE_SCHEMA.
+
+    text: of the latest version when it was read. reason: why it is different. Findings are None until compared.
+    """
+
+    node: NodeClient
+    history: SchemaHistory = ()
+    version: str = ""
+    text: str = ""
+    status: SchemaStatus = SchemaStatus.NO_SCHEMA
+    reason: str = ""
+    orphans: Sequence[Orphans] | None = None
+    revived: Sequence[Orphans] | None = None
+    impacts: Sequence[PermissionImpact] | None = None
+    violations: Sequence[str] = ()
+    warnings: list[str] = field(default_factory=list)
+    error: str = ""
+    is_written: bool = False
+
+    @property
+    def id(self) -> str:
+        """The tenant's id."""
+        return self.node.tenant
+
+    def read(self) -> None:
+        """Read the versions."""
+        if versions := read_versions(self.node):
+            self.history = tuple(fingerprint(each.text) for each in versions)
+            self.version, self.text = versions[-1].version, versions[-1].text
+
+    def check_first_schema(self, draft: CompiledSchema) -> None:
+        """Mark a tenant without a schema as different if the draft may allow anything. A node cannot compare these."""
+        if any(any(read_items(self.node, DataPattern(name), page_size=1)) for name in draft.entities):
+            self.status, self.reason = SchemaStatus.DIFFERENT, "no schema, but data that may grant access"
+        elif any(_needs_no_data(one) for entity in draft.entities.values() for one in entity.permissions.values()):
+            self.status, self.reason = SchemaStatus.DIFFERENT, "no schema, and a rule may grant access without data"
+
+    def compare_data(self, draft: CompiledSchema) -> None:
+        """Find the rows that stop or start counting."""
+        self.warnings += stored_warnings(self.node, draft)
+        if self.history:
+            stored = compile_cached(self.text)
+            self.orphans, self.revived = find_orphans(self.node, stored, draft), find_revived(self.node, stored, draft)
+
+    def compare_access(self, text: str, options: ImpactOptions) -> None:
+        """Find who gains or loses access."""
+        if not self.history:
+            if self.status is SchemaStatus.DIFFERENT:
+                self.violations = [f"someone may gain access: {self.reason}; write the first schema with --tenant"]
+            return
+        try:
+            responses = list(comparison_of(self.node, text, self.version, options))
+        except CallFailed as error:
+            if options.may_fail or error.code not in REFUSALS:
+                raise CallFailed(unknown_access(error), error.code, error.reason) from error
+            self.warnings.append(unknown_access(error))
+            return
+        self.warnings += [each.warning for each in responses if each.warning]
+        self.impacts = [each.result for each in responses if each.HasField("result")]
+        self.violations = options.violations(self.impacts)
+
+    def write(self, text: str) -> None:
+        """Store a schema, unless the tenant's has changed since ``read``.
+
+        The API has no precondition. A version that slips in between the last read and the write is reported afterwards.
+        """
+        latest, planned = read_latest_version(self.node), self.version
+        self.version = latest.version if latest else ""
+        if latest and fingerprint(latest.text) == fingerprint(text):  # by another run
+            return
+        if self.version != planned:
+            raise CallFailed("its schema was changed meanwhile, and is not overwritten", grpc.StatusCode.ABORTED)
+        self.version, self.is_written = write_version(self.node, text).version, True
+        if [*schema_versions(self.node), ""][:2] != [self.version, planned]:
+            self._refuse_others_since(planned, text)
+
+    def _refuse_others_since(self, planned: str, text: str) -> None:
+        for each in reversed(read_versions(self.node)):
+            if each.version == planned:
+                return
+            if fingerprint(each.text) != fingerprint(text):
+                problem = f"version {each.version} was written at the same time, and may be replaced; see `schema list`"
+                raise CallFailed(problem, grpc.StatusCode.ABORTED)
+
+
+@lru_cache(maxsize=1024)
+def fingerprint(text: str) -> str:
+    """A digest that ignores comments, layout and the order of statements. An unusable text equals only itself."""
+    try:
+        content = ascii(statements_of(schema_to_proto(compile_cached(text))))
+    except UNUSABLE_SCHEMA:
+        content = ascii(text)
+    return sha256(content.encode()).hexdigest()
+
+
+def _needs_no_data(rewrite: Rewrite) -> bool:
+    """Whether rules alone may satisfy it. Permissions that it refers to are left to their own call."""
+    match rewrite:
+        case SetOperation(Operator.EXCLUSION, operands):
+            return _needs_no_data(operands[0])
+        case SetOperation(operator, operands):
+            return (all if operator is Operator.INTERSECTION else any)(map(_needs_no_data, operands))
+        case _:
+            return isinstance(rewrite, RuleCall)

@@ -1,0 +1,200 @@
+"""``schema write`` and ``schema diff`` for many tenants."""
+
+from __future__ import annotations
+
+import json
+
+import grpc
+import pytest
+
+from ringward.cli.schema_commands.rollout import tenants
+from ringward.cli.schema_commands.rollout.common_schemas import CommonSchemas
+from ringward.node_access.connection import CallFailed
+from ringward.transfer.backup.catalog import write_version
+from tests.support.programs import node
+
+V1 = "entity user {}\nentity doc {\n relation owner @user\n relation guest @user\n permission view = owner\n}\n"
+V2, CUSTOM = V1 + "entity team {}\n", V1 + "entity special {}\n"
+RULE = 'rule open(size integer) { size < 10 && context.data.word == "a b" }\n'
+
+
+@pytest.fixture
+def cli(run, tmp_path):
+    """Runs a command on a new node, where the tenants a, b and c have V1 and are not registered."""
+    with node(tmp_path) as (_, address):
+
+        def cli(words, stdin=None, code=0):
+            result = run(*words.split(), "--address", address, stdin=stdin)
+            assert result.exit_code == code, result.output
+            return result
+
+        for tenant in "abc":
+            cli(f"schema write - --tenant {tenant}", f"// of {tenant}\n{V1}")
+        yield cli
+
+
+def written(cli, text, options="--all-tenants", code=0):
+    report = json.loads(cli(f"schema write - --output json {options}", text, code).stdout)
+    return [one["tenant"] for one in report["tenants"] if one["written"]]
+
+
+def intercept(patch, name, action):
+    """Run an action before a function is called for tenant b."""
+    real = getattr(tenants, name)
+
+    def intercepted(client, *more):
+        if client.tenant == "b":
+            action(client)
+        return real(client, *more)
+
+    patch.setattr(tenants, name, intercepted)
+
+
+def fail(_client):
+    raise CallFailed("broken", grpc.StatusCode.INTERNAL)
+
+
+@pytest.mark.parametrize(
+    ("histories", "target", "different"),
+    [
+        pytest.param("1", "2", "", id="one tenant"),
+        pytest.param("1 1c", "2", "1c", id="two tenants"),
+        pytest.param("1 c", "2", "1 c", id="two unrelated tenants"),
+        pytest.param("12 12 1c 1c", "3", "12 1c", id="tie"),
+        pytest.param("1 1 1c 1c 1c", "2", "1c", id="slim majority"),
+        pytest.param("12 1c 1c 1c", "2", "1c", id="second run"),
+        pytest.param("2 c c c", "2", "c", id="second run without common history"),
+        pytest.param("2 2c 2c 2c", "2", "2c", id="customised after the rollout"),
+        pytest.param("12 1 1 1c", "2", "1c", id="canary"),
+        pytest.param("1c2 1 1 1 1c", "2", "1c", id="customised canary"),
+        pytest.param("121 1 1", "2", "", id="reverted canary"),
+        pytest.param("12 1 1 1c", "3", "12 1c", id="interrupted early"),
+        pytest.param("12 12 12 1 1c", "3", "1c", id="interrupted late"),
+        pytest.param("121 12 12 12c", "1", "12c", id="interrupted rollback"),
+        pytest.param("1212 121 121", "2", "", id="again after a rollback"),
+        pytest.param("12 121", "2", "121", id="one rolled back"),
+        pytest.param("123 123 1231", "4", "1231", id="one rolled far back"),
+        pytest.param("1 1 1c1", "2", "", id="customisation removed"),
+    ],
+)
+def test_histories_decide_who_is_different(histories, target, different):
+    common = CommonSchemas(map(tuple, histories.split()), target)
+    found = {one for one in histories.split() if one[-1] != target and common.difference(tuple(one))}
+    assert found == set(different.split())
+
+
+def test_fingerprint_ignores_only_comments_and_layout():
+    same = RULE.replace("&&", "// why\n &&") + V1.replace("= owner", "= (owner)").replace("\n", "\r\n")
+    assert tenants.fingerprint(same) == tenants.fingerprint(V1 + RULE)
+    others = [V1, V1 + RULE, V1 + RULE.replace("a b", "a  b"), V1.replace("@user", "@user @user:*"), "x", "y"]
+    assert len(set(map(tenants.fingerprint, others))) == len(others)
+
+
+def test_summary_comes_first_and_current_tenants_get_no_version(cli):
+    shown = cli("schema diff - --all-tenants", V2).stdout
+    assert shown.startswith("4 tenants: 0 current, 3 to be changed, 1 without a schema, 0 different\n")
+    assert shown.count("+ entity team") == 1
+    assert cli("schema write - --all-tenants --dry-run", V2).stdout == shown
+    assert "no tenant matches 'A*'" in cli("schema write - --tenants a --tenants A*", V2, 2).stderr
+    assert written(cli, V2, "--tenants [ab] --tenants a") == ["a", "b"]
+    cli("schema write - --tenant *", V2)
+    assert written(cli, V2, "--all-tenants --fail-on-gain") == ["c", "t1"]
+    assert written(cli, V2 + "// comment") == []
+    assert len(cli("schema list --tenant a").stdout.splitlines()) == 2
+
+
+def test_different_tenant_is_overwritten_only_on_request(cli):
+    cli("schema write - --tenant b", CUSTOM)
+    assert "different: tenant 'b'" in cli("schema diff - --all-tenants", V2, 4).stdout
+    assert written(cli, V2, "--tenants b", 4) == []
+    assert written(cli, V2, code=4) == ["a", "c", "t1"]
+    assert written(cli, V2, code=4) == written(cli, V2, "--all-tenants --skip-different") == []
+    assert written(cli, V2, "--all-tenants --overwrite-different") == ["b"]
+
+
+def test_previous_names_the_only_schemas_to_replace(cli, tmp_path):
+    cli("schema write - --tenant b", CUSTOM)
+    (tmp_path / "old.perm").write_text(CUSTOM)
+    assert written(cli, V2, f"--tenants ? --previous {tmp_path}/old.perm", 4) == ["b"]
+
+
+def test_last_tenant_stops_all_writes(cli):
+    cli("data write doc:1#owner@user:ann doc:1#guest@user:eve --tenant c")
+    for option, text, code in (
+        ("gain", V1.replace("= owner", "= owner or guest"), 3),
+        ("loss", V1.replace("= owner", "= owner and guest"), 3),
+        ("orphans", V1.replace("guest", "visitor"), 1),
+    ):
+        for more in ("", "--dry-run"):
+            assert (
+                "error: tenant 'c'" in cli(f"schema write - --all-tenants --fail-on-{option} {more}", text, code).stderr
+            )
+    assert written(cli, V1) == ["t1"]
+
+
+def test_first_schema_that_may_grant_access_is_not_written_under_fail_on_gain(cli):
+    text = V1.replace("= owner", "= owner or open(size)\n attribute size integer") + RULE
+    options = "--tenants t1 --fail-on-gain"
+    for more, code in (("", 4), ("--skip-different", 0), ("--overwrite-different", 3)):
+        assert written(cli, text, f"{options} {more}", code) == []
+    assert written(cli, text.replace(" or ", " and "), options) == ["t1"]
+
+
+def test_data_without_a_schema_may_be_a_gain(cli, monkeypatch):
+    cli("data write doc:1#owner@user:ann --tenant c")
+    monkeypatch.setattr(tenants, "read_versions", lambda _: [])
+    assert "no schema, but data" in cli("schema write - --tenants c --fail-on-gain", V2, 4).stdout
+
+
+@pytest.mark.parametrize(
+    ("call", "option", "left"),
+    [
+        ("read_versions", "", "abc"),
+        ("comparison_of", "--fail-on-loss", "abc"),
+        ("find_orphans", "--fail-on-orphans", "abc"),
+        ("find_orphans", "", "b"),
+        ("write_version", "", "b"),
+    ],
+)
+def test_failure_is_named_and_a_second_run_finishes(cli, monkeypatch, call, option, left):
+    with monkeypatch.context() as patch:
+        intercept(patch, call, fail)
+        assert "error: tenant 'b'" in cli(f"schema write - --tenants ? {option}", V2, 2).stderr
+    assert written(cli, V2, "--tenants ?") == list(left)
+
+
+@pytest.mark.parametrize(
+    ("call", "other", "problem", "result"),
+    [
+        ("find_orphans", CUSTOM, "changed meanwhile", CUSTOM),
+        ("write_version", CUSTOM, "at the same time", V2),
+        ("find_orphans", V2, "", V2),
+        ("write_version", V2, "", V2),
+    ],
+    ids=["after the plan", "after the last read", "same after the plan", "same after the last read"],
+)
+def test_concurrent_write_is_kept_or_reported(cli, monkeypatch, *, call, other, problem, result):
+    intercept(monkeypatch, call, lambda client: write_version(client, other))
+    assert problem in cli("schema write - --all-tenants", V2, 2 if problem else 0).stderr
+    assert cli("schema read --tenant b").stdout == result
+
+
+def test_conflicting_options_are_refused(cli):
+    for more in ("--tenant a", "--tenants a", "--version x", "--skip-different --overwrite-different"):
+        assert "cannot be combined" in cli(f"schema diff - --all-tenants {more}", V2, 2).stderr
+    assert "needs --all-tenants" in cli("schema write - --skip-different", V2, 2).stderr
+
+
+def test_scoped_key_covers_its_own_tenants_and_needs_insight_for_a_gate(run, tmp_path):
+    keys = str(tmp_path / "keys.yaml")
+    rights = ("--role=read", "--role=write-schema", "--tenant=a", "--tenant=b")
+    key = run("key", "create", "deploy", *rights, "--file", keys).stdout.strip()
+    with node(tmp_path, "--authn-enabled", "--authn-method=preshared", "--authn-keys-file", keys) as (_, address):
+        write = ("schema", "write", "-", "--address", address, "--token", key)
+        for tenant in "ab":
+            run(*write, "--tenant", tenant, stdin=V1)
+        for more, code in (("--fail-on-gain", 2), ("--dry-run", 0), ("--fail-on-orphans", 0)):
+            result = run(*write, "--all-tenants", more, stdin=V2)
+            assert result.exit_code == code, result.output
+            assert result.stdout.startswith("2 tenants visible to this key: 0 current, 2 to be changed")
+            assert ("access is unknown" in result.stderr) == (more != "--fail-on-orphans")
