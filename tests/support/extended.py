@@ -20,7 +20,7 @@ from hypothesis import settings
 PROGRAMS = frozenset(
     """
     actionlint cargo chromedriver chromium consul dnsmasq etcd go h2spec helm ip java kube-apiserver kubectl micromamba
-    mvn nginx npm pgbouncer prometheus promtool
+    mvn nginx npm nvim pgbouncer prometheus promtool
     """.split()  # noqa: SIM905 - easier to add to
 )
 """Programs that only extended tests may start."""

@@ -33,6 +33,7 @@ _COMMANDS = {  # where each is, in the order in which help lists them
     "coverage": "ringward.cli.coverage:coverage",
     "ast": "ringward.cli.show_ast:show_ast",
     "schema": "ringward.cli.schema_commands.schema:schema",
+    "lsp": "ringward.cli.lsp:lsp",
     "data": "ringward.cli.node_commands.data:data",
     "check": "ringward.cli.node_commands.questions:check",
     "lookup": "ringward.cli.node_commands.questions:lookup",

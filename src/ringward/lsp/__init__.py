@@ -1,0 +1,1 @@
+"""The language server for schema files. Only ``server`` needs the extra ``lsp``."""

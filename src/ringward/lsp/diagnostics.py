@@ -1,0 +1,111 @@
+"""Compiles the schemas of the open files, and returns their errors and warnings."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from ringward.api.convert_schema import schema_to_proto
+from ringward.lsp.workspace import MARKER, Files, SchemaReader
+from ringward.model.errors import AuthzError, ErrorCode, InvalidSchema
+from ringward.schema.composition import ComposedSchema, SchemaFile
+from ringward.schema.source import TextSpan
+from ringward.text.documents import UnusableFile
+
+_WORD = re.compile(r"(\w+|.?)")
+_LINE = re.compile(r"[ \t]*(.*)")
+_MISSING_DEFINITION = {
+    ErrorCode.RELATION_REFERENCE_NOT_FOUND_IN_ENTITY_REFERENCES,
+    ErrorCode.NO_ENTITY_REFERENCES_FOUND_IN_SCHEMA,
+    ErrorCode.INVALID_RULE_REFERENCE,
+}
+
+
+class SchemaDiagnostic(NamedTuple):
+    """An error or a warning about a span of a file."""
+
+    file: SchemaFile
+    span: TextSpan
+    message: str
+    is_warning: bool = False
+
+
+class SchemaChecker:
+    """Compiles only the schemas that changed since its last run. schemas: that run's files for each open URI."""
+
+    def __init__(self) -> None:
+        self.schemas: Mapping[str, Files] = {}
+        self._results: dict[frozenset[SchemaFile], list[SchemaDiagnostic]] = {}
+
+    def check(self, buffers: Files) -> dict[str, list[SchemaDiagnostic]]:
+        """Return the diagnostics of each open file, and of the other files in their schemas that have any."""
+        found: dict[str, list[SchemaDiagnostic]] = {uri: [] for uri in buffers}
+        reader, schemas = SchemaReader(buffers), {}
+        for uri, file in buffers.items():
+            try:
+                schemas[uri] = reader.schema_of(uri)
+            except UnusableFile as error:
+                found[uri].append(_diagnostic(file, error))
+        self.schemas = schemas
+        earlier, self._results = self._results, {}
+        parsed = {file: file for key in earlier for file in key}  # these have their syntax trees already
+        for files in schemas.values():
+            uris = {parsed.get(file, file): uri for uri, file in files.items()}
+            if (key := frozenset(uris)) not in self._results:
+                self._results[key] = earlier[key] if key in earlier else _diagnose(list(uris))
+                for each in self._results[key]:
+                    found.setdefault(uris[each.file], []).append(each)
+        return found
+
+
+def _diagnose(files: Sequence[SchemaFile]) -> list[SchemaDiagnostic]:
+    """Return the first syntax error of each file, or else the schema's first error, or else its warnings."""
+    if errors := [error for file in files if (error := _syntax_error(file))]:
+        return errors
+    try:
+        composed = ComposedSchema(files)
+        schema_to_proto(compiled := composed.compile())  # a node refuses what does not fit into a message
+    except InvalidSchema as error:
+        file = next(file for file in files if file.name == error.file)
+        return [_diagnostic(file, error, advice=_advice(files, error))]
+    except AuthzError as error:
+        return [_diagnostic(file, error) for file in files]
+    return [
+        SchemaDiagnostic(file, _span(_LINE, file, line=line), message, is_warning=True)
+        for file, line, message in composed.warnings(compiled)
+    ]
+
+
+def _syntax_error(file: SchemaFile) -> SchemaDiagnostic | None:
+    if "\0" in file.text or re.search("[\ud800-\udfff]", file.text):  # the commands refuse such a file
+        return SchemaDiagnostic(file, TextSpan(0, 0), "not text: the file has a NUL character or a lone surrogate")
+    try:
+        _ = file.tree
+    except AuthzError as error:
+        return _diagnostic(file, error)
+    return None
+
+
+def _advice(files: Sequence[SchemaFile], error: InvalidSchema) -> str:
+    """Name the override where an error may come from the choice of files."""
+    if len(files) > 1:
+        is_duplicate = error.message.startswith("duplication")
+        return f"If these files are separate schemas, list those of one in {MARKER}." * is_duplicate
+    if os.path.isabs(files[0].name) and (error.code in _MISSING_DEFINITION or error.message.endswith("to extend")):
+        return f"This file is checked alone. If its schema has more files, put an empty {MARKER} into their folder."
+    return ""
+
+
+def _diagnostic(file: SchemaFile, error: AuthzError, *, advice: str = "") -> SchemaDiagnostic:
+    if not isinstance(error, InvalidSchema):
+        return SchemaDiagnostic(file, TextSpan(0, 0), str(error))
+    message = "\n".join(filter(None, [error.message, error.hint, advice]))
+    return SchemaDiagnostic(file, _span(_WORD, file, line=error.line, column=error.column), message)
+
+
+def _span(pattern: re.Pattern[str], file: SchemaFile, *, line: int, column: int = 1) -> TextSpan:
+    found = pattern.match(file.source.text, file.source.line_starts[line - 1] + column - 1)
+    assert found is not None  # both patterns match an empty text
+    return TextSpan(*found.span(1))

@@ -1,0 +1,122 @@
+"""Finds the declarations in a text that may not parse.
+
+The parser stops at the first error, and a file has one whenever completion is needed. This scan relies on keywords,
+which cannot be names: a declaration runs from its keyword to the next one.
+"""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from ringward.schema.source import TextSpan, with_line_feeds
+from ringward.schema.tokens import BODY_PIECE
+
+_COMMENT_OR_RULE = re.compile(r"//[^\n]*|/\*.*?(?:\*/|\Z)|rule\b(?<!\wrule)|\{|\n", re.DOTALL)
+_DECLARATION = re.compile(
+    r"\b(extend(?=[ \t]+entity\b)|entity|rule|relation|attribute|permission|action)\b(?:[ \t]+entity\b)?[ \t]*(\w*)"
+)
+_NEXT_DEFINITION = re.compile(r"(?:entity|rule) +\w+ *[({]|extend +entity\b")
+
+
+class Declaration(NamedTuple):
+    """An entity, extension, rule or member. keyword: its first word. owner: a member's entity, else empty."""
+
+    outline: Outline
+    keyword: str
+    owner: str
+    name: str
+    start: int
+    name_start: int
+
+    @property
+    def code(self) -> str:
+        """Its text as in ``Outline.code``; an entity's ends before the first member."""
+        code = self.outline.code
+        following = _DECLARATION.search(code, self.name_start + len(self.name))
+        head, brace, _ = code[self.start : following.start() if following else len(code)].partition("}")
+        return (head if self.owner else head + brace).rstrip(" \t\n;")
+
+    @property
+    def span(self) -> TextSpan:
+        """All of it, including an entity's members."""
+        closing = self.outline.code.find("}", self.start) + 1 if self.keyword == "entity" else 0
+        return TextSpan(self.start, closing or self.start + len(self.code))
+
+
+class Outline:
+    """A file's declarations. text: as ``SchemaText.text``. code: the same, with blanks for comments and rule bodies."""
+
+    def __init__(self, uri: str, text: str) -> None:
+        self.uri, self.original = uri, text
+        self.text = text = with_line_feeds(text.removeprefix("\ufeff"))
+        self._skipped = list(_comments_and_bodies(text))
+        parts: list[str] = []
+        end = 0
+        for span in self._skipped:
+            parts += text[end : span.start], " " * (span.end - span.start)
+            end = span.end
+        self.code = "".join([*parts, text[end:]])
+        self.declarations = list(self._scan())
+
+    def declaration_before(self, offset: int) -> Declaration | None:
+        """Return the last declaration that starts before the offset."""
+        number = bisect_left(self.declarations, offset, key=lambda each: each.start)
+        return self.declarations[number - 1] if number else None
+
+    def is_comment(self, offset: int) -> bool:
+        """Whether what is typed at the offset becomes a part of a comment or a rule's body."""
+        if not (number := bisect_left(self._skipped, offset, key=lambda span: span.start)):
+            return False
+        start, end = self._skipped[number - 1]
+        return offset < end or (offset == end and not self.text.endswith("*/", start, end))
+
+    def comment_of(self, declaration: Declaration) -> str:
+        """Return the comments directly above a declaration and after it on its line, without their markers."""
+        top, end = declaration.span
+        spans: list[TextSpan] = []
+        for span in reversed(self._skipped[: bisect_right(self._skipped, (top,))]):
+            gap, before = self.text[span.end : top], self.code[self.code.rfind("\n", 0, span.start) + 1 : span.start]
+            if gap.strip() or gap.count("\n") > 1 or before.strip():
+                break
+            spans.insert(0, span)
+            top = span.start
+        following = self._skipped[bisect_left(self._skipped, (end,)) :][:1]
+        spans += (span for span in following if not self.text[end : span.start].strip(" \t;"))
+        lines = (line for start, stop in spans for line in self.text[start:stop].removesuffix("*/").split("\n"))
+        return "\n".join(line.strip().lstrip("/*").strip() for line in lines).strip()
+
+    def _scan(self) -> Iterator[Declaration]:
+        entity = ""
+        for found in _DECLARATION.finditer(self.code):
+            keyword, name = found.groups()
+            if keyword in {"entity", "extend", "rule"}:
+                entity = "" if keyword == "rule" else name
+                yield Declaration(self, keyword, "", name, found.start(), found.start(2))
+            elif entity:
+                yield Declaration(self, keyword, entity, name, found.start(), found.start(2))
+
+
+def _comments_and_bodies(text: str) -> Iterator[TextSpan]:
+    position, in_rule = 0, False
+    while found := _COMMENT_OR_RULE.search(text, position):
+        position = found.end()
+        if found[0].startswith("/"):
+            yield TextSpan(*found.span())
+            continue
+        if in_rule and found[0] == "{":
+            position = _end_of_body(text, position)
+            yield TextSpan(found.end(), position)
+        in_rule = found[0] == "rule"
+
+
+def _end_of_body(text: str, start: int) -> int:
+    """Return the offset of the closing brace or, if that is not typed yet, of the next definition."""
+    depth = 0
+    for piece in BODY_PIECE.finditer(text, start):
+        depth += (piece[0] == "{") - (piece[0] == "}")
+        if depth < 0 or _NEXT_DEFINITION.match(text, piece.start()):
+            return piece.start()
+    return len(text)

@@ -1,0 +1,229 @@
+"""Serves the Language Server Protocol on standard input and output.
+
+Requests are answered from outlines, so they do not wait for the compiler. That runs in a thread, once typing pauses
+and at intervals. The intervals find changes on disk, which not every editor reports.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+import sys
+import textwrap
+from bisect import bisect_right
+from contextlib import suppress
+from itertools import accumulate
+
+from lsprotocol import types
+from pygls.lsp.server import LanguageServer
+from pygls.uris import to_fs_path
+
+from ringward.lsp.diagnostics import SchemaChecker, SchemaDiagnostic
+from ringward.lsp.outline import Declaration, Outline
+from ringward.lsp.symbols import SymbolTable
+from ringward.lsp.workspace import SchemaReader
+from ringward.model.errors import AuthzError, InvalidSchema
+from ringward.schema.composition import SchemaFile
+from ringward.schema.formatter import format_schema
+from ringward.schema.source import TextSpan, with_line_feeds
+from ringward.text.documents import UnusableFile
+from ringward.version import installed_version
+
+_DEBOUNCE_S = 0.2
+_POLL_S = 2.0
+_MAX_HOVER_LINES = 30
+_CODE_UNITS = {"utf-8": ("utf-8", 1), "utf-16": ("utf-16-le", 2), "utf-32": ("utf-32-le", 4)}
+_ITEM_KINDS = {
+    "entity": types.CompletionItemKind.Class,
+    "rule": types.CompletionItemKind.Function,
+    "relation": types.CompletionItemKind.Field,
+    "attribute": types.CompletionItemKind.Property,
+    "permission": types.CompletionItemKind.Method,
+    "action": types.CompletionItemKind.Method,
+}
+
+
+def serve() -> int:
+    """Serve one editor until it exits. Return the protocol's exit code: 0 after a shutdown request, else 1."""
+    logging.basicConfig(level=logging.ERROR)
+    server = _SchemaServer()
+    server.feature(types.INITIALIZED)(_start)
+    server.feature(types.SHUTDOWN)(_stop)
+    server.feature(types.TEXT_DOCUMENT_DID_OPEN)(_open)
+    server.feature(types.TEXT_DOCUMENT_DID_CHANGE)(_change)
+    server.feature(types.TEXT_DOCUMENT_DID_CLOSE)(_close)
+    server.feature(types.TEXT_DOCUMENT_COMPLETION, types.CompletionOptions(trigger_characters=[*"@#."]))(_complete)
+    server.feature(types.TEXT_DOCUMENT_DEFINITION)(_definition)
+    server.feature(types.TEXT_DOCUMENT_HOVER)(_hover)
+    server.feature(types.TEXT_DOCUMENT_FORMATTING)(_format)
+    with open(sys.stdout.fileno(), "wb", closefd=False) as output:  # pygls closes it, and the command flushes stdout
+        server.start_io(stdout=output)
+    return server.exit_code
+
+
+class _SchemaServer(LanguageServer):
+    def __init__(self) -> None:
+        # pygls misplaces incremental edits after characters such as U+2028, which it takes for line ends.
+        super().__init__("ringward", installed_version(), text_document_sync_kind=types.TextDocumentSyncKind.Full)
+        self.buffers: dict[str, SchemaFile] = {}
+        self.changed = asyncio.Event()
+        self.checking: asyncio.Task[None] | None = None
+        self.exit_code = 1
+        self._checker = SchemaChecker()
+        self._outlines: dict[str, Outline] = {}
+
+    def update(self, uri: str, text: str) -> None:
+        self.buffers[uri] = SchemaFile(to_fs_path(uri) or uri, text)
+        self.changed.set()
+
+    def positions(self, text: str) -> _Positions:
+        return _Positions(text, self.workspace.position_encoding or "utf-16")
+
+    def locate(self, uri: str, position: types.Position) -> tuple[SymbolTable, Outline, int]:
+        """Return the symbols of a file's schema, its outline, and the offset. A file that is not open is empty."""
+        files = self._checker.schemas.get(uri)
+        if not files and uri in self.buffers:
+            with suppress(UnusableFile):  # reported as a diagnostic
+                files = SchemaReader(self.buffers).schema_of(uri)
+        earlier, self._outlines = self._outlines, {}
+        for key, file in (files or {uri: SchemaFile(uri, "")}).items():
+            text, known = self.buffers.get(key, file).text, earlier.get(key)
+            self._outlines[key] = known if known and known.original == text else Outline(key, text)
+        outline = self._outlines[uri]
+        return SymbolTable(self._outlines.values()), outline, self.positions(outline.original).offset(position)
+
+    async def keep_checking(self) -> None:
+        published: dict[str, list[SchemaDiagnostic]] = {}
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_POLL_S):
+                    await self.changed.wait()
+            while self.changed.is_set():
+                self.changed.clear()
+                await asyncio.sleep(_DEBOUNCE_S)
+            try:
+                found = await asyncio.to_thread(self._checker.check, dict(self.buffers))
+            except Exception as error:  # a bug that one text triggers must not end all checking
+                logging.getLogger(__name__).exception("checking failed")
+                self.warn(f"checking failed: {error!r}")
+                await self.changed.wait()
+                continue
+            if not self.changed.is_set():
+                for uri in found.keys() | published.keys():
+                    if found.get(uri) != published.get(uri):
+                        self._publish(uri, found.get(uri, []))
+                published = found
+
+    def warn(self, message: str) -> None:
+        self.window_show_message(types.ShowMessageParams(types.MessageType.Warning, message))
+
+    def _publish(self, uri: str, found: list[SchemaDiagnostic]) -> None:
+        positions = self.positions(found[0].file.text if found else "")
+        severities = types.DiagnosticSeverity.Error, types.DiagnosticSeverity.Warning
+        diagnostics = [
+            types.Diagnostic(positions.range(each.span), each.message, severities[each.is_warning], source="ringward")
+            for each in dict.fromkeys(found)
+        ]
+        self.text_document_publish_diagnostics(types.PublishDiagnosticsParams(uri, diagnostics))
+
+
+class _Positions:
+    """Converts between offsets in ``SchemaText.text`` and the editor's lines and code units."""
+
+    def __init__(self, text: str, encoding: str) -> None:
+        self._lines = with_line_feeds(text).split("\n")
+        first = -text.startswith("\ufeff")
+        self._starts = list(accumulate((len(line) + 1 for line in self._lines[:-1]), initial=first))
+        self._codec, self._width = _CODE_UNITS[encoding]
+
+    def offset(self, position: types.Position) -> int:
+        if position.line >= len(self._lines):
+            return self._starts[-1] + len(self._lines[-1])
+        before = self._lines[position.line].encode(self._codec, "replace")[: position.character * self._width]
+        return max(0, self._starts[position.line] + len(before.decode(self._codec, "ignore")))
+
+    def position(self, offset: int) -> types.Position:
+        line = bisect_right(self._starts, offset) - 1
+        before = self._lines[line][: offset - self._starts[line]]
+        return types.Position(line, len(before.encode(self._codec, "replace")) // self._width)
+
+    def range(self, span: TextSpan) -> types.Range:
+        return types.Range(self.position(span.start), self.position(span.end))
+
+
+def _start(ls: _SchemaServer, _params: types.InitializedParams) -> None:
+    ls.checking = ls.checking or asyncio.create_task(ls.keep_checking())
+
+
+def _stop(ls: _SchemaServer, _params: None) -> None:
+    ls.exit_code = 0
+    if ls.checking:
+        ls.checking.cancel()
+
+
+def _open(ls: _SchemaServer, params: types.DidOpenTextDocumentParams) -> None:
+    ls.update(params.text_document.uri, params.text_document.text)
+
+
+def _change(ls: _SchemaServer, params: types.DidChangeTextDocumentParams) -> None:
+    for change in params.content_changes:
+        ls.update(params.text_document.uri, change.text)
+
+
+def _close(ls: _SchemaServer, params: types.DidCloseTextDocumentParams) -> None:
+    ls.buffers.pop(params.text_document.uri, None)
+    ls.changed.set()
+
+
+def _complete(ls: _SchemaServer, params: types.CompletionParams) -> list[types.CompletionItem]:
+    symbols, outline, offset = ls.locate(params.text_document.uri, params.position)
+    items = (
+        types.CompletionItem(each, kind=types.CompletionItemKind.Keyword)
+        if isinstance(each, str)
+        else types.CompletionItem(each.name, kind=_ITEM_KINDS[each.keyword], detail=each.keyword)
+        for each in symbols.candidates(outline, offset)
+    )
+    return list({item.label: item for item in items}.values())
+
+
+def _definition(ls: _SchemaServer, params: types.DefinitionParams) -> list[types.Location]:
+    symbols, outline, offset = ls.locate(params.text_document.uri, params.position)
+    locations = []
+    for each in symbols.definitions(outline, offset):
+        span = TextSpan(each.name_start, each.name_start + len(each.name))
+        locations.append(types.Location(each.outline.uri, ls.positions(each.outline.original).range(span)))
+    return locations
+
+
+def _hover(ls: _SchemaServer, params: types.HoverParams) -> types.Hover | None:
+    symbols, outline, offset = ls.locate(params.text_document.uri, params.position)
+    text = "\n\n".join(map(_markdown, symbols.definitions(outline, offset)))
+    return types.Hover(types.MarkupContent(types.MarkupKind.Markdown, text)) if text else None
+
+
+def _markdown(declaration: Declaration) -> str:
+    """Return one code block, in which a comment cannot become a link or an image."""
+    outline, (start, end) = declaration.outline, declaration.span
+    margin = outline.text[outline.text.rfind("\n", 0, start) + 1 : start]
+    lines = textwrap.dedent(margin * margin.isspace() + outline.text[start:end]).split("\n")
+    if len(lines) > _MAX_HOVER_LINES:
+        lines[_MAX_HOVER_LINES:] = ["  …"]
+    text = "\n".join([*(f"// {line}" for line in outline.comment_of(declaration).splitlines()), *lines])
+    fence = "`" + max(["``", *re.findall("`+", text)])
+    return f"{fence}perm\n{text}\n{fence}"
+
+
+async def _format(ls: _SchemaServer, params: types.DocumentFormattingParams) -> list[types.TextEdit] | None:
+    if not (file := ls.buffers.get(params.text_document.uri)):
+        return None
+    try:
+        text = await asyncio.to_thread(format_schema, file.text)
+    except InvalidSchema:  # reported as a diagnostic
+        return None
+    except AuthzError as error:
+        ls.warn(f"{file.name}: {error}")
+        return None
+    if text == file.text or ls.buffers.get(params.text_document.uri) != file:  # an edit would undo what was typed
+        return []
+    return [types.TextEdit(types.Range(types.Position(0, 0), ls.positions(file.text).position(len(file.text))), text)]

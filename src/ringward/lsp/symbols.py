@@ -1,0 +1,107 @@
+"""Finds what may stand at a position. Completion lists these names; definition and hover pick the one that is there."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+
+from ringward.lsp.outline import Declaration, Outline
+from ringward.model.attributes import AttributeKind
+from ringward.schema.source import TextSpan
+
+Candidates = Sequence[Declaration | str]
+"""Declared names, and keywords."""
+
+_TOP_LEVEL = ("entity", "extend entity", "rule")
+_MEMBERS = ("relation", "attribute", "permission", "action")
+_OPERATORS = ("and", "or", "not")
+_KINDS = tuple(kind.keyword for kind in AttributeKind)
+_BEFORE_OPERAND = {"=", "(", *_OPERATORS}
+_TOKEN = re.compile(r"\w+|[^ \t]")
+
+
+def word_at(outline: Outline, offset: int) -> TextSpan:
+    """Return the span of the word that touches the offset; it may be empty."""
+    code, start, end = outline.code, offset, offset
+    while start and (code[start - 1].isalnum() or code[start - 1] == "_"):
+        start -= 1
+    while end < len(code) and (code[end].isalnum() or code[end] == "_"):
+        end += 1
+    return TextSpan(start, end)
+
+
+class SymbolTable:
+    """The declarations in all files of a schema."""
+
+    def __init__(self, outlines: Iterable[Outline]) -> None:
+        self._by_owner: dict[str, list[Declaration]] = {}
+        for each in (each for outline in outlines for each in outline.declarations if each.name):
+            self._by_owner.setdefault(each.owner, []).append(each)
+
+    def definitions(self, outline: Outline, offset: int) -> list[Declaration]:
+        """Return what the word at the offset names: several if a relation leads to several types."""
+        start, end = word_at(outline, offset)
+        own = outline.declaration_before(start)
+        if own and own.name and own.name_start == start and own.keyword != "extend":
+            return [own]
+        name, is_call = outline.code[start:end], outline.code[end:].lstrip(" \t").startswith("(")
+        declared = (each for each in self.candidates(outline, offset) if isinstance(each, Declaration))
+        return [each for each in declared if each.name == name and (each.keyword == "rule") == is_call]
+
+    def candidates(self, outline: Outline, offset: int) -> Candidates:
+        """Return what may replace the word at the offset, whichever letters it has."""
+        if outline.is_comment(offset):
+            return ()
+        start = word_at(outline, offset).start
+        current = outline.declaration_before(start)
+        tokens = _TOKEN.findall(outline.code[current.start if current else 0 : start].replace(";", "\n"))
+        if not current or "}" in tokens:
+            return ("entity",) if tokens[-1:] == ["extend"] else _TOP_LEVEL
+        if current.keyword == "rule":
+            return _KINDS if len(tokens) > 3 and tokens[-2] in {"(", ","} and tokens[-1].isidentifier() else ()
+        if tokens[-1] == "\n" and tokens[-2] in _BEFORE_OPERAND:
+            tokens.pop()
+        if tokens[-1] in {"\n", "{"}:
+            return _MEMBERS
+        if current.keyword in {"permission", "action"}:
+            return self._in_expression(current.owner, tokens) if "=" in tokens else ()
+        return self._in_declaration(tokens)
+
+    def _in_declaration(self, tokens: Sequence[str]) -> Candidates:
+        match tokens:
+            case ["extend", "entity"] | ["relation", *_, "@"]:
+                return self._declared("", "entity")
+            case ["relation", *_, "@", entity, "#"]:
+                return self._checkable(entity)
+            case ["attribute", _]:
+                return _KINDS
+        return ()
+
+    def _in_expression(self, entity: str, tokens: Sequence[str]) -> Candidates:
+        match [each for each in tokens if each != "\n"]:
+            case [*_, "@"]:
+                return self._declared("", "entity")
+            case [*_, "@", subject, "."]:
+                return self._operands(subject)
+            case [*_, relation, "."]:
+                return [each for end in self._types_of(entity, relation) for each in self._checkable(end)]
+            case [*_, before, "(" | ","] if before not in _BEFORE_OPERAND:
+                return self._declared(entity, "attribute")
+            case [*_, last] if last in _BEFORE_OPERAND:
+                return self._operands(entity) + self._declared("", "rule")
+        return _OPERATORS
+
+    def _declared(self, owner: str, *keywords: str) -> list[Declaration]:
+        return [each for each in self._by_owner.get(owner, ()) if each.keyword in keywords]
+
+    def _checkable(self, entity: str) -> list[Declaration]:
+        return self._declared(entity, "relation", "permission", "action")
+
+    def _operands(self, entity: str) -> list[Declaration]:
+        flags = [each for each in self._declared(entity, "attribute") if each.code.split()[2:3] == ["boolean"]]
+        return self._checkable(entity) + flags
+
+    def _types_of(self, entity: str, relation: str) -> list[str]:
+        """Return the types on which a path through the relation is evaluated."""
+        found = (each for each in self._declared(entity, "relation") if each.name == relation)
+        return list(dict.fromkeys(name for each in found for name in re.findall(r"@[ \t]*(\w+)", each.code)))
