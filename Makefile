@@ -20,7 +20,7 @@ INSTALL = { $(UV) pip install --quiet --python $(BIN)/python --no-deps --require
 	|| $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
 PACKAGE = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 
-.PHONY: clients check-clients help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check fmt proto console lock clean always
+.PHONY: clients check-clients help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check fmt proto console vscode lock clean always
 
 help: ## list the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -141,6 +141,9 @@ proto: setup ## generate Python, Go, openapi.json and the API reference from the
 
 console: ## format, build and check the console; needs Node.js
 	cd console && npm ci && npm run fmt && npm run build && npm run check
+
+vscode: editors/vscode/node_modules/.package-lock.json ## check and package editors/vscode/build/ringward.vsix; needs Node.js
+	cd editors/vscode && npm run --silent check && npm run --silent package
 
 # Keeps the versions that are pinned already, unless ARGS has --upgrade or --upgrade-package NAME. pip refuses a hashed lock that
 # lacks an extra which one of its packages asks for, hence --no-strip-extras.

@@ -46,6 +46,15 @@ jobs:
         with: {go-version: stable, cache: false}
       - run: make check-clients
       - run: make test CLIENTS=1 ARGS="-m clients"
+  vscode:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - run: make vscode
+      - uses: actions/upload-artifact@v4
+        with: {name: vscode-extension, path: editors/vscode/build/ringward.vsix, if-no-files-found: error}
   without-cel: # cel-expr-python has no wheel for 3.15
     runs-on: ubuntu-24.04
     timeout-minutes: 15
