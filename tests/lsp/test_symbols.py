@@ -11,7 +11,7 @@ from ringward.lsp.outline import Outline
 from ringward.lsp.symbols import SymbolTable
 from ringward.schema.composition import SchemaFile
 from ringward.schema.parser import parse_module
-from tests.schema.generated import schemas
+from tests.support.generated_schemas import schemas
 
 OTHER = """entity user { attribute staff boolean; attribute age integer }
 // entity commented {}

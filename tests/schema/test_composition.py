@@ -8,7 +8,7 @@ from ringward.model.errors import InvalidSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.composition import ComposedSchema, SchemaFile
 from ringward.schema.parser import parse_schema
-from tests.schema.generated import schemas
+from tests.support.generated_schemas import schemas
 from tests.support.seeds import seeded
 
 CORE = "entity user {}\n\nentity org {\n  relation admin @user // few\n}\n"

@@ -14,7 +14,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.schema.formatter import format_schema
 from ringward.schema.parser import parse_module
 from ringward.schema.rules import MAX_BODY_CHARACTERS
-from tests.schema.generated import schemas
+from tests.support.generated_schemas import schemas
 
 # A blank stands where comments may, and | where a line may end too.
 TEMPLATE = (

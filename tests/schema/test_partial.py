@@ -12,8 +12,8 @@ from ringward.schema.compiled import ComputedUserset, RelationTarget
 from ringward.schema.compiler import compile_schema
 from ringward.schema.parser import parse_member, parse_schema
 from ringward.schema.partial import Partial, apply_partials
-from tests.schema.generated import schemas
 from tests.schema.samples import SAMPLE
+from tests.support.generated_schemas import schemas
 
 
 def test_writes_updates_and_deletes_are_made() -> None:

@@ -14,8 +14,8 @@ from ringward.schema.compiled import text_of
 from ringward.schema.compiler import compile_schema
 from ringward.schema.parser import parse_schema
 from ringward.schema.printer import print_schema, shown_text
-from tests.schema.generated import schemas
 from tests.schema.samples import SAMPLE
+from tests.support.generated_schemas import schemas
 
 
 def in_sections(schema: SchemaNode) -> SchemaNode:

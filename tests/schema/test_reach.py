@@ -19,8 +19,8 @@ from ringward.schema.compiled import (
     SetOperation,
 )
 from ringward.schema.compiler import compile_schema
-from tests.schema.generated import schemas
 from tests.schema.samples import SAMPLE
+from tests.support.generated_schemas import schemas
 
 
 def test_the_sample_reaches_what_it_declares() -> None:

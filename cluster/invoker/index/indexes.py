@@ -173,7 +173,7 @@ class Indexes:
         if (head := self._heads.known(name)) is None:
             return True
         if not self._budget.make_room(rows * (_MIN_PACKING_BYTES if is_packed else _MIN_ROW_BYTES), name):
-            await self._warn_of_size(name)
+            await self._warn_of_size(name, rows)
             return False
         loaded = LoadedTenant(head, TenantIndex(0 if is_packed else rows), rows, self._heads.now())
         self._budget.add(loaded)
@@ -181,7 +181,7 @@ class Indexes:
         if loaded.horizon is None or loaded not in self._budget:
             self._budget.drop(loaded)
             if not loaded.head.log.is_closed:
-                await self._warn_of_size(name, row_bytes)
+                await self._warn_of_size(name, rows, row_bytes)
             return loaded.head.log.is_closed
         self.loads += 1
         return True
@@ -239,12 +239,11 @@ class Indexes:
             self._update(loaded)
         return row_bytes
 
-    async def _warn_of_size(self, name: str, row_bytes: float = 0.0) -> None:
+    async def _warn_of_size(self, name: str, rows: int, row_bytes: float = 0.0) -> None:
         """Log the budget that a tenant needs beside the others in use, unless a warning was logged recently."""
         if not self.is_placed_here(name) or self._heads.now() < self._next_warning_at:
             return
-        rows = _MAX_COUNTED_ROWS
-        with suppress(AuthzError):
+        with suppress(AuthzError):  # the first count may have stopped at its limit
             rows = await self._store.count_versions(name, _MAX_REPORTED_ROWS)
         is_packed = rows >= loaded_tenant.MIN_PACKED_ROWS
         needed = self._budget.needed_for(

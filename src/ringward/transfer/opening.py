@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.data_text import DataItem
-from ringward.text.documents import SourceDocument, UnusableFile
+from ringward.text.documents import SourceDocument, UnusableFile, is_web_address
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import KindOf
@@ -97,6 +97,8 @@ class ScenarioFile(FileReader):
             raise UnusableFile(f"{error.file}: the schema is not valid\n{error.explain()}") from error
         except LimitExceeded as error:
             raise UnusableFile(f"{document.place}: {error}") from error
+        named = {each.name for each in self._file.composed.files} if self._file.composed else set()
+        context.files.extend(TextFile(name) for name in sorted(named - {document.place}) if not is_web_address(name))
         for warning in self._file.warnings:
             context.warnings.add(warning)
         self._context = context

@@ -4,6 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from ringward.transfer.opening import open_source
+from ringward.transfer.reading import ReadOptions
+
 CORE = "entity user {}\nentity org {\n  relation member @user\n}\n"
 BANS = "extend entity org {\n  relation banned @user\n  permission view = member not banned\n}\n"
 TESTS = """schema: %s
@@ -73,3 +76,8 @@ def test_a_wrong_list_in_a_validation_file_is_refused(run, value):
     Path("test.yaml").write_text(TESTS % value)
     result = run("validate", "test.yaml")
     assert (result.exit_code, "test.yaml:1: schema" in result.stderr) == (2, True)
+
+
+def test_the_schema_files_are_among_those_that_decide_whether_an_import_resumes():
+    source = open_source("test.yaml", ReadOptions(), lambda *_: None)
+    assert {each.place for each in source.files} == {"test.yaml", *FILES}
