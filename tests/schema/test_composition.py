@@ -104,3 +104,7 @@ def test_damaged_files_lose_no_member_or_give_an_error_in_a_file(rounds):
         else:
             for entity in (each for file in schema.files for each in file.tree.entities):
                 assert all(result.entities[entity.name.text].has_member(each.name.text) for each in entity.members)
+
+
+def test_a_comment_in_the_head_of_an_extension_stays():
+    assert "/* why */" in composed(one=CORE + "extend entity org /* why */ {}").compile().text

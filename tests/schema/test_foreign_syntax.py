@@ -20,7 +20,7 @@ def error_of(text, parse=parse_schema):
         ("relation owner user", "write `relation owner @user`"),
         ("relation\towner : user | team#member | user:* // all", "write `relation owner @user @team#member @user:*`"),
         ("define owner: [user, team#member]", "write `relation owner @user @team#member`"),
-        ("relation owner: [user with in_office]", "write each type with @"),
+        ("relation owner: [user with in_office]", "a condition is a rule"),
         ("relation owner: [user] or admin", "combine relations in a permission"),
         (f"relation owner: {' | '.join(['user'] * 200)}", "write each type with @"),
         ("relation owner @user | @team", "separate the types"),

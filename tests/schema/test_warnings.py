@@ -32,6 +32,8 @@ def test_a_rule_may_have_a_long_name():
         ("a or b and a", "(a or b) and a"),
         ("a not (b or\n a not b and a)", "a not ((b or a not b) and a)"),
         ("a or (b) and a or b and a", "((a or (b)) and a or b) and a"),
+        ("a not b or a", "(a not b) or a"),
+        ("a or b not a", None),
         ("a and b or a", None),
         ("(a or b) and a", None),
         ("a or (b and a) not b /* and */", None),

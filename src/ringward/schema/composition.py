@@ -154,7 +154,8 @@ def _pieces(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str]) -> It
             closing = entity.span.end - 1
             if entity.is_extension:
                 yield _Piece(text[done : entity.span.start], file, done)
-                yield _Piece(f"// extends {entity.name.text}\n", file, closing)
+                comments = map(file.source.at, comments_in(file.source, TextSpan(entity.span.start, entity.body_start)))
+                yield _Piece(" ".join([*comments, f"// extends {entity.name.text}\n"]), file, closing)
                 done = entity.span.end + text.startswith("\n", entity.span.end)
             elif entity.name.text in extensions:
                 yield _Piece(text[done:closing].rstrip() + "\n", file, done)

@@ -7,7 +7,7 @@ import re
 _CONTEXT = 500  # characters on each side of the error
 _HERE = "\0"  # marks the error in its line; no schema text has it
 _IMPORT = "this looks like a model of SpiceDB or OpenFGA; save it as a file, and `ringward import FILE` translates it"
-_ORDER = "; operators apply from left to right, so use parentheses where you mix them"
+_ORDER = "; operators apply from left to right, so SpiceDB's `a - b + c` needs parentheses: `a not (b or c)`"
 _TARGET = r"[A-Za-z_]\w*(?:#\w+|:\*)?"
 
 _LISTED_TARGETS = re.compile(
@@ -20,9 +20,12 @@ _OUTSIDE_ENTITIES = {
     r"\0#": "a comment begins with //; if this is a model of OpenFGA, `ringward import FILE` translates it",
 }
 _INSIDE_ENTITIES = {
+    r"\b(?:relation|define) [^/]*[ \0]with \w": (
+        "a condition is a rule that a permission calls, and any relationship may have an end; "
+        "`ringward import FILE` translates both"
+    ),
     r"relation (\w+) ?\0[:\[]": r"write each type with @, as in `relation \1 @user`; combine relations in a permission",
     rf"@{_TARGET} ?\0[,|]": "separate the types with blanks, as in `@user @team#member`",
-    rf"@{_TARGET} \0with\b": "a condition is a rule that a permission calls, and any relationship may have an end",
     r"\0define (\w+)": r"write `relation \1 @user` for what is stored, or `permission \1 = a or b` for what follows",
     r"\0relations ?$": "leave out this line; the members follow the brace",
     r"\b(permission|action) (\w+) ?\0:": r"write `\1 \2 = …`",

@@ -25,6 +25,7 @@ from ringward.schema.components import components
 from ringward.schema.rule_errors import beside_data
 
 _MAX_QUOTED = 200
+_ELSEWHERE_TIGHTER_THAN = {"and": "or", "or": "not"}  # in most languages; in SpiceDB's
 
 _Warnings = Iterator[tuple[tuple[str, str], str]]
 """Texts, each with a key of ``CompiledSchema.lines``."""
@@ -78,27 +79,27 @@ def _precedence_warnings(schema: CompiledSchema) -> _Warnings:
         if entity and (read := _grouped(line.definition)) != line.definition:
             text = (
                 f"{entity}#{name}: operators apply from left to right, so this means `{read[:_MAX_QUOTED]}`, "
-                "although `and` binds more tightly in most languages. Add the parentheses that you mean"
+                "which other languages group differently. Add the parentheses that you mean"
             )
             yield (entity, name), text
 
 
 def _grouped(expression: str) -> str:
-    """The expression with parentheses around each bare ``or`` that is followed by ``and``."""
-    parts = re.split(r"([()]|\b(?:or|and)\b)", expression)
-    starts, has_or = [0], [False]
+    """The expression with parentheses before each operator that other languages would apply earlier."""
+    parts = re.split(r"([()]|\b(?:or|and|not)\b)", expression)
+    groups: list[tuple[int, set[str]]] = [(0, set())]  # where each open one starts, and its operators so far
     for number, part in enumerate(parts):
+        start, operators = groups[-1]
         if part == "(":
-            starts.append(number + 1)
-            has_or.append(False)
+            groups.append((number + 1, set()))
         elif part == ")":
-            del starts[-1], has_or[-1]
-        elif part == "or":
-            has_or[-1] = True
-        elif part == "and" and has_or[-1]:
-            parts[starts[-1]] = "(" + parts[starts[-1]].lstrip()
-            parts[number - 1] = parts[number - 1].rstrip() + ") "
-            has_or[-1] = False
+            groups.pop()
+        elif number % 2:
+            if _ELSEWHERE_TIGHTER_THAN.get(part) in operators:
+                parts[start] = "(" + parts[start].lstrip()
+                parts[number - 1] = parts[number - 1].rstrip() + ") "
+                operators.clear()
+            operators.add(part)
     return "".join(parts)
 
 
