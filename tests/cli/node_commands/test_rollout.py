@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime
 
 import grpc
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from ringward.cli.schema_commands.rollout import tenants
 from ringward.cli.schema_commands.rollout.common_schemas import CommonSchemas
 from ringward.node_access.connection import CallFailed
+from ringward.storage.base import SchemaRecord
 from ringward.transfer.backup.catalog import write_version
 from tests.support.programs import node
 
@@ -74,6 +76,9 @@ def fail(_client):
         pytest.param("1212 121 121", "2", "", id="again after a rollback"),
         pytest.param("12 121", "2", "121", id="one rolled back"),
         pytest.param("123 123 1231", "4", "1231", id="one rolled far back"),
+        pytest.param("1212 1212 12121", "3", "12121", id="one rolled back as all once were"),
+        pytest.param("121 121 1212", "3", "1212", id="one returned to the reverted schema"),
+        pytest.param("121 121 121 12", "1", "", id="rollback interrupted late"),
         pytest.param("1 1 1c1", "2", "", id="customisation removed"),
     ],
 )
@@ -110,6 +115,24 @@ def test_different_tenant_is_overwritten_only_on_request(cli):
     assert written(cli, V2, code=4) == ["a", "c", "t1"]
     assert written(cli, V2, code=4) == written(cli, V2, "--all-tenants --skip-different") == []
     assert written(cli, V2, "--all-tenants --overwrite-different") == ["b"]
+
+
+def test_newer_tenant_that_went_back_is_told_from_one_that_is_behind_by_the_times(cli, monkeypatch):
+    def versions(client):
+        times = {"c": (3, 4, 5), "t1": (1, 2, 3)}.get(client.tenant, (1, 2, 3, 4))
+        return [SchemaRecord(str(at), (V2, V1)[at % 2], datetime.fromtimestamp(at, UTC)) for at in times]
+
+    cli("tenant create d")
+    monkeypatch.setattr(tenants, "read_versions", versions)
+    shown = cli("schema write - --tenants c --tenants t1", V2, 2).stdout
+    assert "1 to be changed, 0 without a schema, 1 different\ndifferent: tenant 'c': rolled back" in shown
+
+
+def test_skipping_the_schema_of_most_tenants_is_no_success(cli, tmp_path):
+    cli("schema write - --tenant signup", V2)
+    assert "--previous" in cli("schema diff - --tenants ? --skip-different --fail-on-gain", V2, 4).stderr
+    (tmp_path / "old.perm").write_text(V1)
+    assert written(cli, V2, f"--tenants ? --skip-different --previous {tmp_path}/old.perm") == ["a", "b", "c"]
 
 
 def test_previous_names_the_only_schemas_to_replace(cli, tmp_path):

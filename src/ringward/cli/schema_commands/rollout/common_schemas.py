@@ -7,11 +7,17 @@ treated like them.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable
+from bisect import bisect_left, insort
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from itertools import groupby, pairwise
+from operator import itemgetter
 
 SchemaHistory = tuple[str, ...]
 """The fingerprints of a tenant's versions, oldest first."""
+
+ROLLED_BACK = "rolled back to an earlier schema, unlike the others"
 
 _LEAD = 2  # a smaller ratio between two groups of tenants counts as a tie
 
@@ -34,7 +40,7 @@ class CommonSchemas:
         if self._had_by_current and latest not in self._had_by_current:
             return "no current tenant ever had this schema"
         if self._was_rolled_back(history):
-            return "rolled back to an earlier schema, unlike the others"
+            return ROLLED_BACK
         return ""
 
     def _has_majority(self, schema: str) -> bool:
@@ -49,7 +55,34 @@ class CommonSchemas:
         latest = history[-1]
         common = (one for one in reversed(history) if one == self._target or self._has_majority(one))
         left = next((one for one in common if one != latest), None)
-        return left is not None and self._count_moves(latest, left) >= _LEAD * self._count_moves(left, latest)
+        if left is None:
+            return False
+        times = _count_moves(history, left, latest)  # all tenants may have made this move once before
+        moved = stayed = 0
+        for other, count in self._histories.items():
+            if _count_moves(other, left, latest) >= times:
+                moved += count
+            elif _count_moves(other, latest, left):
+                stayed += count
+        return stayed >= moved
 
-    def _count_moves(self, first: str, later: str) -> int:
-        return sum(count for one, count in self._histories.items() if first in one and later in one[one.index(first) :])
+
+def late_returns(versions: Mapping[str, Sequence[tuple[str, datetime]]]) -> set[str]:
+    """The tenants that went back to an earlier schema after most had left it. versions: fingerprints and times.
+
+    Without the times, one that joined late looks as if it had only missed the last rollout.
+    """
+    changes = {name: [next(run) for _, run in groupby(own, itemgetter(0))] for name, own in versions.items() if own}
+    left_at: defaultdict[str, list[datetime]] = defaultdict(list)
+    returns = {}
+    for tenant, own in changes.items():
+        for schema, time in {schema: time for (schema, _), (_, time) in pairwise(own)}.items():
+            if schema == own[-1][0]:
+                returns[tenant] = own[-1]
+            else:
+                insort(left_at[schema], time)
+    return {name for name, (schema, time) in returns.items() if 2 * bisect_left(left_at[schema], time) > len(changes)}
+
+
+def _count_moves(history: SchemaHistory, first: str, later: str) -> int:
+    return [*pairwise(one for one in history if one in (first, later))].count((first, later))

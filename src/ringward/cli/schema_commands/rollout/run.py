@@ -21,7 +21,7 @@ from ringward.cli.progress import progress_bar
 from ringward.cli.schema_commands.findings import ORPHANS
 from ringward.cli.schema_commands.impact import ACCESS_CHANGES, ImpactOptions
 from ringward.cli.schema_commands.rollout import report
-from ringward.cli.schema_commands.rollout.common_schemas import CommonSchemas
+from ringward.cli.schema_commands.rollout.common_schemas import ROLLED_BACK, CommonSchemas, late_returns
 from ringward.cli.schema_commands.rollout.options import RolloutOptions
 from ringward.cli.schema_commands.rollout.report import Tenants, lines_of
 from ringward.cli.schema_commands.rollout.tenants import UNUSABLE_SCHEMA, SchemaStatus, TenantRollout, fingerprint
@@ -73,6 +73,12 @@ class Rollout:
         finally:
             if self.output != "text":
                 print_one(report.report_value(tenants, pending, draft), "", self.output)
+        if left_out and self.options.skip_different and not self.options.previous and _most_are_skipped(tenants):
+            give_up(
+                "most of these tenants share a schema that was left out, which --skip-different does not cover;"
+                " name the schemas to replace with --previous",
+                code=DIFFERENT_TENANTS,
+            )
         if left_out and not self.options.skip_different:
             give_up(
                 f"different tenants left out: {len(left_out)}; review each with `schema diff --tenant`, then choose"
@@ -93,12 +99,15 @@ class Rollout:
         _require_success(known, _NOT_STORED)
         target = fingerprint(draft.text)
         difference = cache(CommonSchemas((one.history for one in known), target).difference)
+        returned = late_returns({one.id: [*zip(one.history, one.written_at, strict=True)] for one in known})
         for tenant in (one for one in selected if one.history):
             if tenant.history[-1] == target:
                 tenant.status = SchemaStatus.CURRENT
                 continue
-            if tenant.history[-1] not in previous:
-                tenant.reason = "not a schema that --previous names" if previous else difference(tenant.history)
+            if not previous:
+                tenant.reason = ROLLED_BACK if tenant.id in returned else difference(tenant.history)
+            elif tenant.history[-1] not in previous:
+                tenant.reason = "not a schema that --previous names"
             tenant.status = SchemaStatus.DIFFERENT if tenant.reason else SchemaStatus.OUTDATED
         if self.impact.fail_on_gain:
             _for_each(
@@ -144,7 +153,13 @@ class Rollout:
             warn("interrupted; run the command again to finish")
             raise
         say(f"written: {sum(one.is_written for one in tenants)} of {len(tenants)}", is_error=self.output != "text")
-        _require_success(tenants, "run the command again to finish")
+        _require_success(tenants, "once that is fixed, run the command again to finish")
+
+
+def _most_are_skipped(tenants: Tenants) -> bool:
+    with_schema = [one for one in tenants if one.history]
+    groups = report.by_schema([one for one in with_schema if one.status is SchemaStatus.DIFFERENT])
+    return bool(groups) and 2 * len(groups[0]) > len(with_schema)
 
 
 def _matching(ids: Sequence[str], patterns: Sequence[str]) -> list[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from enum import StrEnum
 from functools import lru_cache
 from hashlib import sha256
@@ -49,6 +50,7 @@ class TenantRollout:
 
     node: NodeClient
     history: SchemaHistory = ()
+    written_at: Sequence[datetime] = ()
     version: str = ""
     text: str = ""
     status: SchemaStatus = SchemaStatus.NO_SCHEMA
@@ -70,6 +72,7 @@ class TenantRollout:
         """Read the versions."""
         if versions := read_versions(self.node):
             self.history = tuple(fingerprint(each.text) for each in versions)
+            self.written_at = [each.created_at for each in versions]
             self.version, self.text = versions[-1].version, versions[-1].text
 
     def check_first_schema(self, draft: CompiledSchema) -> None:
