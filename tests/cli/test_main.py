@@ -28,6 +28,21 @@ def test_every_command_has_help(command: str) -> None:
     assert result.output.startswith(f"Usage: main {command} ")
 
 
+def leaves(command, words=()):
+    if not isinstance(command, click.Group):
+        yield words
+        return
+    context = click.Context(command)
+    for name in command.list_commands(context):
+        yield from leaves(command.get_command(context, name), (*words, name))
+
+
+def test_the_help_of_every_command_lists_its_exit_codes():
+    helps = {" ".join(words): CliRunner().invoke(main, [*words, "--help"]).output for words in leaves(main)}
+    assert "migrate up" in helps
+    assert [name for name, text in helps.items() if "exit code" not in " ".join(text.lower().split())] == []
+
+
 def test_every_listed_command_loads_under_its_name() -> None:
     context = click.Context(main)
     for name in main.list_commands(context):

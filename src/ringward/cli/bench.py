@@ -195,6 +195,8 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     """Measure workloads on systems, and write results.json, report.md and report.html.
 
     By default Ringward is measured over a file and over PostgreSQL, with each peer whose program or address is given.
+
+    Exit code: 0 if everything was measured and, with --check, every target is met; 1 if not.
     """
     if given["overload"] and (given["scale_out"] or given["rate"]):
         raise click.UsageError("--overload excludes --scale-out and --rate")
@@ -238,10 +240,11 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
     help="Another build of ringward, whose lookups and writes are compared with.",
 )
 def application(*, rows: int, baseline: Path | None) -> None:
-    """Measure the first load, the outbox and list pages of a SQLAlchemy application. Exits with 1 if a target is
-    missed.
+    """Measure the first load, the outbox and list pages of a SQLAlchemy application.
 
     It starts PostgreSQL and a node, and takes about three minutes.
+
+    Exit code: 0 if every target is met, 1 if not.
     """
     try:
         from ringward.cli.bench_run import run_application  # noqa: PLC0415 - see above
@@ -297,6 +300,8 @@ def compare(before: Path, after: Path) -> None:
     """Show as Markdown which figures changed between two runs by more than noise.
 
     BEFORE and AFTER are folders written by `bench`, or files results.json.
+
+    Exit code: 0 whether or not figures changed, 1 if a file cannot be read.
     """
     try:
         from ringward.bench.compare import compare_runs  # noqa: PLC0415 - see above

@@ -99,7 +99,10 @@ def cluster() -> None:
 
 @cluster.command(cls=ClusterCommand, short_help="List the members and their shares of the ring.")
 def members(output: str, **given: Any) -> None:
-    """Show who is in the ring, with which share of the keys, and who is missing or kept out, and why."""
+    """Show who is in the ring, with which share of the keys, and who is missing or kept out, and why.
+
+    Exit code: 0 on success, 1 on error.
+    """
     found = _asked(given, lambda node: node.describe(with_others=True))
     if output == "json":
         say_json(members_json(found))
@@ -109,7 +112,10 @@ def members(output: str, **given: Any) -> None:
 
 @cluster.command(cls=ClusterCommand, short_help="List the zones and their shares of the ring.")
 def zones(output: str, **given: Any) -> None:
-    """Show how many nodes are in each zone, and which share of the keys they have together."""
+    """Show how many nodes are in each zone, and which share of the keys they have together.
+
+    Exit code: 0 on success, 1 on error.
+    """
     found = _asked(given, lambda node: node.describe(with_others=False))
     say_json(zones_json(found)) if output == "json" else zones_table(found).print()
 
@@ -123,7 +129,10 @@ def zones(output: str, **given: Any) -> None:
 def owner(
     output: str, tenant: str, entity: str, permission: str, subject: str, schema_version: str, **given: Any
 ) -> None:
-    """Show which node owns a question, such as `t1 document:plan view user:ann`, and keeps the answer."""
+    """Show which node owns a question, such as `t1 document:plan view user:ann`, and keeps the answer.
+
+    Exit code: 0 on success, 1 on error.
+    """
     try:
         question = Question(EntityRef.parse(entity), permission, SubjectRef.parse(subject))
     except InvalidRequest as error:
@@ -134,7 +143,10 @@ def owner(
 
 @cluster.command(cls=ClusterCommand, short_help="Show cache and forwarding counts of each node.")
 def status(output: str, **given: Any) -> None:
-    """Show for each node what it has cached, how often that helps, and how it stands with its peers."""
+    """Show for each node what it has cached, how often that helps, and how it stands with its peers.
+
+    Exit code: 0 on success, 1 on error.
+    """
     found = _asked(given, lambda node: node.describe(with_others=True))
     if output == "json":
         say_json(status_json(found))
@@ -145,7 +157,10 @@ def status(output: str, **given: Any) -> None:
 @cluster.command(cls=ClusterCommand, short_help="Have a node leave the cluster and stop.")
 @click.argument("member")
 def drain(output: str, member: str, **given: Any) -> None:
-    """Have the node at MEMBER, as `members` shows it, leave: it turns not ready, hands its keys over, and stops."""
+    """Have the node at MEMBER, as `members` shows it, leave: it turns not ready, hands its keys over, and stops.
+
+    Exit code: 0 on success, 1 on error.
+    """
     _asked(given, lambda node: node.drain(member))
     say_json({"draining": member}) if output == "json" else say(f"{member} leaves the cluster and stops")
 

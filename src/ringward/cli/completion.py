@@ -18,7 +18,10 @@ Examples:
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 @click.pass_context
 def completion(context: click.Context, shell: str) -> None:
-    """Print a script that lets SHELL complete commands and options of this program."""
+    """Print a script that lets SHELL complete commands and options of this program.
+
+    Exit code: 0, or 2 for an unknown shell.
+    """
     kind = get_completion_class(shell)
     if kind is None:
         give_up(f"no completion for {shell}")

@@ -91,7 +91,10 @@ def migrate() -> None:
 @database_options
 @click.option("--target", type=click.IntRange(0), default=0, help="The last one to apply; 0 means all.")
 def up(config: Path | None, database_engine: str | None, database_uri: str | None, target: int) -> None:
-    """Apply migrations that are not applied yet, all of them or none."""
+    """Apply migrations that are not applied yet, all of them or none.
+
+    Exit code: 0 on success, 1 on error.
+    """
     migrations = migrations_of(database_of(config, database_engine, database_uri))
     _tell(_run(lambda: migrations.up(target)), "applied")
 
@@ -101,7 +104,10 @@ def up(config: Path | None, database_engine: str | None, database_uri: str | Non
 @click.option("--target", type=click.IntRange(0), default=0, help="The last one to keep; 0 takes one step back.")
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
 def down(config: Path | None, database_engine: str | None, database_uri: str | None, target: int, yes: bool) -> None:
-    """Take back migrations, and with them the data in what they made."""
+    """Take back migrations, and with them the data in what they made.
+
+    Exit code: 0 on success, 1 on error.
+    """
     migrations = migrations_of(database_of(config, database_engine, database_uri))
     confirm("Tables are removed with the data in them, and nodes that run on them fail.", is_confirmed=yes)
     _tell(_run(lambda: migrations.down(target)), "taken back")
@@ -111,7 +117,10 @@ def down(config: Path | None, database_engine: str | None, database_uri: str | N
 @database_options
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
 def reset(config: Path | None, database_engine: str | None, database_uri: str | None, yes: bool) -> None:
-    """Take back all migrations, and with them all data."""
+    """Take back all migrations, and with them all data.
+
+    Exit code: 0 on success, 1 on error.
+    """
     migrations = migrations_of(database_of(config, database_engine, database_uri))
     confirm("All relationships, attributes, schemas, bundles and tenants are removed.", is_confirmed=yes)
     _tell(_run(migrations.reset), "taken back")
@@ -120,7 +129,10 @@ def reset(config: Path | None, database_engine: str | None, database_uri: str | 
 @migrate.command(short_help="Show which migrations are applied, and since when.")
 @database_options
 def status(config: Path | None, database_engine: str | None, database_uri: str | None) -> None:
-    """Show every migration this version knows, and since when it is applied."""
+    """Show every migration this version knows, and since when it is applied.
+
+    Exit code: 0 on success, 1 on error.
+    """
     migrations = migrations_of(database_of(config, database_engine, database_uri))
     say(f"{'APPLIED AT':<25}  MIGRATION")
     for step in _run(migrations.status):
@@ -133,7 +145,10 @@ def status(config: Path | None, database_engine: str | None, database_uri: str |
     "--timeout", type=click.FloatRange(0), default=600.0, show_default=True, metavar="SECONDS", help="How long at most."
 )
 def wait(config: Path | None, database_engine: str | None, database_uri: str | None, timeout: float) -> None:
-    """Wait until somebody else has applied all migrations; apply none. Made for what starts beside a migration."""
+    """Wait until somebody else has applied all migrations; apply none. Made for what starts beside a migration.
+
+    Exit code: 0 on success, 1 on error.
+    """
     migrations = migrations_of(database_of(config, database_engine, database_uri))
     _run(lambda: migrations.wait(timeout))
     say("all migrations are applied")
@@ -196,6 +211,8 @@ def datastore(
 
     Up to ten million missing ids are used up, and the data stays as it is. If more are missing, the stored ids are
     lowered, which takes a user that owns the tables. Relationships and recent snap tokens are kept either way.
+
+    Exit code: 0 on success, 1 on error.
     """
     work = repair_of(
         database_of(config, database_engine, database_uri), batch_size=given["batch_size"], retries=given["retries"]

@@ -55,6 +55,8 @@ def export_file(node: NodeClient, place: str, bundles: Sequence[str], all_tenant
 
     A file is JSON lines, compressed if it ends in .gz, or a validation file with the latest schema if it ends in .yaml;
     `-` is standard output. The last line has counts and a checksum, which an import compares.
+
+    Exit code: 0 on success, 2 on error.
     """
     if all_tenants and place == STANDARD_INPUT:
         raise click.UsageError("--all-tenants writes a folder, not standard output")

@@ -54,7 +54,10 @@ def key() -> None:
 )
 @_file_option
 def create(name: str, roles: tuple[str, ...], tenants: tuple[str, ...], path: Path) -> None:
-    """Add a new key to the file, which is created if necessary, and print the key. It is shown only once."""
+    """Add a new key to the file, which is created if necessary, and print the key. It is shown only once.
+
+    Exit code: 0 on success, 1 on error.
+    """
     with _locked(path):
         template = NamedKey(key_name(name), b"", tuple(map(Role, roles)), tuple(map(tenant_pattern, tenants)))
         content = read_key_file(path) if path.exists() else NO_KEYS.encode()
@@ -67,7 +70,10 @@ def create(name: str, roles: tuple[str, ...], tenants: tuple[str, ...], path: Pa
 @click.argument("name")
 @_file_option
 def rotate(name: str, path: Path) -> None:
-    """Add a new key with the same name and rights, and print it. Once callers use it, run `revoke NAME --old`."""
+    """Add a new key with the same name and rights, and print it. Once callers use it, run `revoke NAME --old`.
+
+    Exit code: 0 on success, 1 on error.
+    """
     with _locked(path):
         content = read_key_file(path)
         _issue(path, content, _entries_named(name, content, path)[-1])
@@ -78,7 +84,10 @@ def rotate(name: str, path: Path) -> None:
 @click.option("--old", is_flag=True, help="Keep the newest value; this completes a rotation.")
 @_file_option
 def revoke(name: str, old: bool, path: Path) -> None:
-    """Remove a key. Nodes refuse it within seconds, and end its open streams."""
+    """Remove a key. Nodes refuse it within seconds, and end its open streams.
+
+    Exit code: 0 on success, 1 on error.
+    """
     with _locked(path):
         content = read_key_file(path)
         entries = _entries_named(name, content, path)
@@ -90,7 +99,10 @@ def revoke(name: str, old: bool, path: Path) -> None:
 @key.command("list", short_help="List the keys of the file.")
 @_file_option
 def list_keys(path: Path) -> None:
-    """List the keys of the file with their rights. Exits with 1 if the file is invalid."""
+    """List the keys of the file with their rights.
+
+    Exit code: 0 on success, 1 on error.
+    """
     try:
         entries = parse_keys(read_key_file(path), name=str(path))
     except AuthzError as error:

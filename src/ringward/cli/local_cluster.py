@@ -42,7 +42,10 @@ _RINGWARD = (sys.executable, "-c", "from ringward.cli.main import main; main()")
 @click.command("local-cluster", hidden=True)
 @click.option("--once", is_flag=True, help="Stop after the first answers instead of serving on.")
 def local_cluster(once: bool) -> None:
-    """Run three nodes in two zones on loopback, with PostgreSQL, Redis, serf agents and a load balancer."""
+    """Run three nodes in two zones on loopback, with PostgreSQL, Redis, serf agents and a load balancer.
+
+    Exit code: 0 after an orderly stop, also by Ctrl-C or SIGTERM; 1 on error.
+    """
     require_unix("running a node")
     from ringward.demo.layout import Layout  # noqa: PLC0415 - needs Unix, and --help imports this module
 

@@ -16,6 +16,8 @@ def lsp() -> None:
     """Run the language server for .perm files.
 
     An editor starts this command, and talks to it on standard input and output.
+
+    Exit code: 0 if the editor shut it down, 1 otherwise.
     """
     if find_spec("pygls") is None:
         give_up(f"the language server needs pygls, which is not installed: {install_command('lsp')}")

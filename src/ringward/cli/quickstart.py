@@ -40,7 +40,10 @@ The data lives in a new temporary folder, which is removed at the end."""
 @click.command(epilog=_EPILOG, short_help="Start a node with sample data and ask it something.")
 @click.option("--once", is_flag=True, help="Stop after the first answers instead of serving on.")
 def quickstart(once: bool) -> None:
-    """Start a node with sample data, ask it something over gRPC, and serve until Ctrl-C."""
+    """Start a node with sample data, ask it something over gRPC, and serve until Ctrl-C.
+
+    Exit code: 0 after an orderly stop, also by Ctrl-C or SIGTERM; 1 on error.
+    """
     require_unix("running a node")
     start_logs(LogLevel.WARN, is_json=False)
     try:

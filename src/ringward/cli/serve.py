@@ -51,6 +51,8 @@ def serve(config: Path | None, **given: Sequence[str]) -> None:
     It then reports not ready, leaves the cluster, finishes calls in progress and stops. A second signal ends it
     at once. SIGHUP reopens the file of the decision log, and never ends the node.
     If nobody reads its logs, lines are dropped and counted, and the node keeps serving.
+
+    Exit code: 0 after an orderly stop, also by Ctrl-C or SIGTERM; 1 on error.
     """
     require_unix("running a node")
     configuration = configuration_of(config, given)

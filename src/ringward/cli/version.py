@@ -10,5 +10,8 @@ from ringward.version import installed_version
 
 @click.command("version", short_help="Print the version.")
 def print_version() -> None:
-    """Print the version of this program."""
+    """Print the version of this program.
+
+    Exit code: 0.
+    """
     say(f"v{installed_version()}")

@@ -121,6 +121,8 @@ def set_context(name: str, **given: Any) -> None:
     """Add a context, or change what is given of it; an empty value removes what was there.
 
     The first context is in use at once.
+
+    Exit code: 0 on success, 2 on error.
     """
     if given["token"] == "-":  # noqa: S105 - asks for one
         given["token"] = _ask_for_token()
@@ -140,7 +142,10 @@ def set_context(name: str, **given: Any) -> None:
 @context.command(short_help="Choose the context that commands use.")
 @click.argument("name")
 def use(name: str) -> None:
-    """Choose the context that commands use when they are given none."""
+    """Choose the context that commands use when they are given none.
+
+    Exit code: 0 on success, 2 on error.
+    """
     contexts = load_contexts()
     contexts.options_of(name)
     contexts.current = name
@@ -151,7 +156,10 @@ def use(name: str) -> None:
 @context.command("list", short_help="List the contexts.")
 @output_option
 def list_contexts(output: str) -> None:
-    """List the contexts, without their tokens; a star marks the one in use."""
+    """List the contexts, without their tokens; a star marks the one in use.
+
+    Exit code: 0 on success, 2 on error.
+    """
     contexts = load_contexts()
     print_each(
         contexts.named,
@@ -164,7 +172,10 @@ def list_contexts(output: str) -> None:
 @context.command(short_help="Delete a context.")
 @click.argument("name")
 def delete(name: str) -> None:
-    """Delete a context."""
+    """Delete a context.
+
+    Exit code: 0 on success, 2 on error.
+    """
     contexts = load_contexts()
     contexts.options_of(name)
     del contexts.named[name]

@@ -79,6 +79,8 @@ def write(
     Each TEXT is TYPE:ID#RELATION@TYPE:ID[#RELATION] or 'TYPE:ID$ATTRIBUTE|KIND:VALUE'; `-` reads one from each line of
     standard input. An attribute gets the new value, and a relationship the new times: without any it is permanent.
     `from TIME` and `until TIME` after a relationship give it times of its own.
+
+    Exit code: 0 on success, 2 on error.
     """
     stored = list(texts_to(parse_item, texts))
     if (period := _period_of(start, end, duration)) != ALWAYS:
@@ -99,6 +101,8 @@ def read(node: NodeClient, patterns: Sequence[DataPattern], snap_token: str, out
 
     A PATTERN is a relationship or attribute with parts left out: document, document:plan, document#owner,
     document:plan#owner@user, 'document$public'.
+
+    Exit code: 0 on success, also if nothing is found; 2 on error.
     """
     found = (read_items(node, pattern, snap_token=snap_token) for pattern in patterns or [DataPattern()])
     _print_stored(chain.from_iterable(found), output)
@@ -114,6 +118,8 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
 
     `document:plan` deletes all that is stored of the entity itself, and no relationships in which it is the subject.
     Prints how many rows were deleted. A pattern that no version of the schema lets match is refused.
+
+    Exit code: 0 on success, 1 if you decline at the prompt, 2 on error.
     """
     if dry_run:
         _print_stored(chain.from_iterable(read_items(node, pattern) for pattern in patterns), output)
@@ -150,6 +156,8 @@ def watch(node: NodeClient, snap_token: str, other: str | None, output: str) -> 
 
     If the connection breaks, it is made again, and no change is missed. The node needs `service.watch.enabled`. JSON is
     always one value on each line.
+
+    Exit code: 130 after Ctrl-C, or 1 if the copy of --to then differs; 2 on error.
     """
 
     def show(transaction: FeedCommit) -> None:

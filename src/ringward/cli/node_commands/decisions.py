@@ -66,6 +66,8 @@ def decisions(node: NodeClient, words: Sequence[str], output: str, **given: Any)
     """Print records of the decision log, the oldest first: time, id, answer, question, and what decided it.
 
     `show ID` prints one of them in full, and explains it by the data and the schema of its moment.
+
+    Exit code: 0 on success, 2 on error.
     """
     match words:
         case []:

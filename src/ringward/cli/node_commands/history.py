@@ -63,6 +63,8 @@ def history(node: NodeClient, limit: int | None, output: str, **given: Any) -> N
     """Print what was written (+) and deleted (-), newest first, with the time, the caller and the reason.
 
     TYPE:ID selects changes in which it is the entity or the subject. For PATTERN see `ringward data read --help`.
+
+    Exit code: 0 on success, also if nothing is found; 2 on error.
     """
     if limit is None:
         limit = 0 if given["since"] else _DEFAULT_LIMIT

@@ -137,6 +137,8 @@ def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) ->
     PERMISSION ENTITY, or SUBJECT ENTITY.
 
     If the schema has a wildcard and all but some subjects are allowed, the list is `user:*`, then `except user:ID`.
+
+    Exit code: 0 on success, also if nothing is found; 2 on error.
     """
     try:
         found = _found(_Asker.of(node, given), texts)
@@ -161,6 +163,8 @@ def list_filter(node: NodeClient, texts: Sequence[str], columns: Sequence[str], 
     """Print the condition that selects the rows on which a subject has a permission.
 
     QUESTION is TYPE#PERMISSION@SUBJECT, or the same as words: SUBJECT PERMISSION TYPE.
+
+    Exit code: 0 on success, 2 on error.
     """
     try:
         forms = [each for each in readings(texts, DataPattern.parse) if each.relation and each.subject_id]

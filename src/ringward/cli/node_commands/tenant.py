@@ -32,7 +32,10 @@ def tenant() -> None:
 @click.option("--name", default="", help="A name for people; else the id.")
 @output_option
 def create(node: NodeClient, tenant_id: str, name: str, output: str) -> None:
-    """Create a tenant."""
+    """Create a tenant.
+
+    Exit code: 0 on success, 2 on error.
+    """
     request = pb.TenantCreateRequest(id=tenant_id, name=name or tenant_id)
     created = node.call("/base.v1.Tenancy/Create", request, pb.TenantCreateResponse).tenant
     print_one(to_object(created), f"created {created.id}", output)
@@ -43,7 +46,10 @@ def create(node: NodeClient, tenant_id: str, name: str, output: str) -> None:
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
 @output_option
 def delete(node: NodeClient, tenant_id: str, yes: bool, output: str) -> None:
-    """Delete a tenant with its schemas, relationships, attributes and bundles."""
+    """Delete a tenant with its schemas, relationships, attributes and bundles.
+
+    Exit code: 0 on success, 1 if you decline at the prompt, 2 on error.
+    """
     confirm(f"All schemas and data of {tenant_id!r} at {node.address} are deleted.", is_confirmed=yes)
     request = pb.TenantDeleteRequest(id=tenant_id)
     with long_running(node, "deleting", if_cancelled=f"the deletion {ALL_OR_NOTHING}") as client:
@@ -54,7 +60,10 @@ def delete(node: NodeClient, tenant_id: str, yes: bool, output: str) -> None:
 @tenant.command("list", cls=ClientCommand, takes_tenant=False, short_help="List the tenants.")
 @output_option
 def list_tenants(node: NodeClient, output: str) -> None:
-    """List the tenants that were created, each with its name and the time of its creation."""
+    """List the tenants that were created, each with its name and the time of its creation.
+
+    Exit code: 0 on success, 2 on error.
+    """
     found = (
         each
         for page in pages(node, "/base.v1.Tenancy/List", pb.TenantListRequest(), pb.TenantListResponse)

@@ -125,6 +125,8 @@ def read(node: NodeClient, version: str, output: str) -> None:
     """Print a version of the tenant's schema as text, or in compiled form as JSON.
 
     The text is as its author wrote it. Versions that an earlier release or Permify stored have no comments.
+
+    Exit code: 0 on success, 2 on error.
     """
     if output == "text":
         print_one(None, shown_text(read_text(node, version)).removesuffix("\n"), output)
@@ -135,7 +137,10 @@ def read(node: NodeClient, version: str, output: str) -> None:
 @schema.command("list", cls=ClientCommand, short_help="List the versions, newest first.")
 @output_option
 def list_versions(node: NodeClient, output: str) -> None:
-    """List the versions of the tenant's schema, newest first, with the time at which each was written."""
+    """List the versions of the tenant's schema, newest first, with the time at which each was written.
+
+    Exit code: 0 on success, 2 on error.
+    """
     request = pb.SchemaListRequest(tenant_id=node.tenant)
     found = (
         (version, version.version == page.head)
