@@ -16,7 +16,8 @@ from tests.support.postgres import PostgresServer, postgres_server
 
 pytestmark = pytest.mark.extended  # needs root
 
-_WAIT_FOR_LOCKS = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
+_WAITING = "SELECT count(*) FROM pg_locks WHERE NOT granted"
+_HELD = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND granted"
 _OF_NODES = "SELECT pid FROM pg_stat_activity WHERE application_name = 'ringward'"
 
 
@@ -69,11 +70,11 @@ async def test_locks_and_connections_of_a_vanished_node_are_released(host: Other
     async with serving(PostgresSettings(server.uri(), health_check_period_s=1.0)) as vanishing:
         async with load_on(vanishing, writers=6) as account:
             await some_done(account)
-            host.lose_what_is_sent(host.there[0])
-            while not await watching.fetchval(_WAIT_FOR_LOCKS):  # it may have happened to hold none
-                host.lose_nothing()
-                await some_done(account)
+            async with watching.transaction():  # stops a write between its locks and its commit
+                await watching.execute("LOCK TABLE ringward.tuples IN SHARE MODE")
+                await eventually(lambda: watching.fetchval(_WAITING))
                 host.lose_what_is_sent(host.there[0])
+            assert await watching.fetchval(_HELD)
         held = [row["pid"] for row in await watching.fetch(_OF_NODES)]
 
         async def places_are_free() -> bool:
