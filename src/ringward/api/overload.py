@@ -39,15 +39,19 @@ NOTED_WAIT_S = 0.01
 """Shorter waits count as none."""
 
 TIGHT_DEADLINE_S = 3.0
+"""Calls with a shorter timeout get a limit once their queue has grown for half of it, and they wait for a third of it.
+
+Other calls get one once the queue has grown for _MAX_GROWING_S, and they wait for _LONG_WAIT_S.
+"""
 
 OVERLOADED = Refusal("this node is overloaded; the call had no effect, please retry later", retry_after_ms=250)
 
 _WINDOW_S = 0.25
 _MAX_GROWING_S = 5.0  # longer than a client takes to send a burst
 _LONG_WAIT_S = 1.0
-_CALM_S = 1.0
+_CALM_S = 1.0  # without a refusal, after which a limit ends
 _RAISED_EVERY_S = 30.0
-_RAISED_FOR_S = 3.0
+_RAISED_FOR_S = 3.0  # calls may then wait for half their timeout, which shows whether the limit is still needed
 _SHARING_CALLS = 4  # a flow with more in progress gets its own limit
 _LOG_EVERY_S = 10.0
 
