@@ -1,14 +1,16 @@
-"""Builds the packages of a release, installs server and client outside the checkout, and runs the tutorials."""
+"""Builds the packages of a release, installs server and clients outside the checkout, and runs the tutorials."""
 
 import os
 import re
+import shutil
 import sys
+from pathlib import Path
 
 import pytest
 
 from ringward.version import installed_version
-from tests.docs.session import Session
-from tests.docs.steps import Command, steps_of
+from tests.docs.session import toolchain_session
+from tests.docs.steps import Command, File, steps_of
 from tests.support.installing import RUST, committed_copy, pip, run
 from tests.support.programs import ROOT
 
@@ -36,7 +38,19 @@ def released_programs(released, tmp_path_factory):
     for name, packages in wanted.items():
         run(sys.executable, "-m", "venv", "--without-pip", str(folder / name))
         pip("--python", str(folder / name), "install", "--no-compile", "-c", str(folder / "pins.txt"), *packages)
-    return os.pathsep.join([*(str(folder / name / "bin") for name in wanted), os.defpath])
+    toolchains = [Path(shutil.which(name)).parent for name in ("npm", "go")]
+    return os.pathsep.join(map(str, [*(folder / name / "bin" for name in wanted), *toolchains, os.defpath]))
+
+
+def steps_of_the_readme():
+    """Its example in TypeScript; tests/sdk runs the one in Python."""
+    blocks = dict(re.findall(r"```(\w+)\n(.*?)```", (ROOT / "README.md").read_text("utf-8"), re.DOTALL))
+    install, serve, *_ = steps_of((ROOT / "docs/tutorial-typescript.md").read_text("utf-8"))
+    return [
+        *(install, serve, File("schema.perm", blocks["perm"]), File("app.ts", blocks["ts"])),
+        Command("ringward schema write schema.perm"),
+        Command("npx tsc --strict --module nodenext app.ts && node app.js", "Ann may view the plan"),
+    ]
 
 
 def test_the_packages_of_a_release_run_the_tutorials(released, released_programs, tmp_path_factory):
@@ -50,8 +64,9 @@ def test_the_packages_of_a_release_run_the_tutorials(released, released_programs
         f"ringward_client-{version}.tar.gz",
     ]
     variables = {"PATH": released_programs, "PYTHONPATH": "", "RINGWARD_GRPC_TRANSPORT": "native"}
-    for page in ("tutorial.md", "tutorial-python.md"):
-        with Session(tmp_path_factory.mktemp("page"), variables) as session:
+    tutorials = [steps_of(page.read_text("utf-8")) for page in sorted(ROOT.glob("docs/tutorial*.md"))]
+    for steps in (*tutorials, steps_of_the_readme()):
+        with toolchain_session(tmp_path_factory.mktemp("page"), variables) as session:
             session.do(Command("ringward version", f"v{version}"))
-            for step in steps_of((ROOT / "docs" / page).read_text("utf-8")):
+            for step in steps:
                 session.do(step)
