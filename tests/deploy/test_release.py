@@ -17,6 +17,8 @@ PLACES = [
     ("pyproject.toml", "version"),
     ("sdk/python/pyproject.toml", "version"),
     ("native/Cargo.toml", "version"),
+    ("sdk/typescript/package.json", '  "version"'),
+    ("editors/vscode/package.json", '  "version"'),
     ("src/ringward/version.py", "_VERSION"),
     ("helm/ringward/Chart.yaml", "version"),
     ("helm/ringward/Chart.yaml", "appVersion"),
