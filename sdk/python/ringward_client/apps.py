@@ -15,6 +15,7 @@ class RingwardConfig(AppConfig):  # type: ignore[misc]  # Django has no types
     def ready(self) -> None:
         """Register the checks, and track declared models. That needs all models, so this is the first chance."""
         tracking = import_module(".django.tracking", __package__)
+        import_module(".django.system_checks", __package__)
         if any(hasattr(model, "__ringward__") for model in self.apps.get_models()):
             tracking.observe(self)
             import_module(".django.wrappers", __package__).install()

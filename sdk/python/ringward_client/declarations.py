@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -10,6 +11,8 @@ from enum import Enum
 from importlib import import_module
 from typing import Any, NamedTuple
 from uuid import UUID
+
+log = logging.getLogger("ringward_client")
 
 _KINDS = {1: bool, 2: list, 3: str, 4: list, 5: int, 6: list, 7: float, 8: list}  # by base.v1.AttributeType
 
@@ -151,10 +154,43 @@ def ensure_same_value(given: object, converted: object) -> None:
         raise ValueError(f"expected a constant of type {type(converted).__name__}")
 
 
-def ensure_admitted(declarations: Iterable[Declaration], schema: Any) -> None:
-    """Raise InvalidDeclaration, naming each part that a ``base.v1.SchemaDefinition`` does not admit."""
+def ensure_admitted(declarations: Collection[Declaration], schema: Any) -> None:
+    """Raise InvalidDeclaration, naming each part that a ``base.v1.SchemaDefinition`` does not admit.
+
+    Logs a warning for each declared relation that accepts conditions.
+    """
     if found := [*_mismatches(declarations, schema)]:
         raise InvalidDeclaration("; ".join(found))
+    for declaration in declarations:
+        for name in (each for each in declaration.relations if _loses_conditions(declaration, each, schema)):
+            log.warning(
+                "%s.%s accepts conditions, but its declaration writes subjects without them, and deletes conditional"
+                " grants and bans; declare a separate relation that accepts none",
+                declaration.type,
+                name,
+            )
+
+
+def _loses_conditions(declaration: Declaration, name: str, schema: Any) -> bool:
+    """Whether a relation takes an undeclared subject set whose permission calls a rule with ``parameters``."""
+    types = schema.entity_definitions
+    declared = {(each.subject_type, each.subject_relation) for each in declaration.sources if each.name == name}
+    return any(
+        "parameters" in _field_values(schema.rule_definitions[rule], "function")
+        for each in types[declaration.type].relations[name].relation_references
+        if each.relation and (each.type, each.relation) not in declared
+        for rule in _field_values(types[each.type].permissions.get(each.relation), "rule_name")
+    )
+
+
+def _field_values(value: Any, name: str) -> Iterator[str]:
+    """Yield the values of all fields with a name, at any depth of a message."""
+    if hasattr(value, "ListFields"):
+        for descriptor, each in value.ListFields():
+            yield from [each] if descriptor.name == name else _field_values(each, name)
+    elif isinstance(value, Sequence) and not isinstance(value, str | bytes):
+        for each in value:
+            yield from _field_values(each, name)
 
 
 def _mismatches(declarations: Iterable[Declaration], schema: Any) -> Iterator[str]:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial, wraps
 from typing import Any, ClassVar
 
+from asgiref.sync import iscoroutinefunction
 from django.contrib.admin import (
     FieldListFilter,
     ModelAdmin,
@@ -18,8 +19,10 @@ from django.db.models import QuerySet
 from django.utils.decorators import decorator_from_middleware
 
 from .admin_choices import Choices, restricted_filter, restricted_form
-from .backend import Middleware, allows, permitted
+from .backend import Middleware, _is_superuser, allows, permitted
 from .foreign_keys import pin_key, saving_as
+from .queries import permits_of
+from .unguarded import report
 
 _responding_to_outages = decorator_from_middleware(Middleware)
 
@@ -44,6 +47,19 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
             if getattr(request, "ringward_checks_object", None) is self
             else self.ringward_rows(request, "view", rows)
         )
+
+    def get_search_results(self, request: Any, queryset: Any, search_term: str) -> Any:
+        """Report a ``get_queryset()`` that bypasses the mixin. Each list and autocomplete calls this method."""
+
+        def has_hidden_rows() -> bool:
+            visible = self.ringward_rows(request, "view", QuerySet(self.model, using=queryset._db))
+            return bool(queryset.exclude(pk__in=visible.values("pk")).exists())
+
+        query = queryset.query
+        if not (_is_superuser(request.user) or query.is_sliced or query.combinator or any(permits_of(query))):
+            problem = "returns rows that the user may not view; start from super().get_queryset()"
+            report(f"{type(self).__name__}.get_queryset", problem, applies=has_hidden_rows)
+        return super().get_search_results(request, queryset, search_term)
 
     def get_object(self, request: Any, object_id: str, from_field: str | None = None) -> Any:
         """Return a row that the user may view, by one check instead of a list."""
@@ -86,12 +102,12 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
 
     def changeform_view(self, request: Any, *args: Any, **kwargs: Any) -> Any:
         """Check the foreign keys of each row that is saved."""
-        with saving_as(request.user):
+        with saving_as(request.user, type(self).__name__):
             return super().changeform_view(request, *args, **kwargs)
 
     def changelist_view(self, request: Any, *args: Any, **kwargs: Any) -> Any:
         """Check the foreign keys of each row that is saved."""
-        with saving_as(request.user):
+        with saving_as(request.user, type(self).__name__):
             return super().changelist_view(request, *args, **kwargs)
 
     def get_actions(self, request: Any, action_location: Any = None) -> dict[str, Any]:
@@ -143,6 +159,23 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         for url in urls:
             url.callback = _responding_to_outages(url.callback)
         return list(urls)
+
+    @property
+    def urls(self) -> list[Any]:
+        """All URLs, including those that a subclass adds. Their views report foreign keys that the user may not set."""
+        urls = [*super().urls]
+        for url in urls:
+            if url.callback and not iscoroutinefunction(url.callback):
+                url.callback = self._reporting_keys(url.callback)
+        return urls
+
+    def _reporting_keys(self, view: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(view)
+        def reporting(request: Any, *args: Any, **kwargs: Any) -> Any:
+            with saving_as(request.user, type(self).__name__, only_reports=True):
+                return view(request, *args, **kwargs)
+
+        return reporting
 
     def _create_formsets(self, request: Any, obj: Any, change: bool) -> Any:
         """Restrict inlines here, since applications override the public hooks without calling them."""

@@ -86,6 +86,18 @@ def declarations() -> Mapping[str, Declaration]:
     return found
 
 
+def has_own_permissions(model: Any, *, parent: Any = None) -> bool:
+    """Whether a model is declared, and is not a link table that holds relationships of the parent model."""
+    if getattr(model, "__ringward__", None) is None:
+        return False
+    owners = (each for each in declarations().values() if parent and issubclass(parent, each.table))
+    return not any(
+        source.table is model and not (source.key.primary_key or source.value.primary_key)
+        for each in owners
+        for source in each.sources
+    )
+
+
 def all_rows(model: Any, using: str) -> Any:
     """Return a queryset of all rows of a model, in no order."""
     return models.QuerySet(model, using=using).order_by()

@@ -29,14 +29,14 @@ from rest_framework.permissions import SAFE_METHODS
 from ..errors import CallFailed, Unavailable
 from ..listeners import listen, listeners, muted
 from .backend import OUTAGE, _is_superuser, client
-from .declared import declarations
+from .declared import declarations, has_own_permissions
 from .foreign_keys import saving_as
 from .objects import ABSENT, DENIED, ObjectLoader, wrap
 from .queries import permits_of
 from .querysets import QuerysetFilter
 from .request_checks import NamedRow, RequestChecks
 from .routes import OBJECT_ACTIONS, Route, is_stock
-from .serializers import restrict_serializer
+from .serializers import report_fields, restrict_serializer, restricted_backend
 
 log = logging.getLogger("ringward_client")
 
@@ -87,6 +87,7 @@ class Guard:
         self._exits = ExitStack()
         self._exits.callback(listen(self))
         wrap(self.view, "get_serializer", self._get_serializer)
+        wrap(self.view, "finalize_response", self._finalize_response)
         if route.method != "options" and route.method.upper() in self.view.allowed_methods:
             is_async = iscoroutinefunction(getattr(self.view, route.method))
             wrap(self.view, route.method, self._handle_async if is_async else self._handle)
@@ -113,6 +114,8 @@ class Guard:
                 self.checks.record_query(query, using)
                 if self.loader.permits is not None:
                     self.loader.permits += permits_of(query)
+                elif hasattr(query, "ringward_unfiltered") and not self.checks.selects_by_url(query):
+                    _warn_once(self.route.name, "takes unchecked rows from get_queryset(), without filter_queryset()")
 
     def _commit_if_covered(self) -> None:
         """End the guard's transactions, except those that have a block of the handler inside."""
@@ -122,7 +125,7 @@ class Guard:
                 self._end(blocks, commits=True)
 
     def _handle(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
-        with responding_to_outages(), saving_as(self.route.user):
+        with responding_to_outages(), saving_as(self.route.user, self.route.name):
             try:
                 self._before()
                 outcome = handler(*args, **kwargs)
@@ -131,7 +134,7 @@ class Guard:
             return self._after(outcome)
 
     async def _handle_async(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
-        with responding_to_outages(), saving_as(self.route.user):
+        with responding_to_outages(), saving_as(self.route.user, self.route.name):
             try:
                 await sync_to_async(self._before)()
                 outcome = await handler(*args, **kwargs)
@@ -322,12 +325,28 @@ class Guard:
         rows = self._filter.unfiltered(*args, **kwargs)
         if self._filters and self.loader.permits is None and isinstance(rows := self._filter.filtered(rows), QuerySet):
             self._queries.append(rows.query)
+        elif self._is_running and isinstance(rows, QuerySet) and has_own_permissions(rows.model):
+            rows = rows.all()
+            rows.query.ringward_unfiltered = True
         return rows
+
+    def _finalize_response(self, finalize: Any, /, *args: Any, **kwargs: Any) -> Any:
+        """From here on, the filter backends only serve to render the browsable API's form."""
+        response = finalize(*args, **kwargs)
+        if (
+            hasattr(getattr(response, "accepted_renderer", None), "get_filter_form")
+            and self.route.exemption != "public"
+        ):
+            with suppress(AttributeError):  # the view has no backends, or computes them
+                self.view.filter_backends = [*map(restricted_backend, self.view.filter_backends)]
+        return response
 
     def _get_serializer(self, get_serializer: Any, /, *args: Any, **kwargs: Any) -> Any:
         serializer = get_serializer(*args, **kwargs)
         if self.view.request.method not in SAFE_METHODS:  # the browsable API builds a form under the form's method
             restrict_serializer(serializer, self.route.user)
+        if not self._is_trusted:
+            report_fields(serializer)
         return serializer
 
 

@@ -100,7 +100,7 @@ def check_triggers(*, databases: Iterable[str] | None = None, **_: object) -> li
     with suppress(InvalidDeclaration, ImproperlyConfigured):  # the other checks report them
         aliases = [each for each in databases or () if declarations() and connections[each].vendor in DIALECTS]
         found = [audit(DjangoDatabase(each), DjangoTransaction(each)) for each in aliases]
-        return [checks.Warning(each.problem, id="ringward_client.W002") for each in found if each.types]
+        return [checks.Warning(each.text, id="ringward_client.W002") for each in found if each.types or each.gap]
     return []
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import inspect
 from typing import Any
 
-from django.conf import settings
 from rest_framework.permissions import SAFE_METHODS
+
+from .unguarded import is_strict
 
 OBJECT_ACTIONS = ("retrieve", "update", "partial_update", "destroy")
 
@@ -27,7 +28,7 @@ class Route:
         self.view, self.user, self.method = view, request.user, request.method.lower()
         self.is_safe = request.method in SAFE_METHODS
         self.replaces = self.method in ("put", "patch", "delete")
-        self.is_strict = bool(getattr(settings, "RINGWARD_STRICT", False))
+        self.is_strict = is_strict()
         self.lookup_name = getattr(view, "lookup_url_kwarg", None) or getattr(view, "lookup_field", "pk")
         self.lookup = view.kwargs.get(self.lookup_name)
         self.has_filter = any(hasattr(each, "is_ringward_filter") for each in getattr(view, "filter_backends", ()))

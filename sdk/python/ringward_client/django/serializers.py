@@ -1,44 +1,111 @@
-"""Restricts the rows that the fields of a REST framework serializer offer and accept."""
+"""Restricts the rows that the REST framework's fields offer and accept, and reports fields that it cannot check."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from copy import copy
 from functools import cache
 from typing import Any
 
 from django.core.exceptions import PermissionDenied
 from django.db.models import Model, Q, QuerySet
-from rest_framework.fields import SkipField
+from rest_framework.fields import SkipField, empty
 from rest_framework.serializers import ListSerializer, ManyRelatedField, RelatedField, Serializer
 
 from ..errors import CallFailed, is_outside_schema
 from .backend import _is_superuser, permitted
+from .declared import declarations, has_own_permissions
 from .foreign_keys import ensure_settable, required_key, requirements, settable
+from .unguarded import report
 
 
 def restrict_serializer(serializer: Any, user: Any) -> None:
-    """Restrict each field when it is built: a recursive serializer has no last one."""
+    """Restrict the writable fields, including nested ones."""
+
+    def restrict(owner: Any, name: str, field: Any) -> None:
+        if not field.read_only:
+            _visit_fields(field, restrict)
+            _restrict_field(field, serializer=owner, source=field.source or name, user=user)
+
+    if not _is_superuser(user):
+        _visit_fields(serializer, restrict)
+
+
+def report_fields(serializer: Any) -> None:
+    """Report nested serializers of declared models, and input that sets a relation without ``requires``."""
+    _visit_fields(serializer, _report_field)
+
+
+def restricted_backend(backend: Any) -> Any:
+    """Return a backend of django-filter whose form offers only viewable rows; any other backend as it is."""
+
+    def get_filterset(self: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
+        filterset = backend.get_filterset(self, request, *args, **kwargs)
+        for field in () if filterset is None else filterset.form.fields.values():
+            if isinstance(rows := getattr(field, "queryset", None), QuerySet):
+                field.queryset = rows.filter(pk__in=_visible(request.user, rows.model).values("pk"))
+        return filterset
+
+    if not hasattr(backend, "get_filterset"):
+        return backend
+    return type(backend.__name__, (backend,), {"get_filterset": get_filterset})
+
+
+def _visit_fields(serializer: Any, visit: Callable[[Any, str, Any], None]) -> None:
+    """Visit each field when it is built: a recursive serializer has no last one."""
     if isinstance(serializer, ListSerializer):
         serializer = serializer.child
-    if not isinstance(serializer, Serializer) or _is_superuser(user):
+    if not isinstance(serializer, Serializer):
         return
 
-    def restricted(fields: Any) -> Any:
+    def visited(fields: Any) -> Any:
         for name, field in fields.items():
-            if not field.read_only:
-                restrict_serializer(field, user)
-                _restrict_field(field, serializer=serializer, source=field.source or name, user=user)
+            visit(serializer, name, field)
         return fields
 
     if "fields" in vars(serializer):
-        restricted(serializer.fields)
+        visited(serializer.fields)
     else:
         get_fields = serializer.get_fields
-        serializer.get_fields = lambda: restricted(get_fields())
+        serializer.get_fields = lambda: visited(get_fields())
+
+
+def _model_of(serializer: Any) -> Any:
+    return getattr(getattr(serializer, "Meta", None), "model", Model)
+
+
+def _report_field(serializer: Any, name: str, field: Any) -> None:
+    place, model = f"{type(serializer).__name__}.{name}", _model_of(serializer)
+    nested, validate = _model_of(getattr(field, "child", field)), field.run_validation
+
+    def run_validation(data: Any = empty) -> Any:
+        if data is not empty and _sets_relation(model, field.source):
+            remedy = "make it read-only, or declare its foreign key with requires="
+            report(place, f"lets the user write relationships with any row; {remedy}")
+        return validate(data)
+
+    only_creates = field.write_only and serializer.root.instance is None
+    if field.source != "*" and not only_creates and has_own_permissions(nested, parent=model):
+        report(place, f"nests rows of {nested._meta.label} without checking them; select them with permitted()")
+    elif not field.read_only and nested is Model:
+        field.run_validation = run_validation
+    report_fields(field)
+
+
+def _sets_relation(model: Any, name: str) -> bool:
+    """Whether an attribute is either side of a declared relation that has no ``requires``."""
+    descriptor = getattr(model, name, None)
+    column, through = getattr(descriptor, "field", None), getattr(descriptor, "through", None)
+    return column not in requirements() and any(
+        through is source.table or column is (source.value if source.key is declaration.key else source.key)
+        for declaration in declarations().values()
+        for source in declaration.sources
+        if source.subject_type
+    )
 
 
 def _restrict_field(field: Any, *, serializer: Any, source: str, user: Any) -> None:
-    model = getattr(getattr(serializer, "Meta", None), "model", Model)
+    model = _model_of(serializer)
     key, rows = required_key(model, source), _updated_rows(serializer)
     if key and rows is not None and not isinstance(field, Serializer):
         _restrict_key(field, key=key, present=[getattr(row, key.attname, None) for row in rows], user=user)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import re
 from collections import defaultdict
@@ -23,7 +24,9 @@ from .database import DjangoDatabase, DjangoTransaction
 from .declared import declarations
 from .hidden_rows import ambiguous_sources, store_meanings
 from .outbox import delivery_of
-from .testing import may_deliver
+from .testing import is_test_database, may_deliver
+
+log = logging.getLogger("ringward_client")
 
 _is_flush = re.compile(r'(?:TRUNCATE|DELETE FROM) .*"ringward_outbox".*;').match
 _is_insert = re.compile(r"\s*(?:INSERT|REPLACE)\b", re.IGNORECASE).match
@@ -111,6 +114,13 @@ class Tracker:
         """``flush`` empties the outbox, but on SQLite perhaps before it empties the other tables."""
         self._receipts.clear()
         DjangoTransaction(self._connection.alias).execute("DELETE FROM ringward_outbox")
+        if not is_test_database(self._connection.alias):
+            log.warning(
+                "the database %r was flushed, but Ringward keeps its relationships, which apply to new rows with the"
+                " same ids. Unless you load the same rows again, use a new tenant, or run manage.py ringward reconcile"
+                " --repair --allow-mass-deletion and delete the undeclared relationships",
+                self._connection.alias,
+            )
 
 
 def _is_in_transaction(driver: Any) -> bool:

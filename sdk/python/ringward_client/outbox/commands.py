@@ -123,9 +123,9 @@ def _triggers(delivery: Delivery, command: str, out: Print) -> int:
             return 0
         if command == "install":
             install(database, transaction)
-        problem = audit(database, transaction).problem
-    out(problem or "the triggers are up to date")
-    return int(bool(problem))
+        found = audit(database, transaction)
+    out(found.text or "the triggers are up to date")
+    return int(bool(found.problem))
 
 
 def _reconcile(delivery: Delivery, options: Namespace, out: Print) -> int:

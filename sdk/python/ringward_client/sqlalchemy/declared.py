@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from decimal import Decimal
@@ -23,6 +24,8 @@ from ..declarations import (
 )
 from .columns import caseless_key, python_types
 from .joins import foreign_column, lineage, primary_key_of, restriction_to, table_column
+
+log = logging.getLogger("ringward_client")
 
 _DIALECT = DefaultDialect()
 _CONSTANTS: Mapping[type, object] = {True_: True, False_: False, Null: None}
@@ -73,6 +76,13 @@ class _Resolver:
 
     def sources(self, mapper: Any, entity: Entity) -> Iterator[Source]:
         for name, related in entity.relations:
+            if related.requires:
+                log.warning(
+                    "%s.%s: requires=%r has no effect in SQLAlchemy; check that permission in your code, and remove it",
+                    mapper.class_.__name__,
+                    related.path,
+                    related.requires,
+                )
             key, value, target = self._path(mapper, related)
             if not (related.type or target):
                 raise InvalidDeclaration(

@@ -36,17 +36,24 @@ def uninstall(transaction: Transaction) -> None:
 class Audit(NamedTuple):
     """types: whose triggers are missing, disabled or outdated. problem: says so.
 
-    is_error: the database has other triggers, and could have these.
+    is_error: the database has other triggers, and could have these. gap: a warning about triggers that miss only
+    one kind of statement.
     """
 
     types: Collection[str]
     problem: str
     is_error: bool
+    gap: str = ""
+
+    @property
+    def text(self) -> str:
+        """The problem and the gap."""
+        return "; ".join(filter(None, (self.problem, self.gap)))
 
     def logged(self) -> Audit:
-        """Log the problem, if there is one."""
-        if self.problem:
-            log.warning("%s", self.problem)
+        """Log the text, if there is one."""
+        if self.text:
+            log.warning("%s", self.text)
         return self
 
 
@@ -64,7 +71,9 @@ def audit(database: Database, transaction: Transaction) -> Audit:
         problems.append(f"{', '.join(sorted(views))} cannot have triggers, so only the ORM's usual writes are recorded")
     if not triggers.has_outbox:
         problems.insert(0, "the database lacks the table ringward_outbox")
-    return Audit({each.type for each in found}, "; ".join(problems), bool(tables and triggers.installed))
+    missed = ", ".join(sorted({each for watch in database.watches for each in triggers.missed_statements(watch)}))
+    gap = missed and f"the outbox triggers would miss {missed}; as the owner of the tables, {database.install_step}"
+    return Audit({each.type for each in found}, "; ".join(problems), bool(tables and triggers.installed), gap)
 
 
 def verify_triggers(database: Database, *, raises: bool = False) -> None:

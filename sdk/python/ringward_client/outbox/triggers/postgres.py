@@ -220,6 +220,12 @@ class PostgresTriggers:
             and not any(name in (watch.key.name, watch.subject and watch.subject.name) for name, *_ in virtual)
         )
 
+    def missed_statements(self, watch: Watch) -> list[str]:
+        """Describe the statements that installed triggers miss until their next renewal."""
+        _, truncate = self._names(watch)
+        covered = {each.qualified_table for each in self._triggers if each.name == truncate and each.is_enabled}
+        return [f"TRUNCATE {each.name}" for each in self._tables(watch) if each.name not in covered] if covered else []
+
     def removal(self, name: str) -> list[str]:
         """Return the statements that drop the triggers of a watch."""
         return [f"DROP FUNCTION {self._function(name)}() CASCADE", f"DROP SEQUENCE IF EXISTS {self._function(name)}"]

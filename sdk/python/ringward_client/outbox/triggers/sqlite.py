@@ -64,6 +64,12 @@ class SqliteTriggers:
             and all(_differ([each]) in present[f"ringward_{watch.name}_after_update"] for each in watch.columns)
         )
 
+    def missed_statements(self, watch: Watch) -> list[str]:
+        present = self._definitions.get(watch.name, {})
+        trigger = present.get(f"ringward_{watch.name}_before_insert", "")
+        is_missed = present and any(each.conflict not in trigger for each in self._keys(watch))
+        return [f"rows that REPLACE deletes from {watch.key.table}"] if is_missed else []
+
     def removal(self, name: str) -> list[str]:
         return [f"DROP TRIGGER {each}" for each in self._definitions.get(name, ())]
 

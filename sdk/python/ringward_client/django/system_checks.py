@@ -1,0 +1,120 @@
+"""System checks for admins, views and managers that allow more than a declaration suggests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from importlib import import_module
+from typing import Any
+
+from django.apps import apps
+from django.conf import settings
+from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
+from django.urls import get_resolver
+
+from ..declarations import InvalidDeclaration
+from .declared import declarations, has_own_permissions
+from .managers import restriction_of
+from .unguarded import is_intended, message_of
+
+_Finding = tuple[str, str]  # the arguments of message_of
+
+
+def check_unguarded(**_: object) -> list[Any]:
+    """Return the warnings W004 to W006."""
+    found = {}
+    with suppress(InvalidDeclaration, ImproperlyConfigured):  # the other checks report them
+        declarations()
+        urls = get_resolver().url_patterns if getattr(settings, "ROOT_URLCONF", None) else ()  # may register admins
+        found["W004"] = {*_admins()} if apps.is_installed("django.contrib.admin") else set()
+        found["W005"] = {*_views(urls)}
+        found["W006"] = {*_managers()}
+    return [
+        checks.Warning(message_of(name, problem), id=f"ringward_client.{code}")
+        for code, findings in found.items()
+        for name, problem in sorted(findings)
+        if not is_intended(name)
+    ]
+
+
+def _admins() -> Iterator[_Finding]:
+    for site in import_module("django.contrib.admin.sites").all_sites:
+        for model, admin in site._registry.items():
+            has_mixin, name = hasattr(admin, "ringward_rows"), type(admin).__name__
+            name = f"{model.__name__}Admin" if name == "ModelAdmin" else name  # registered without a class
+            if has_own_permissions(model) and not has_mixin:
+                yield name, f"on the site {site.name!r} gives staff every {model._meta.label}; add RingwardAdminMixin"
+            for inline in admin.inlines:
+                rows: Any = getattr(inline, "model", None)
+                if has_own_permissions(rows, parent=model) and not (has_mixin and admin._guarded_admin(rows)):
+                    remedy = f"register both {model.__name__} and {rows.__name__} with RingwardAdminMixin"
+                    yield f"{name}.{inline.__name__}", f"on the site {site.name!r} does not check its rows; {remedy}"
+
+
+def _views(patterns: Iterable[Any]) -> Iterator[_Finding]:
+    for pattern in patterns:
+        yield from _views(getattr(pattern, "url_patterns", ()))
+        if view := getattr(getattr(pattern, "callback", None), "cls", None):
+            options = getattr(pattern.callback, "initkwargs", {})
+            classes = options.get("permission_classes", getattr(view, "permission_classes", ()))
+            if isinstance(classes, list | tuple) and _skips_guard(classes):
+                yield (
+                    f"{view.__name__}.permission_classes",
+                    "admits every signed-in user before RingwardPermission is asked; put RingwardPermission first in |",
+                )
+
+
+def _skips_guard(classes: Iterable[Any]) -> bool:
+    guards = [each for each in classes if _has_guard(each)]
+    return bool(guards) and all(map(_admits_all, guards))
+
+
+def _operands(permission: Any) -> list[Any]:
+    return [permission.op1_class, permission.op2_class] if hasattr(permission, "op2_class") else []
+
+
+def _has_guard(permission: Any) -> bool:
+    return hasattr(permission, "is_ringward_permission") or any(map(_has_guard, _operands(permission)))
+
+
+def _admits_all(permission: Any) -> bool:
+    """Whether ``has_permission()`` is known to admit any signed-in user, without reaching the guard."""
+    stock = import_module("rest_framework.permissions")  # an optional dependency
+    if operands := _operands(permission):
+        first, second = map(_admits_all, operands)
+        if permission.operator_class is stock.OR:
+            return first or (second and not _has_guard(operands[0]))
+        return first and second
+    lenient = (stock.BasePermission, stock.AllowAny, stock.IsAuthenticated, stock.IsAuthenticatedOrReadOnly)
+    return any(getattr(permission, "has_permission", None) is each.has_permission for each in lenient)
+
+
+def _managers() -> Iterator[_Finding]:
+    """Find soft deletion that revokes nothing: Django follows a relation without these managers."""
+    for model in (each for each in apps.get_models() if "__ringward__" in vars(each) and has_own_permissions(each)):
+        for _, related in model.__ringward__.relations:
+            field = model._meta.get_field(related.path.partition(".")[0])
+            if field.many_to_many:
+                table = getattr(field, "through", None) or field.remote_field.through
+                columns, remedy = related.where, "select the rows with where="
+            elif field.concrete and has_own_permissions(table := field.related_model):
+                columns = table.__ringward__.attributes.values()
+                remedy = "declare the manager's columns as attributes, and test them in the schema"
+            else:
+                continue
+            if not related.all_rows and _hides_rows(table, except_by=columns):
+                problem = f"also counts the rows that the manager of {table._meta.label} hides; {remedy}"
+                yield f"{model.__name__}.{related.path}", problem
+
+
+def _hides_rows(model: Any, *, except_by: Iterable[str]) -> bool:
+    try:
+        return bool(
+            restriction_of(model._default_manager, replaced=[*map(model._meta.get_field, except_by)]).conditions
+        )
+    except InvalidDeclaration:  # it filters by the clock, for example
+        return True
+
+
+checks.register(check_unguarded, checks.Tags.urls)

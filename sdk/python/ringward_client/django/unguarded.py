@@ -1,0 +1,56 @@
+"""Reports what the guards cannot check: refuses it with ``RINGWARD_STRICT``, and logs it once otherwise.
+
+Each finding has a name, such as ``DocumentSerializer.owner``. The setting ``RINGWARD_UNGUARDED`` lists intended ones.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured, PermissionDenied
+
+from ..errors import CallFailed, TooMany
+from ..listeners import muted
+
+log = logging.getLogger("ringward_client")
+
+_logged: set[str] = set()
+
+
+def is_strict() -> bool:
+    """Return the setting ``RINGWARD_STRICT``."""
+    return bool(getattr(settings, "RINGWARD_STRICT", False))
+
+
+def is_intended(name: str) -> bool:
+    """Whether the application accepts a finding. Raises ImproperlyConfigured."""
+    names = getattr(settings, "RINGWARD_UNGUARDED", ())
+    if not isinstance(names, list | tuple | set | frozenset):
+        raise ImproperlyConfigured(f"RINGWARD_UNGUARDED must be a list of names, not {names!r}")
+    return name in names
+
+
+def message_of(name: str, problem: str) -> str:
+    """Return the text of a finding. problem: continues a sentence that begins with the name."""
+    return f"{name} {problem}. If this is intended, or your code checks it, add {name!r} to RINGWARD_UNGUARDED"
+
+
+def report(name: str, problem: str, *, applies: Callable[[], bool] = lambda: True) -> None:
+    """Log a finding, or raise PermissionDenied in the strict mode. applies: is called only if its result matters."""
+    if is_intended(name) or (name in _logged and not is_strict()):
+        return
+    try:
+        with muted():  # these are not the handler's checks
+            if not applies():
+                return
+    except (CallFailed, TooMany):
+        if is_strict():
+            raise
+        return  # a warning must not fail the request
+    if is_strict():
+        log.warning("RINGWARD_STRICT denies a request: %s", message_of(name, problem))
+        raise PermissionDenied
+    _logged.add(name)
+    log.warning("%s", message_of(name, problem))

@@ -1,0 +1,167 @@
+"""The client warns about changes that the triggers miss, and about declarations that allow more than they seem to."""
+
+from argparse import Namespace
+
+import pytest
+
+from ringward_client import Entity, Related
+from ringward_client.outbox import commands
+from tests.sdk.drive import stored
+from tests.sdk.outboxes import (
+    ANN,
+    BEN,
+    TWO_FOLDERS,
+    engine,
+    folders,
+    on_postgres,
+    on_sqlite,
+    ringward_schema,
+    run,
+    stack,
+    start,
+)
+from tests.sdk.project import Project
+
+__all__ = ("engine", "ringward_schema", "stack", "start")
+
+UP_TO_DATE = "the triggers are up to date"
+CONDITIONAL = """
+entity user {}
+entity folder { relation owner @user @user:* @grant#holder @grant#holds }
+entity grant { relation holder @user  attribute stored string  permission holds = holder and within(stored) }
+rule within(stored string) { %s }
+"""
+SCHEMA = """
+entity staff {}
+entity group { relation member @staff }
+entity box { relation owner @staff  attribute deleted boolean }
+entity note { relation box @box  relation reader @staff @group#member }
+"""
+MODELS = """
+from django.contrib.auth.models import Group, User
+from django.db import models
+from ringward_client import Entity, Related
+
+class Alive(models.Manager):
+    def get_queryset(self):
+        return super().get_queryset().filter(deleted=False)
+
+class DeclaredGroup(Group):
+    __ringward__ = Entity("group", relations={"member": "user"})
+
+    class Meta:
+        proxy = True
+
+class Box(models.Model):
+    owner, deleted, objects = models.ForeignKey(User, models.CASCADE), models.BooleanField(default=False), Alive()
+    __ringward__ = Entity(relations=["owner"], attributes=[])
+
+class Note(models.Model):
+    box = models.ForeignKey(Box, models.CASCADE)
+    readers, groups = models.ManyToManyField(User, through="Share"), models.ManyToManyField(Group)
+    __ringward__ = Entity(
+        relations={"box": "box", "reader": [Related("readers", where={}), Related("groups", relation="member")]}
+    )
+
+class Share(models.Model):
+    note, user = models.ForeignKey(Note, models.CASCADE), models.ForeignKey(User, models.CASCADE)
+    deleted, objects = models.BooleanField(), Alive()
+"""
+
+
+def output_of(outbox, command, **options):
+    lines, options = [], Namespace(command=command, **options)
+    assert outbox.run_command(lambda each: commands.run(each, options, out=lines.append, err=lines.append)) == 0
+    return "\n".join(lines)
+
+
+@on_postgres
+def test_a_new_partition_is_reported_until_the_renewal(engine, start, ringward_client, caplog):
+    partition = "CREATE TABLE {0} PARTITION OF folders FOR VALUES IN ('{0}')".format
+    run(engine, "CREATE TABLE folders (id int, owner text, b text) PARTITION BY LIST (owner)", partition("ann"))
+    outbox = start(folders())
+    run(engine, partition("ben"), TWO_FOLDERS)
+    assert "would miss TRUNCATE ben;" in output_of(outbox, "verify")
+    caplog.clear()
+    output_of(outbox, "deliver", once=True, shard=False)
+    assert "would miss TRUNCATE ben;" in caplog.text
+    assert output_of(outbox, "install") == UP_TO_DATE
+    run(engine, "TRUNCATE ben")
+    assert stored(ringward_client) == {ANN}
+
+
+@on_sqlite
+def test_a_new_unique_index_is_reported_until_the_renewal(engine, start, ringward_client):
+    outbox = start(folders())
+    run(engine, TWO_FOLDERS, "CREATE UNIQUE INDEX one ON folders (lower(owner))")
+    assert "REPLACE deletes from folders" in output_of(outbox, "verify")
+    assert output_of(outbox, "install") == UP_TO_DATE
+    run(engine, "REPLACE INTO folders (id, owner) VALUES (3, 'BEN')")
+    assert stored(ringward_client) == {ANN, "folder:3#owner@user:BEN"}
+
+
+@on_postgres
+def test_the_worker_reports_a_deletion_in_the_replica_role(engine, start, caplog):
+    outbox = start(folders())
+    run(engine, TWO_FOLDERS)
+    run(engine, "SET LOCAL session_replication_role = replica", "DELETE FROM folders WHERE id = 2")
+    output_of(outbox, "deliver", once=True, shard=False)
+    assert f"extra {BEN}" in caplog.text
+
+
+def test_the_worker_reports_the_grants_of_a_recreated_table(engine, start, caplog):
+    outbox = start(base := folders())
+    run(engine, TWO_FOLDERS)
+    run(engine, "DROP TABLE folders")
+    base.metadata.create_all(engine)
+    output_of(outbox, "deliver", once=True, shard=False)
+    assert "drift: found 2" in caplog.text
+
+
+@on_sqlite
+def test_requires_in_sqlalchemy_is_reported(start, caplog):
+    base = folders()
+    base.model.__ringward__ = Entity(relations={"owner": Related("owner", type="user", requires="edit")})
+    start(base).verify()
+    assert "Folder.owner: requires='edit' has no effect" in caplog.text
+
+
+@on_sqlite
+@pytest.mark.parametrize(
+    ("rule", "warns"),
+    [('[parameters("n?: double", stored, context.data)].all(p, p.n < 5.0)', True), ('stored == "parameters"', False)],
+)
+def test_a_declared_relation_that_accepts_conditions_is_reported(start, ringward_client, caplog, rule, warns):
+    ringward_client.write_schema(CONDITIONAL % rule)
+    start(folders()).verify()
+    assert ("folder.owner accepts conditions" in caplog.text) == warns
+
+
+@pytest.fixture
+def project(tmp_path, application_uri, ringward_address, ringward_tenant, ringward_client):
+    ringward_client.write_schema(SCHEMA)
+    access = {"address": ringward_address, "tenant": ringward_tenant, "timeout": 60}
+    return Project(tmp_path, application_uri, access, MODELS)
+
+
+@pytest.mark.extended
+def test_flush_names_the_command_that_removes_old_grants(project, ringward_client):
+    project.manage("migrate")
+    project.run("Box.objects.create(owner=User.objects.create())")
+    remedy = "ringward reconcile --repair --allow-mass-deletion"
+    assert remedy in project.manage("flush", "--noinput")
+    assert stored(ringward_client) == {"box:1#owner@staff:1"}
+    project.manage(*remedy.split())
+    assert stored(ringward_client) == set()
+
+
+@pytest.mark.extended
+@on_sqlite
+def test_soft_deletion_that_revokes_nothing_is_reported(project):
+    output = project.manage("check")
+    assert [f"W006) Note.{each} " in output for each in ("box", "readers", "groups")] == [True, True, False]
+    models = MODELS.replace("where={}", "where={'deleted': False}").replace("attributes=[]", "attributes=['deleted']")
+    (project.folder / "notes/models.py").write_text(models)
+    project.settings["INSTALLED_APPS"].append("django.contrib.admin")  # whose GroupAdmin needs no mixin
+    project.settings["SILENCED_SYSTEM_CHECKS"] = [f"admin.E{each}" for each in range(403, 411)]
+    assert "ringward_client" not in project.manage("check")
