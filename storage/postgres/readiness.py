@@ -51,6 +51,18 @@ COUNTER = f"""
 Rows whose transaction is no longer listed were collected, so they lie behind the horizon.
 """
 
+_UNSAFE_SETTINGS = """
+    SELECT current_setting('synchronous_commit') = 'off' AS synchronous_commit,
+           current_setting('session_replication_role') = 'replica' AS session_replication_role,
+           EXISTS (SELECT FROM pg_class WHERE relnamespace = 'ringward'::regnamespace AND row_security_active(oid))
+               AS row_security
+"""
+_RISKS = {
+    "synchronous_commit": "a crash of the database can lose acknowledged revocations; turn the setting on",
+    "session_replication_role": "changes are missing from the history; set it to origin",
+    "row_security": "policies on Ringward's tables can hide bans; disable them, or give the node's role BYPASSRLS",
+}
+
 
 async def ensure_ready(fetch: Fetch) -> None:
     """Raise StorageFailed, saying what to do, for a database that would give wrong answers or none."""
@@ -61,6 +73,10 @@ async def ensure_ready(fetch: Fetch) -> None:
     if encoding not in ("UTF8", "SQL_ASCII"):  # both keep the bytes of UTF-8, and so their order
         log.warning("ids beyond ASCII need a database with the encoding UTF8", encoding=encoding)
     await _ensure_tables(fetch)
+    (unsafe,) = await fetch(_UNSAFE_SETTINGS)
+    for setting, risk in _RISKS.items():
+        if unsafe[setting]:
+            log.warning("a setting of the database is unsafe", setting=setting, reason=risk)
     await _ensure_counter(fetch)
     await ensure_sequences(fetch)
 

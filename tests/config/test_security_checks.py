@@ -128,6 +128,11 @@ def test_node_without_authentication_warns(given: dict[str, str], listeners: str
     assert said.startswith(f"no authentication: whoever reaches {listeners} may") if listeners else not said
 
 
+def test_an_issuer_without_a_roles_claim_warns():
+    assert "set authn.oidc.roles_claim" in open_to_all(load(OIDC).values)
+    assert not open_to_all(load(OIDC | {"authn.oidc.roles_claim": "roles"}).values)
+
+
 # --- what reaches the node ---
 
 

@@ -55,10 +55,12 @@ def security_warnings(values: Mapping[str, Value]) -> Iterator[str]:
 
 
 def open_to_all(values: Mapping[str, Value]) -> str:
-    """A warning to log when a node starts that anybody in the network may use; else empty.
+    """A warning to log when a node starts that is open to the network, or to all users of an issuer; else empty.
 
     `ringward config` does not show it, since it holds for a node with default settings.
     """
+    if values["authn.enabled"] is True and values["authn.method"] == "oidc" and not values["authn.oidc.roles_claim"]:
+        return "any valid token may change and delete data; set authn.oidc.roles_claim and authn.oidc.tenants_claim"
     if values["authn.enabled"] is True or _is_loopback(str(values["server.host"])):
         return ""
     served = {"grpc": "gRPC", "http": "REST"} if values["server.http.enabled"] is True else {"grpc": "gRPC"}

@@ -1,0 +1,31 @@
+"""A starting node warns of database settings under which answers can be wrong or changes go unrecorded."""
+
+import asyncpg
+import pytest
+from structlog.testing import capture_logs
+
+from ringward.storage.postgres.readiness import ensure_ready
+
+ROW_SECURITY = "ALTER TABLE ringward.tuples ENABLE ROW LEVEL SECURITY"
+OTHER_ROLE = "CREATE ROLE limited IN ROLE pg_read_all_data; SET ROLE limited"
+
+
+@pytest.mark.parametrize(
+    ("statements", "named"),
+    [
+        (OTHER_ROLE, []),
+        (ROW_SECURITY, []),  # the owner sees all rows
+        (f"{ROW_SECURITY}; {OTHER_ROLE}", ["row_security"]),
+        ("SET synchronous_commit = off", ["synchronous_commit"]),
+        ("SET session_replication_role = replica", ["session_replication_role"]),
+    ],
+)
+async def test_the_warning_names_the_setting(database, statements, named):
+    connection = await asyncpg.connect(database)
+    try:
+        await connection.execute(f"BEGIN; SET synchronous_commit = on; {statements}")
+        with capture_logs() as logs:
+            await ensure_ready(connection.fetch)
+    finally:
+        await connection.close()
+    assert [entry["setting"] for entry in logs] == named
