@@ -198,6 +198,7 @@ class Invoker:
     def memory(self, at: ResolvedRequest, request: Request) -> RequestMemory:
         """The facts and cached sub-checks for evaluating a request on this node."""
         self._count_unrouted(request.tenant)
+        self._evaluator.warn_of_ignored_facts(request.tenant, request.context, at)
         return self._evaluator.memory(at, scope_of(request.tenant, at, request.context.digest))
 
     def _count_unrouted(self, tenant: str) -> None:

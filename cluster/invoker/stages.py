@@ -18,7 +18,7 @@ from ringward.engine.check.check import CheckRun, answer_of
 from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision
 from ringward.engine.records import EntityKey
-from ringward.model.check import NO_CONTEXT, CheckRequest
+from ringward.model.check import NO_CONTEXT, CheckRequest, Context
 from ringward.model.current_call import wants_reasons
 from ringward.model.errors import AuthzError
 from ringward.model.snapshot import Snapshot
@@ -134,7 +134,7 @@ class EvaluatingChecker:
     def check(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         """See ``Checker``."""
         if request.context is not NO_CONTEXT:
-            self._warn_of_ignored_facts(request, at)
+            self.warn_of_ignored_facts(request.tenant, request.context, at)
         memory = self.memory(at, _scope_of(request, at))
         run = CheckRun(memory, at.plan, at.snapshot, request, memory, wants_reasons=wants_reasons())
         decisions = run.start(at.max_steps)
@@ -149,11 +149,12 @@ class EvaluatingChecker:
         finally:
             self._count(run.tally)
 
-    def _warn_of_ignored_facts(self, request: CheckRequest, at: ResolvedRequest) -> None:
-        warning = next(context_warnings(at.plan.schema, request.context), None)
+    def warn_of_ignored_facts(self, tenant: str, context: Context, at: ResolvedRequest) -> None:
+        """Log a contextual fact that is outside the schema, at most once a minute."""
+        warning = next(context_warnings(at.plan.schema, context), None)
         if warning and monotonic() >= self._next_warning_at:
             self._next_warning_at = monotonic() + _WARNING_INTERVAL_S
-            log.warning("the context of a check does not fit the schema", tenant=request.tenant, reason=warning[:300])
+            log.warning("the context of a request does not fit the schema", tenant=tenant, reason=warning[:300])
 
     def _count(self, tally: Tally) -> None:
         self.rounds.observe(tally.rounds)

@@ -8,9 +8,10 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import lru_cache, partial
 from math import inf
 
+import structlog
 from cachetools import FIFOCache
 
 from ringward.api.atomic_change import (
@@ -64,9 +65,12 @@ from ringward.proto.base.v1.service_pb2 import (
 from ringward.proto.ringward.v1.changes_pb2 import AddRequest, ApplyRequest, ApplyResponse, DeleteRequest
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.warnings import is_undeclared_wildcard, plain_id_warning
 from ringward.storage.atomic import size_of
 from ringward.storage.base import AtomicChange, Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
+
+log = structlog.get_logger(__name__)
 
 _TUPLES_PER_TURN = 250
 _MAX_FILTERS = 10_000
@@ -145,7 +149,7 @@ class DataService:
         change = AtomicChange(writes=changesets)
 
         def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[ApplyResponse]:
-            return self._apply(tenant, _admitted(schema, change), schema=required, bundle=bundle.name)
+            return self._apply(tenant, _admitted(tenant, schema, change), schema=required, bundle=bundle.name)
 
         if any(changes.tuples_written or changes.attributes_written for changes in changesets):
             return BundleRunResponse(snap_token=(await self._under_schema(tenant, "", commit)).snap_token)
@@ -173,7 +177,7 @@ class DataService:
                 admit_filter(schema, where)
             await ensure_can_match(self._storage.schemas, tenant, schema, change.deletes)
             limit.reschedule(None)  # only the store knows whether the commit has begun
-            return await self._apply(tenant, _admitted(schema, change), schema=required, not_after=not_after)
+            return await self._apply(tenant, _admitted(tenant, schema, change), schema=required, not_after=not_after)
 
         try:
             async with asyncio.timeout(not_after - time.time() if not_after < inf else None) as limit:
@@ -192,7 +196,8 @@ class DataService:
         self._bound(len(request.relationships) + len(changes.attributes_written))
 
         def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[ApplyResponse]:
-            return self._apply(request.tenant_id, _admitted(schema, AtomicChange(writes=[changes])), schema=required)
+            change = _admitted(request.tenant_id, schema, AtomicChange(writes=[changes]))
+            return self._apply(request.tenant_id, change, schema=required)
 
         return await self._under_schema(request.tenant_id, request.schema_version, commit)
 
@@ -211,7 +216,7 @@ class DataService:
     ) -> str:
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
             changes = await self._changeset(tuple_messages, attribute_messages)  # a missing schema is reported first
-            return await self._apply(tenant, _admitted(schema, AtomicChange(writes=[changes])), schema=required)
+            return await self._apply(tenant, _admitted(tenant, schema, AtomicChange(writes=[changes])), schema=required)
 
         return (await self._under_schema(tenant, version, commit)).snap_token
 
@@ -296,14 +301,22 @@ def _deletion_by(*filters: TupleFilter | AttributeFilter) -> AtomicChange:
     return AtomicChange(deletes=deletes)
 
 
-def _admitted(schema: CompiledSchema, change: AtomicChange) -> AtomicChange:
+def _admitted(tenant: str, schema: CompiledSchema, change: AtomicChange) -> AtomicChange:
     """Return the change. Raises for the first tuple, or else attribute, that the schema does not admit."""
     for row in change.tuples_written:
         admit_tuple(schema, row)
+        if row.looks_like_wildcard and is_undeclared_wildcard(schema, row):
+            _warn_of_plain_id(tenant, row._replace(entity_id="…"))
     for changes in change.writes:
         for attribute in changes.attributes_written:
             admit_attribute(schema, attribute)
     return change
+
+
+@lru_cache(1024)
+def _warn_of_plain_id(tenant: str, row: RelationTuple) -> None:
+    """Log once for each relation: the contract's responses have no field for warnings."""
+    log.warning("the schema does not declare a written wildcard", tenant=tenant, reason=plain_id_warning(row))
 
 
 class ChangesService:
