@@ -11,7 +11,7 @@ import grpc
 from ringward.cli.arguments import TextForm, texts_to
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_one
-from ringward.cli.node_commands.warnings import written_warnings
+from ringward.cli.node_commands.warnings import deleted_warnings, written_warnings
 from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidRequest
 from ringward.node_access.change_request import APPLY, PatternChange, apply_request
@@ -69,7 +69,8 @@ def apply(
         if error.code is not grpc.StatusCode.FAILED_PRECONDITION:
             raise
         give_up(str(error), code=_PRECONDITION_FAILED)
-    for warning in written_warnings(node, written):
+    revoked = () if written else delete  # with writes, it may replace a relationship by a grant
+    for warning in (*written_warnings(node, written), *deleted_warnings(node, revoked, deleted=response.deleted)):
         warn(warning)
     token, counts = (
         response.snap_token,

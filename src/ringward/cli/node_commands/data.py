@@ -17,7 +17,7 @@ from ringward.cli.arguments import DURATION, MOMENT, TextForm, texts_to
 from ringward.cli.node_commands.apply import apply
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, connected_to, long_running
 from ringward.cli.node_commands.output import output_option, print_each, print_one
-from ringward.cli.node_commands.warnings import written_warnings
+from ringward.cli.node_commands.warnings import deleted_warnings, written_warnings
 from ringward.cli.terminal import confirm, give_up, say_line, warn
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
@@ -142,6 +142,8 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
         print_one({"snap_token": token}, f"deleted, snap token {token}", output)
         return
     token, count = responses[-1].snap_token, sum(response.deleted for response in responses)
+    for warning in deleted_warnings(node, patterns, deleted=count):
+        warn(warning)
     print_one({"snap_token": token, "deleted": count}, f"deleted: {count}, snap token {token}", output)
 
 

@@ -1,9 +1,11 @@
-"""Warns about tuples with the subject ``type:*``, as far as the caller may read the schema and the data."""
+"""Warns about ``type:*`` and about grants that outlast a deletion, as far as the caller may read schema and data."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import astuple
 from itertools import islice
 
 import grpc
@@ -16,6 +18,7 @@ from ringward.node_access.pages import PAGE_SIZE, read_items, read_schema
 from ringward.node_access.schema_text import declares_wildcard
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.warnings import is_undeclared_wildcard, new_wildcard_warning, plain_id_warning
+from ringward.transfer.foreign.grants import grant_id
 
 
 def written_warnings(node: NodeClient, items: Iterable[DataItem]) -> Iterator[str]:
@@ -24,6 +27,19 @@ def written_warnings(node: NodeClient, items: Iterable[DataItem]) -> Iterator[st
         with suppress(CallFailed):  # the items are written already
             schema = read_schema(node)
             yield from (plain_id_warning(row) for row in rows if not declares_wildcard(schema, row))
+
+
+def deleted_warnings(node: NodeClient, patterns: Sequence[DataPattern], *, deleted: int) -> Iterator[str]:
+    """A warning for each deleted relationship that remains as a conditional grant. deleted: the number of rows."""
+    rows = [RelationTuple(*astuple(pattern)[:-1]) for pattern in patterns if pattern.is_relationship]
+    if deleted == len(rows) == len(patterns):
+        return
+    with suppress(CallFailed):  # the deletion is done already
+        for row in rows if rows and read_schema(node).rule_definitions else ():
+            for link in read_items(node, DataPattern(*row.entity, row.relation, subject_id=grant_id(row))):
+                assert isinstance(link, Relationship)
+                rest = shlex.join([str(link.key), f"{link.key.subject_type}:{link.key.subject_id}"])
+                yield f"{row} still holds under a condition; to revoke that too, run `ringward data delete {rest}`"
 
 
 def stored_warnings(node: NodeClient, schema: CompiledSchema) -> Iterator[str]:
