@@ -253,3 +253,11 @@ def test_a_past_event_limits_nothing(tenant: Run, column: str) -> None:
 def test_a_negated_column_grants_only_if_true(tenant: Run, column: str) -> None:
     tenant("import", file(table(column, "true", "false")), code=1)
     assert stored(tenant) == [ANN]
+
+
+@pytest.mark.parametrize("flags", [(True, None), (None, True), (True, True), (None, None)])
+def test_objects_of_which_only_some_say_that_they_are_active_give_a_warning(tenant, flags):
+    """Many encoders leave out a false value."""
+    rows = file(json.dumps([TUPLE | ({"active": flag} if flag else {}) for flag in flags]))
+    assert ("--where active=VALUE" in tenant("import", rows).stderr) == (len(set(flags)) > 1)
+    assert "warning" not in tenant("import", rows, "--ignore-column", "active").stderr

@@ -51,10 +51,14 @@ _END = re.compile(
 
 @dataclass(slots=True)
 class FirstRow:
-    """The first imported row of a file. granting: the place and value of its unmapped cells that grant, by column."""
+    """The first imported row of a file. granting: the place and value of its unmapped cells that grant, by column.
+
+    flags: its columns that must be true, such as ``active``.
+    """
 
     line: int | None = None
     granting: dict[str, tuple[int, str]] = field(default_factory=dict)
+    flags: set[str] | None = None
 
 
 class RowMapper:
@@ -92,6 +96,7 @@ class RowMapper:
         self._restrictions = [restriction_of(column) for column in columns]
         restricting = {place: found[1] for place in self._unused if (found := self._restrictions[place])}
         self._must_grant = {place for place, harmless in restricting.items() if harmless is _GRANTED}
+        self._flags = {columns[place] for place in self._must_grant}
         limiting = [*self._bounds, *self._conditions.parts, *restricting, *(place for place, _ in self._filters)]
         self.min_cells = max((place + 1 for place in limiting if place is not None), default=0)
         self.unmapped = {
@@ -126,6 +131,8 @@ class RowMapper:
         for place in self._unused if len(items) == len(self.templates) else self._unused_in(cells):
             if (cells[place] or place in self._must_grant) and (fault := self._check_unused(cells, place, line)):
                 return [Rejected(fault)]
+        if self._flags != self._first_row.flags:
+            self._warn_of_missing_flags()
         if period == ALWAYS and not self._conditions.parts:
             return items
         return [self._limited(item, period, cells) for item in items]
@@ -159,6 +166,16 @@ class RowMapper:
             errors[name] = f"line {first.line if name in granting else line}: a value is empty or unknown, and {found}"
             self._reported.add(name)
         return errors
+
+    def _warn_of_missing_flags(self) -> None:
+        """Warn of each flag that only one of this row and the first has. JSON encoders may leave out a false value."""
+        if self._first_row.flags is None:
+            self._first_row.flags = self._flags
+        for name in sorted(self._flags ^ self._first_row.flags):
+            self._context.warnings.add(
+                f"objects without the key {name!r} are imported as granted;"
+                f" --where {shlex.quote(name)}=VALUE imports only those with that value"
+            )
 
     def _limited(self, item: DataItem, period: Period, cells: Cells) -> DataItem | Conditional | Rejected:
         """Return an item with the times and the condition of its row."""
