@@ -10,13 +10,14 @@ import asyncio
 import os
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from threading import Thread
 
 from tests.support.patience import PATIENCE_S
 
 _TURNS_TO_ACCEPT = 10  # of the event loop, until the handler of an accepted connection has started
+_Way = Callable[[], tuple[str, str]]  # returns the names of a connection's two nodes
 
 
 class Cables:
@@ -74,7 +75,7 @@ class Cables:
         try:
             if (opener := writer.get_extra_info("peername")) is None:  # it has hung up already
                 return
-            way = (self._opener_of(opener[1]), name)
+            way = cache(lambda: (self._opener_of(opener[1]), name))
             await self._flows(way)
             there_reader, there_writer = await asyncio.open_connection("127.0.0.1", port)
             async with asyncio.TaskGroup() as group:
@@ -87,7 +88,7 @@ class Cables:
                 if end is not None:
                     end.transport.abort()
 
-    async def _pass_on(self, way: tuple[str, str], reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _pass_on(self, way: _Way, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(ConnectionError):
             while chunk := await reader.read(65_536):
                 await self._flows(way)
@@ -96,8 +97,9 @@ class Cables:
         await self._flows(way)
         writer.close()
 
-    async def _flows(self, way: tuple[str, str]) -> None:
-        while way in self._cut:
+    async def _flows(self, way: _Way) -> None:
+        """Finding the opener searches /proc, which stalls all proxies. So it is put off until something is cut."""
+        while self._cut and way() in self._cut:
             await self._changed.wait()
 
     async def _close(self) -> None:
@@ -125,7 +127,7 @@ def _inode_of(port: int) -> str:
     for family in ("tcp", "tcp6"):
         for line in Path(f"/proc/net/{family}").read_text(encoding="ascii").splitlines()[1:]:
             fields = line.split()
-            if fields[1].endswith(place):
+            if fields[1].endswith(place) and fields[9] != "0":  # 0: an earlier connection in TIME_WAIT
                 return fields[9]
     return ""
 
