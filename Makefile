@@ -96,11 +96,11 @@ clients: sdk/typescript/build/test/driver.js build/go-driver
 # plugin of schemathesis, which is slow to import.
 PYTEST = $(BIN)/python -m pytest -n 4 --dist worksteal
 
-test: ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some; CLIENTS=1 adds Node.js and Go
-	@$(MAKE) --no-print-directory -j 2 ready $(if $(CLIENTS),clients)
-	@$(PYTEST) --quick $(if $(CLIENTS),--clients) -p no:schemathesis $(ARGS)
+test: ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some; SLOW=1 adds the slow tests
+	@$(MAKE) --no-print-directory -j 2 ready $(if $(SLOW),clients)
+	@$(PYTEST) --quick $(if $(SLOW),--slow) -p no:schemathesis $(ARGS)
 
-test-all: ## the same and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
+test-all: ## the same with the slow and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
 	@$(MAKE) --no-print-directory -j 2 ready-all
 	@$(PYTEST) --examples 0.4 $(ARGS)
 

@@ -30,22 +30,22 @@ jobs:
         python: ["3.11", "3.13", "3.14"]
     steps:
       - uses: actions/checkout@v5
-        with: {persist-credentials: false, fetch-depth: 0} # tests run the previous release
+        with: {persist-credentials: false, fetch-depth: 0} # tests run earlier releases
       - uses: actions/setup-python@v6
         with: {python-version: "${{ matrix.python }}"}
       - run: make test
-  clients:
+  slow:
     runs-on: ubuntu-24.04
-    timeout-minutes: 25
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5
-        with: {persist-credentials: false}
+        with: {persist-credentials: false, fetch-depth: 0}
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
       - uses: actions/setup-go@v6
         with: {go-version: stable, cache: false}
       - run: make check-clients
-      - run: make test CLIENTS=1 ARGS="-m clients"
+      - run: make test SLOW=1 ARGS="-m slow"
   vscode:
     runs-on: ubuntu-24.04
     timeout-minutes: 10

@@ -64,7 +64,7 @@ def pending(at: str) -> list[str]:
     return [line.split()[-1] for line in result.output.splitlines()[1:] if line.startswith("pending")]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
     at = f"--database-uri={uri}"
     assert pending(at) == list(STEPS)
@@ -85,7 +85,7 @@ def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
     assert pending(at) == list(STEPS)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_wait_ends_after_a_concurrent_migration(uri: str, tmp_path: Path) -> None:
     with started("migrate", "wait", f"--database-uri={uri}", home=tmp_path) as waiting:
         with pytest.raises(subprocess.TimeoutExpired):
@@ -95,7 +95,7 @@ def test_wait_ends_after_a_concurrent_migration(uri: str, tmp_path: Path) -> Non
         assert waiting.returncode == 0
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_wait_times_out_without_changes(uri: str) -> None:
     gave_up = run("migrate", "wait", f"--database-uri={uri}", "--timeout=0.1")
     assert (gave_up.exit_code, gave_up.stderr) == (
@@ -148,7 +148,7 @@ def test_unknown_target_error_gives_the_valid_range(uri: str) -> None:
     assert run("migrate", "up", f"--database-uri={uri}", "--target=x").exit_code == 2
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_program_as_a_process_migrates_and_fails_without_a_traceback(uri: str, tmp_path: Path) -> None:
     done = finished("migrate", "up", f"--database-uri={uri}", home=tmp_path)
     assert (done.returncode, done.stdout, done.stderr) == (0, said("applied", *STEPS), "")
@@ -157,7 +157,7 @@ def test_the_program_as_a_process_migrates_and_fails_without_a_traceback(uri: st
     assert failed.stderr.count("\n") == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(("answer", "is_gone"), [("n\n", False), ("y\n", True)])
 def test_on_a_terminal_it_asks_before_data_is_removed(uri: str, tmp_path: Path, answer: str, is_gone: bool) -> None:
     at = f"--database-uri={uri}"
@@ -204,7 +204,7 @@ def test_repair_reports_when_it_is_not_needed(uri: str) -> None:
     assert result.output.endswith("nothing to repair\n")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_dry_run_reports_the_gap_and_changes_nothing(server: PostgresServer, uri: str) -> None:
     at = restored(server, uri, ahead=250_000)
 
@@ -221,7 +221,7 @@ def test_dry_run_reports_the_gap_and_changes_nothing(server: PostgresServer, uri
     assert run("repair", "datastore", at).stdout.endswith("nothing to repair\n")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_repair_that_is_not_verbose_leaves_out_the_progress(server: PostgresServer, uri: str) -> None:
     at = restored(server, uri, ahead=250_000)
     quiet = run("repair", "datastore", at, "--verbose=false", "--batch-size=10000")

@@ -64,7 +64,7 @@ def reached(script: str, request: pytest.FixtureRequest) -> Reached:
     return node
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("script", ["scenario.py", "guarded.py"])
 @pytest.mark.timeout(900)  # downloads and builds
 def test_python_client_scenarios_pass(script: str, reached: Reached) -> None:

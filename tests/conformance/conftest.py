@@ -8,7 +8,6 @@ import pytest
 
 from ringward.storage.base import Storage
 from tests.conformance.factories import KINDS, Factories, StoreFactory
-from tests.support.extended import if_extended
 from tests.support.postgres import Databases
 
 
@@ -17,8 +16,7 @@ def factories(databases: Databases) -> Factories:
     return Factories(databases)
 
 
-# In a quick run, SQLite has its own tests, those that name their kinds, and the nodes of all other tests.
-@pytest.fixture(params=[*if_extended(*(kind for kind in KINDS if kind != "postgres")), "postgres"])
+@pytest.fixture(params=KINDS)
 def factory(request: pytest.FixtureRequest, factories: Factories) -> Iterator[StoreFactory]:
     with factories.of(request.param) as made:
         yield made

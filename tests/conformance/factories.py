@@ -61,11 +61,7 @@ class PostgresFactory:
         return await PostgresStorage.open(self._settings)
 
 
-KINDS = (
-    "sqlite-file",
-    pytest.param("sqlite-memory", marks=pytest.mark.extended),
-    "postgres",
-)  # nodes of tests use memory
+KINDS = ("sqlite-file", pytest.param("sqlite-memory", marks=pytest.mark.slow), "postgres")  # nodes of tests use memory
 DURABLE_KINDS = ("sqlite-file", "postgres")
 
 

@@ -184,7 +184,7 @@ async def test_feed_starts_at_the_horizon(store: Storage) -> None:
     assert await changes_since(store, new) == [["+doc:2#viewer@user:1"]]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_read_overtaken_by_the_horizon_fails_instead_of_truncating(store: Storage) -> None:
     start = await head_of(store)
     await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(6000)])])

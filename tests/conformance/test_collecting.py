@@ -95,7 +95,7 @@ async def test_more_garbage_than_one_step_removes_goes_in_one_pass(store: Storag
     assert (await store.collect_garbage(0)).tuples_removed == 2500
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_paged_read_overtaken_by_the_horizon_is_refused_not_cut_short(store: Storage) -> None:
     written = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(6000)]
     old = await write_to(store, "t1", [Changeset(written)])

@@ -101,7 +101,7 @@ async def test_an_id_with_nul_matches_nothing(store: Storage, ids: list[str]) ->
 
 
 @pytest.mark.parametrize("entity_type", ["", "doc"])
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_id_lists_may_be_longer_than_any_limit_on_parameters(store: Storage, entity_type: str) -> None:
     written = [RelationTuple("doc", f"d{i}", "viewer", "user", "1") for i in range(0, 100_000, 1000)]
     snapshot = await write_to(store, "t1", [Changeset(written)])

@@ -132,7 +132,7 @@ async def test_ids_come_in_the_order_of_their_bytes(store: Storage) -> None:
     assert await whole(store, snapshot, KnownEntities("doc"), about=3) == ids
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("subjects", [1, 7, 300])
 async def test_long_lists_join_up_whether_few_subjects_hold_much_or_many_hold_little(
     store: Storage, subjects: int
@@ -154,7 +154,7 @@ async def test_a_range_has_about_as_many_ids_as_asked_for(store: Storage) -> Non
     assert id_range.ids[0] == "00500"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @settings(max_examples=100, deadline=None)
 @given(history=st.lists(changesets, max_size=4), listing=listings, about=st.integers(1, 5))

@@ -12,7 +12,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, Storage
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
-from tests.support.extended import if_extended
+from tests.support.extended import if_slow
 from tests.support.writes import delete_from, write_to
 
 _FILTERS = [
@@ -39,7 +39,7 @@ async def pages_of(store: Storage, snapshot: Snapshot, where: TupleFilter, size:
 
 
 @pytest.mark.parametrize("where", _FILTERS)
-@pytest.mark.parametrize("size", [7, *if_extended(1, 100)])
+@pytest.mark.parametrize("size", [7, *if_slow(1, 100)])
 async def test_pages_have_no_gaps_and_no_duplicates_while_writes_go_on(
     store: Storage, where: TupleFilter, size: int
 ) -> None:
@@ -54,7 +54,7 @@ async def test_pages_have_no_gaps_and_no_duplicates_while_writes_go_on(
 
 
 @pytest.mark.parametrize("ids", [["1"], ["1", "2"]])
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_wide_selections_page_like_narrow_ones(store: Storage, ids: list[str]) -> None:
     written = [RelationTuple("doc", str(i % 3), "viewer", "user", str(i)) for i in range(9000)]
     snapshot = await write_to(store, "t1", [Changeset(written)])

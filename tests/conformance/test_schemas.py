@@ -55,7 +55,7 @@ async def test_versions_are_listed_newest_first_page_by_page(store: Storage) -> 
     assert token == ""
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_list_of_any_length_is_given_whole(store: Storage) -> None:
     for i in range(450):
         await store.schemas.write("t1", str(i))

@@ -134,7 +134,7 @@ async def play(store: Storage, rounds: Sequence[Round]) -> None:
         await follower.verify()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "id_offset"), [*((kind, 0) for kind in (*DURABLE_KINDS, "sqlite-memory")), ("postgres", 10**6)]
 )

@@ -56,7 +56,7 @@ async def test_changes_have_each_version_once(store: Storage) -> None:
     assert sorted(changes.attributes) == [(*SMALL, one, two), (*LARGE, two, 0)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_too_many_changes_affect_only_their_tenant(store: Storage) -> None:
     start = await write_to(store, "t1", [])
     second = await write_to(store, "t1", [Changeset(attributes_written=[SMALL])])

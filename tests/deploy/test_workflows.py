@@ -43,11 +43,11 @@ def valid(schema: str, *files: Path) -> None:
     subprocess.run(words, check=True)
 
 
-def test_changes_run_the_quick_tests_and_a_schedule_runs_all() -> None:
+def test_changes_run_the_quick_and_slow_tests_and_a_schedule_runs_all() -> None:
     files = {file.stem: file for file in WORKFLOWS}
     assert list(files) == ["chart", "extended", "image", "release", "test"]
     commands = {name: [step.get("run") for step in steps_of(file)] for name, file in files.items()}
-    assert "make test" in commands["test"]
+    assert {"make test", 'make test SLOW=1 ARGS="-m slow"'} <= {*commands["test"]}
     assert 'make test-all ARGS="--examples 1 --seed $seed"' in commands["extended"][-1]
     assert "schedule" in yaml.safe_load(files["extended"].read_text(encoding="utf-8"))[True]  # YAML reads `on` so
 

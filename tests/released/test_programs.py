@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.support import releases
+from tests.support.extended import if_extended
 from tests.support.forking import ROOT
 from tests.support.processes import free_ports
 from tests.support.programs import RINGWARD, read_until, started
@@ -80,8 +81,8 @@ def run(program, *, commit, home, addresses):
         pytest.fail(f"{done.stdout[-4000:]}\n{done.stderr[-4000:]}", pytrace=False)
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("on", ["own-release", "new-server", "current"])
+@pytest.mark.slow
+@pytest.mark.parametrize("on", [*if_extended("own-release"), "new-server", "current"])
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_a_released_program_works(program, on, tmp_path):
     release = COMMITS[Path(program).parent.name]
@@ -91,7 +92,7 @@ def test_a_released_program_works(program, on, tmp_path):
         run(program, commit=CURRENT if on == "current" else release, home=tmp_path, addresses=addresses)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_each_program_is_as_it_was_first_committed():
     def git(*words):
         return subprocess.run(["git", *words], cwd=ROOT, capture_output=True, text=True, check=True).stdout

@@ -15,7 +15,7 @@ from ringward.validation.clients import InProcessClient
 from ringward.validation.file import ValidationFile
 from ringward.validation.reader import read_validation_file
 from ringward.validation.runner import Result, assertions_of, load, settle
-from tests.support.extended import if_extended
+from tests.support.extended import if_slow
 from tests.support.postgres import Databases
 
 _HERE = Path(__file__).parent
@@ -29,7 +29,7 @@ def file(request: pytest.FixtureRequest) -> ValidationFile:
     return read_validation_file(read_document(str(request.param)))
 
 
-@pytest.fixture(params=[DatabaseEngine.POSTGRES, *if_extended(*_EMBEDDED)], ids=lambda engine: engine.value)
+@pytest.fixture(params=[DatabaseEngine.POSTGRES, *if_slow(*_EMBEDDED)], ids=lambda engine: engine.value)
 def settings(request: pytest.FixtureRequest, tmp_path: Path, databases: Databases) -> Iterator[NodeSettings]:
     """A node on each store in turn."""
     engine: DatabaseEngine = request.param

@@ -77,7 +77,7 @@ async def connect(request, ringward_tenant):
         await client.close()
 
 
-@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.extended)])
+@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.slow)])
 def application_uri(request, tmp_path):
     """An empty database of an application, as SQLAlchemy names it."""
     if request.param == "sqlite":

@@ -13,7 +13,7 @@ from tests.sdk.drive import SCHEMA
 from tests.sdk.drive.tables import Base, engine_for
 
 on_postgres = pytest.mark.parametrize(
-    "application_uri", [pytest.param("postgres", marks=pytest.mark.extended)], indirect=True
+    "application_uri", [pytest.param("postgres", marks=pytest.mark.slow)], indirect=True
 )
 on_sqlite = pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
 

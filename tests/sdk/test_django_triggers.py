@@ -8,7 +8,7 @@ import pytest
 from tests.sdk.drive import stored
 from tests.sdk.project import Project
 
-pytestmark = pytest.mark.extended
+pytestmark = pytest.mark.slow
 
 SCHEMA = "entity user {} entity note { relation owner @user  relation guest @user  relation other @user }"
 MODELS = """

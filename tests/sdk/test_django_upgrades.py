@@ -5,10 +5,14 @@ import pytest
 from ringward.bench.processes import free_port
 from tests.sdk.drive import stored
 from tests.sdk.project import Project
+from tests.support.extended import if_extended
 from tests.support.programs import ROOT
 from tests.support.releases import RELEASE_0_2, RELEASE_0_3, source_of
 
-pytestmark = pytest.mark.extended
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.parametrize("application_uri", ["sqlite", *if_extended("postgres")], indirect=True),
+]
 
 SCHEMA = """
 entity user {}
@@ -83,7 +87,7 @@ def notes(rows, *numbers):
 
 
 @each_release
-@pytest.mark.parametrize("first", ["add(2)", "migrate", "ringward install", "ringward uninstall"])
+@pytest.mark.parametrize("first", ["migrate", *if_extended("add(2)", "ringward install", "ringward uninstall")])
 def test_an_installation_keeps_its_meaning(project, ringward_client, release, kept, first):
     steps(project, "migrate", "add(1)", release=release)
     output = steps(project, first, "migrate", "add(3)", "ringward deliver --once", "ringward reconcile --repair")

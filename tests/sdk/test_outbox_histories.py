@@ -108,7 +108,6 @@ def levels_since(client, token):
     return levels.values()
 
 
-@pytest.mark.extended
 def test_each_commit_of_a_history_is_delivered_before_it_returns(application, ringward_client):
     chance = seeded(1)
     for number in range(4):
@@ -122,7 +121,6 @@ def test_each_commit_of_a_history_is_delivered_before_it_returns(application, ri
         assert application.sql("SELECT entity FROM ringward_outbox") == []
 
 
-@pytest.mark.extended
 def test_a_faulty_history_leaves_no_difference_and_never_goes_back(
     application, application_uri, ringward_client, ringward_tenant, new_relay, monkeypatch
 ):

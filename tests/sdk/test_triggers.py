@@ -38,7 +38,7 @@ from tests.sdk.outboxes import (
     start,
 )
 from tests.support.programs import ROOT
-from tests.support.releases import RELEASE_0_2, source_of
+from tests.support.releases import since_0_2, source_of
 
 __all__ = ("engine", "restricted", "ringward_schema", "stack", "start")
 
@@ -202,7 +202,7 @@ def test_a_writer_needs_no_privilege_on_the_outbox_and_no_search_path(engine, st
     assert (outbox.deliver(), stored(ringward_client)) == (2, {ANN, BEN})
 
 
-@on_postgres
+@pytest.mark.parametrize("application_uri", ["postgres"], indirect=True)
 def test_row_level_security_deletes_nothing_and_blocks_no_other_type(engine, start, ringward_client, restricted):
     with closing(start()):
         run(engine, TWO_FOLDERS)
@@ -361,7 +361,7 @@ def downgrade():
 """
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_alembic_keeps_the_outbox_and_its_helper_renews_the_triggers(engine, ringward_client, tmp_path, caplog):
     def alembic(words):
         variables = {"PYTHONPATH": f"{ROOT}:{ROOT / 'sdk/python'}", "URI": str(engine.url)}
@@ -405,13 +405,14 @@ with engine.begin() as connection:
 """
 
 
-@pytest.mark.extended
-def test_0_2_0_and_this_release_deliver_the_marks_of_each_other(
-    engine, start, ringward_client, ringward_address, ringward_tenant
+@pytest.mark.slow
+@since_0_2
+def test_an_earlier_release_and_this_one_deliver_the_marks_of_each_other(
+    release, engine, start, ringward_client, ringward_address, ringward_tenant
 ):
     def run_old():
         command = [sys.executable, "-c", OLD_APPLICATION, str(engine.url), ringward_address, ringward_tenant]
-        subprocess.run(command, cwd=source_of(RELEASE_0_2), env={"PYTHONPATH": "sdk/python"}, check=True)
+        subprocess.run(command, cwd=source_of(release), env={"PYTHONPATH": "sdk/python"}, check=True)
 
     run_old()
     outbox = start()

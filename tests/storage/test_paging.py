@@ -60,7 +60,7 @@ def _rows_read(plan):
     )
 
 
-@pytest.fixture(params=["sqlite", "postgres", pytest.param("analysed", marks=pytest.mark.extended)])
+@pytest.fixture(params=["sqlite", "postgres", pytest.param("analysed", marks=pytest.mark.slow)])
 def kind(request):
     return request.param
 

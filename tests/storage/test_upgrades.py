@@ -1,4 +1,7 @@
-"""Databases written by the released programs open whole, and those programs keep working on them afterwards."""
+"""Databases of the builds without a history open whole, and those builds keep working on them afterwards.
+
+Later releases are in ``tests/released/test_stored.py``.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from ringward.storage.postgres.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage
-from tests.support.extended import if_extended
+from tests.support.extended import if_slow
 from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE, node_running, program_of
 from tests.support.store_examples import attributes_at, head_of, tuples, tuples_at
 from tests.support.store_reads import changes, entries
@@ -28,7 +31,7 @@ PUBLIC = "doc:old$public|boolean:true"
 ANN = Author("ann", "request", "reason")
 
 
-@pytest.fixture(scope="module", params=[*if_extended(FIRST_RELEASE), PREVIOUS_RELEASE], ids=lambda commit: commit[:7])
+@pytest.fixture(scope="module", params=[*if_slow(FIRST_RELEASE), PREVIOUS_RELEASE], ids=lambda commit: commit[:7])
 def release(request):
     return program_of(request.param)
 
@@ -81,7 +84,7 @@ async def test_a_sqlite_file_is_upgraded_and_can_be_rolled_back(release, tmp_pat
     await store.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_postgres_is_upgraded_under_a_running_node(release, tmp_path, databases):
     name = databases.new()
     databases.server.execute("DROP SCHEMA ringward CASCADE", name)

@@ -22,6 +22,9 @@ LAST_RELEASE = "e3069bca17104cd503d969a3d44fbec46b5d8658"
 RELEASE_0_2 = "2f9b74c1886292b9879dcf062b56ed64bd8394e8"
 RELEASE_0_3 = "acbe86e771d57bb1228edd3c2d6f00fe73376e7d"
 
+since_0_2 = pytest.mark.parametrize("release", [RELEASE_0_2, RELEASE_0_3], ids=["0.2.0", "0.3.0"])
+"""Runs a test with the commit of each of these releases."""
+
 
 def source_of(commit: str) -> Path:
     """Return the folder with the files of a commit. It is unpacked on first use, and kept with its bytecode."""

@@ -1,4 +1,4 @@
-"""The plugin that separates quick tests from extended ones, in a pytest process of its own."""
+"""The plugin that divides the tests into tiers, in a pytest process of its own."""
 
 import os
 import subprocess
@@ -24,9 +24,10 @@ def test_marked():
     subprocess.run(["consul"], check=True)
     subprocess.run(["sh", "-c", "consul"], check=True)
 
-@pytest.mark.clients
-def test_unmarked_but_for_clients():
-    subprocess.run(["consul"], check=True)
+@pytest.mark.slow
+def test_unmarked_but_slow():
+    subprocess.run(["go"], check=True)
+    assert [subprocess.call(["sh", "-c", name]) for name in ("go", "consul")] == [0, 127]
 
 def test_unmarked():
     subprocess.run([Path(__file__).with_name("consul")], check=True)
@@ -54,9 +55,10 @@ TestMachine.settings = settings(max_examples=50, stateful_step_count=2, database
 def run(tmp_path):
     """Runs the tests above on a machine that has Consul, and gives the output."""
     (tmp_path / "test_it.py").write_text(TESTS)
-    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = extended\n clients\n")
-    (tmp_path / "consul").write_text("#!/bin/sh\n")
-    (tmp_path / "consul").chmod(0o755)
+    (tmp_path / "pytest.ini").write_text("[pytest]\n")
+    for name in ("consul", "go"):
+        (tmp_path / name).write_text("#!/bin/sh\n")
+        (tmp_path / name).chmod(0o755)
     environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
 
     def run(*options):
@@ -97,6 +99,6 @@ def test_a_factor_scales_the_examples_and_leaves_out_no_test(run, tmp_path, fact
 
 
 @pytest.mark.extended
-def test_a_quick_run_has_the_tests_of_clients_only_on_request(run):
-    assert "Tests that need Node.js or Go left out: 1." in run("--quick", "-k", "clients")
-    assert "1 passed" in run("--quick", "--clients", "-k", "clients")
+def test_a_quick_run_has_the_slow_tests_only_on_request(run):
+    assert "Slow tests left out: 1." in run("--quick", "-k", "slow")
+    assert "1 passed" in run("--quick", "--slow", "-k", "slow")

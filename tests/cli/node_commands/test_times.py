@@ -69,7 +69,7 @@ def test_what_commands_print_is_imported_with_its_times(ringward, tmp_path, name
     assert stored(ringward) == ROWS
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_compare_sees_times_and_the_previous_release_rejects_the_export(ringward, address, tmp_path):
     path = tmp_path / "export.jsonl"
     ringward("data", "write", *ROWS)

@@ -419,7 +419,7 @@ def test_every_answer_is_what_the_naive_evaluator_says_at_its_snapshot(
         runner.run(History(case, other.schema, one).run())
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(case=cases(), seed=st.integers(0, 2**32))
 def test_answers_are_exact_when_all_limits_are_tiny(runner: asyncio.Runner, case: Case, seed: int) -> None:
@@ -460,7 +460,7 @@ class FolderHistory(History):
         return []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_answers_are_exact_while_grants_change(runner: asyncio.Runner) -> None:
     seen: Counter[str] = Counter()
     for seed in range(200):
@@ -480,7 +480,7 @@ def test_answers_are_exact_while_grants_change(runner: asyncio.Runner) -> None:
         assert seen[event] > 20, seen
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_histories_notice_a_merge_that_keeps_deleted_rows(runner: asyncio.Runner, monkeypatch) -> None:
     keep_live = packer._keep_live
     monkeypatch.setattr(packer, "_keep_live", lambda live, expired: keep_live(live, {"item": expired["item"][:0]}))
@@ -509,7 +509,7 @@ class GroupHistory(FolderHistory):
         self.changing, self.asked = self.items[-5:], self.asked[:2]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_answers_are_exact_while_nested_groups_change(runner: asyncio.Runner, rounds) -> None:
     for seed in rounds(600):
         runner.run(GroupHistory(seed).run())

@@ -21,7 +21,7 @@ from ringward.model.lookup import EntitiesRequest, PageOf, SubjectsRequest
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1.service_pb2 import PermissionLookupEntityRequest
-from tests.support.extended import if_extended
+from tests.support.extended import if_slow
 from tests.support.pipeline import Pipeline, write
 
 SCHEMA = """
@@ -106,7 +106,7 @@ def uncached(storage):
 
 
 @each_list
-@pytest.mark.parametrize("others", [*if_extended(0), 2])
+@pytest.mark.parametrize("others", [*if_slow(0), 2])
 async def test_pages_between_writes_share_a_traversal_on_each_node(storage, node, uncached, method, asked, others):
     whole, found = await uncached.rest(method, asked, 1000), []
     nodes, traversals = [node, *(Node(storage) for _ in range(others))], 1 + others + (asked is DOCS)

@@ -58,7 +58,7 @@ def test_all_questions_about_a_subject_have_one_owner() -> None:
 
 
 @pytest.mark.parametrize("many", [3, 10])
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_subject_that_half_of_all_requests_are_about_is_spread_evenly(many: int) -> None:
     node = Node(members(many))
     node.meets("robot", one_in=2)
@@ -136,7 +136,7 @@ def test_a_tenant_is_in_several_zones(zones: str) -> None:
 
 
 @pytest.mark.parametrize("zones", ["aaaaaa", "abcabc", "aaaaab"])
-@pytest.mark.extended
+@pytest.mark.slow
 def test_small_tenants_load_nodes_by_weight(zones: str) -> None:
     node = Node(Member(f"node-{number}:5000", zone, 1 + number % 2) for number, zone in enumerate(zones))
     asked = Counter(node.placement.place(tenant, question("ann", "d1")) for tenant in TENANTS)

@@ -7,7 +7,7 @@ from ringward.cluster.invoker.results import completed
 from ringward.model.check import Context, Verdict
 from ringward.model.errors import DepthExhausted
 from ringward.model.tuples import RelationTuple
-from tests.support.extended import if_extended
+from tests.support.extended import if_slow
 from tests.support.pipeline import Pipeline, request, write
 from tests.support.width import COMPANY_SCHEMA, company
 
@@ -17,7 +17,7 @@ SHARED = "doc:2#viewer@group:g#member"
 VIEW = "doc:2#view"
 
 
-@pytest.fixture(params=["index", *if_extended("hot"), "store"])
+@pytest.fixture(params=["index", *if_slow("hot"), "store"])
 def over(request, storage):
     async def pipeline_over(*rows):
         await storage.schemas.write("t1", COMPANY_SCHEMA)

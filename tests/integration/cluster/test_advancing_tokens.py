@@ -2,8 +2,6 @@
 
 from contextlib import AsyncExitStack
 
-import pytest
-
 from tests.support.cluster_load import client_of
 from tests.support.fleet import ClusterNode, fleet_of
 
@@ -12,7 +10,6 @@ SCHEMA = (
 )
 
 
-@pytest.mark.extended
 async def test_an_old_token_sees_a_ban_on_every_node(database_uri, tmp_path):
     options = (f"--database-uri={database_uri}", "--service-snap-tokens=at-least-as-new")
     with fleet_of([ClusterNode(name, tmp_path, *options) for name in "abcd"]) as fleet:

@@ -13,7 +13,7 @@ from tests.support.cluster_load import BALANCED, Load, client_of, ensure_soon, l
 from tests.support.fleet import Fleet, addresses
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_node_that_joins_has_taken_over_answers_before_it_serves(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load, client_of(fleet["a"].client_address) as client:
         await load.goes_on("a", "b", "c", more=100)
@@ -34,7 +34,7 @@ async def test_a_node_that_joins_has_taken_over_answers_before_it_serves(fleet: 
     load.ensure_exact()
 
 
-@pytest.mark.extended  # a longer variant of the test above
+@pytest.mark.slow  # a longer variant of the test above
 async def test_answers_stay_exact_when_a_node_joins_under_load(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c", more=100)
@@ -45,7 +45,7 @@ async def test_answers_stay_exact_when_a_node_joins_under_load(fleet: Fleet) -> 
     load.ensure_exact()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_leaving_node_drains_without_losing_calls(fleet: Fleet) -> None:
     async with load_on(addresses(fleet, "ab")) as load, client_of(fleet["c"].client_address) as client:
         await load.goes_on("a", "b")
@@ -60,7 +60,6 @@ async def test_a_leaving_node_drains_without_losing_calls(fleet: Fleet) -> None:
     load.ensure_exact()
 
 
-@pytest.mark.extended
 async def test_restarting_all_nodes_one_after_the_other_loses_no_call(fleet: Fleet) -> None:
     """Clients call by a list of all nodes; what was sent to one is not sent again to another."""
     everybody = "ipv4:" + ",".join(addresses(fleet).values())

@@ -50,7 +50,7 @@ async def unreachable(node: ClusterNode) -> list[str]:
     return [one.address for one in await node.reports(with_others=True) if isinstance(one, UnreachableNode)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_an_idle_node_that_leaves_is_not_reported_unreachable(database_uri: str, tmp_path: Path) -> None:
     with serf_agents() as agents, nodes_by([agents.new().url() for _ in "abc"], database_uri, tmp_path) as fleet:
         for name in "abc":
@@ -65,7 +65,7 @@ async def test_an_idle_node_that_leaves_is_not_reported_unreachable(database_uri
         assert await unreachable(fleet["a"]) == []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_nodes_that_find_each_other_by_serf(database_uri: str, tmp_path: Path) -> None:
     with serf_agents() as agents:
         engines = [agents.new().url() for _ in "abc"]
@@ -81,7 +81,7 @@ async def test_nodes_that_find_each_other_by_consul(database_uri: str, tmp_path:
             await loses_one(fleet)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_nodes_that_lose_redis_keep_the_ring_they_have_and_find_each_other_by_it_again(
     database_uri: str, tmp_path: Path
 ) -> None:

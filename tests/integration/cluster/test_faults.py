@@ -29,7 +29,7 @@ async def test_killed_node_fails_only_its_own_calls(fleet: Fleet) -> None:
     load.ensure_exact(may_fail="c")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_paused_node_is_bypassed_and_is_exact_when_it_resumes(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")
@@ -44,7 +44,6 @@ async def test_paused_node_is_bypassed_and_is_exact_when_it_resumes(fleet: Fleet
     load.ensure_exact(may_fail="c")
 
 
-@pytest.mark.extended
 async def test_both_sides_of_a_partition_keep_serving(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")
@@ -60,7 +59,7 @@ async def test_both_sides_of_a_partition_keep_serving(fleet: Fleet) -> None:
     load.ensure_exact()
 
 
-@pytest.mark.extended  # a variant of the test above
+@pytest.mark.slow  # a variant of the test above
 async def test_isolated_nodes_keep_serving(fleet: Fleet) -> None:
     async with load_on(addresses(fleet)) as load:
         await load.goes_on("a", "b", "c")

@@ -17,19 +17,17 @@ from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
 from ringward_client.errors import failure_of
 from tests.support.cluster_load import SCHEMA, client_of, load_on
 from tests.support.eventually import wait_until
+from tests.support.extended import if_slow
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.processes import free_port
-
-pytestmark = pytest.mark.extended
 
 
 def fleet_named(names, folder, database_uri, *options):
     return fleet_of([ClusterNode(name, folder, f"--database-uri={database_uri}", *options) for name in names])
 
 
-@pytest.mark.parametrize("forward", ["all", "costly"])
-@pytest.mark.parametrize("names", ["abc", "abcdef"])
-@pytest.mark.alone  # without the cores, owners take over a second, and nothing is forwarded
+@pytest.mark.parametrize("forward", ["all", *if_slow("costly")])
+@pytest.mark.parametrize("names", ["abc", *if_slow("abcdef")])
 async def test_answers_stay_exact_while_nodes_are_killed_paused_and_join(databases, tmp_path, names, forward):
     database = databases.new()
     options = (f"--distributed-forward={forward}", "--database-max-connections=6")
@@ -88,6 +86,7 @@ async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
                 assert failure_of(raised.value, address="", timeout_s=1).detail_code == "OUTSIDE_SCHEMA"
 
 
+@pytest.mark.slow
 async def test_forwarded_checks_of_each_protocol_have_reasons_and_are_logged_once(database_uri, tmp_path):
     port, users = free_port(), [f"r{number}" for number in range(30)]
     logged = ("--decisions-enabled", "--decisions-sample-allowed=1")
@@ -125,6 +124,7 @@ async def test_forwarded_checks_of_each_protocol_have_reasons_and_are_logged_onc
         assert not (tmp_path / "b").read_text()
 
 
+@pytest.mark.slow
 async def test_a_write_that_waits_for_a_lock_is_logged(database_uri, tmp_path):
     with fleet_named("a", tmp_path, database_uri, "--log-slow-calls=500ms") as fleet:
         await fleet.begins_anew("a")

@@ -42,7 +42,7 @@ async def ensure_viewers(fleet: Fleet, names: str, page: str, viewers: list[str]
             assert [user for user in USERS if await client.can(f"{page}#view@{user}", **options)] == viewers, name
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_schema_changes_tokens_and_contexts_cross_releases(mixed: Fleet) -> None:
     for writer in "ao":
         page = f"page:{writer}"
@@ -63,7 +63,7 @@ async def test_schema_changes_tokens_and_contexts_cross_releases(mixed: Fleet) -
         assert (peer.answered, "is not the peer port of a node" in peer.trouble) == (0, True)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_old_nodes_read_wider_ids_but_refuse_them_in_requests(mixed: Fleet) -> None:
     users = [f"user:josé'{{{number}}}" for number in range(60)]
     async with client_of(mixed["a"].client_address) as new, client_of(mixed["o"].client_address) as old:
@@ -79,7 +79,7 @@ async def test_old_nodes_read_wider_ids_but_refuse_them_in_requests(mixed: Fleet
         assert read.tuples[0].entity.id == "é"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_old_nodes_fail_on_a_schema_with_wildcards(mixed: Fleet) -> None:
     async def outcome(client, user):
         try:
@@ -97,7 +97,7 @@ async def test_old_nodes_fail_on_a_schema_with_wildcards(mixed: Fleet) -> None:
         assert outcomes == [{False}, {grpc.StatusCode.INVALID_ARGUMENT}]
 
 
-@pytest.mark.extended  # starts both releases several times
+@pytest.mark.slow  # starts both releases several times
 async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet) -> None:
     async with load_on(addresses(mixed, "ao")) as load, client_of(mixed["a"].client_address) as client:
         await client.write(*(f"doc:{n}#viewer@{user}" for n in "pb" for user in USERS))
@@ -116,7 +116,7 @@ async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet
     load.ensure_exact()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("release", [LAST_RELEASE, RELEASE_0_2], ids=lambda commit: commit[:7])
 async def test_a_rolling_upgrade_fails_no_call(databases: Databases, tmp_path: Path, release: str) -> None:
     database = databases.new()

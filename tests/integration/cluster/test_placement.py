@@ -26,7 +26,6 @@ async def loaded_tenants(port: int) -> float:
     return float(line.split()[1])
 
 
-@pytest.mark.extended
 async def test_a_small_tenant_is_loaded_by_its_owners_only(database_uri: str, tmp_path: Path) -> None:
     ports = {name: free_port() for name in "abcd"}
     options = (f"--database-uri={database_uri}", "--metrics-enabled")
@@ -49,7 +48,7 @@ async def test_a_small_tenant_is_loaded_by_its_owners_only(database_uri: str, tm
         assert not fleet.troubles()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_node_cut_off_from_the_database_forwards_checks(database_uri: str, tmp_path: Path) -> None:
     server = urlsplit(database_uri).netloc.rpartition("@")[2]
     async with Proxy(server).running() as proxy:

@@ -34,7 +34,7 @@ async def lagging(tmp_path):
                 assert not fleet.troubles()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_node_whose_replica_lags_answers_as_the_others_do(lagging):
     nodes, replica = lagging
     async with load_on(nodes) as load:
@@ -46,7 +46,6 @@ async def test_a_node_whose_replica_lags_answers_as_the_others_do(lagging):
     load.ensure_exact()
 
 
-@pytest.mark.extended
 async def test_an_erasure_under_load_fails_no_call_and_holds_where_the_replica_lags(lagging):
     nodes, replica = lagging
     grant = "doc:hers#viewer@user:zoe"
@@ -67,7 +66,6 @@ async def test_an_erasure_under_load_fails_no_call_and_holds_where_the_replica_l
     load.ensure_exact()
 
 
-@pytest.mark.extended  # tests/integration/postgres/test_writer_lost.py has this for one node
 async def test_a_cluster_goes_on_answering_while_its_writer_hangs(tmp_path: Path) -> None:
     with postgres_server() as primary:
         migrate(primary.uri())

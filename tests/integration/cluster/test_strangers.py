@@ -39,7 +39,7 @@ def odd_fleet(database_uri: str, tmp_path: Path, clock: SetClock) -> Iterator[Fl
         assert not fleet.troubles()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_node_with_another_key_is_kept_out_by_both_sides_and_answers_rightly_by_itself(
     odd_fleet: Fleet,
 ) -> None:
@@ -74,7 +74,7 @@ async def test_while_a_nodes_clock_jumps_by_hours_it_stays_in_the_ring_and_every
     load.ensure_exact()
 
 
-@pytest.mark.extended  # a cluster of its own for a rare fault
+@pytest.mark.slow  # a cluster of its own for a rare fault
 async def test_a_node_of_another_protocol_is_kept_out_and_asked_nothing(fleet: Fleet) -> None:
     newer = Protocols(3, 4)
     address = fleet["d"].address

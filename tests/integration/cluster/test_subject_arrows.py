@@ -4,8 +4,6 @@ import asyncio
 from contextlib import AsyncExitStack
 from itertools import cycle
 
-import pytest
-
 from tests.support.cluster_load import client_of
 
 SCHEMA = """
@@ -18,7 +16,6 @@ entity doc {
 DOCUMENTS = range(12)  # enough that each node owns some
 
 
-@pytest.mark.extended
 async def test_a_suspension_is_seen_at_once_on_every_node(fleet):
     async with AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(client_of(fleet[name].client_address)) for name in "abc"]

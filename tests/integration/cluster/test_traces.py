@@ -43,7 +43,7 @@ async def collector() -> AsyncIterator[Collector]:
         yield running
 
 
-@pytest.fixture(params=["native", pytest.param("grpcio", marks=pytest.mark.extended)])
+@pytest.fixture(params=["native", pytest.param("grpcio", marks=pytest.mark.slow)])
 def traced_fleet(
     request: pytest.FixtureRequest, database_uri: str, tmp_path: Path, collector: Collector
 ) -> Iterator[Fleet]:
@@ -127,7 +127,7 @@ def ensure_one_story(spans: Sequence[Placed], fleet: Fleet) -> None:
     assert {placed.instance for placed in done_there} == {answered.instance}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_check_passed_on_to_its_owner_is_one_trace_of_both_nodes(
     traced_fleet: Fleet, collector: Collector
 ) -> None:

@@ -195,10 +195,9 @@ async def reconnected(client):
 
 @pytest.mark.parametrize(
     ("calls", "outages"),
-    [(100, ["c"]), (600, ["c", "a", "bd", "abcd"])],
+    [(100, ["c"]), pytest.param(600, ["c", "a", "bd", "abcd"], marks=pytest.mark.slow)],
     ids=["short", "long"],
 )
-@pytest.mark.extended  # tests/api/test_peer_terms.py has the single cases
 async def test_each_answer_is_one_that_the_called_node_could_give_alone(tmp_path, calls, outages):
     async with AsyncExitStack() as stack:
         primary = stack.enter_context(postgres_server(wal_level="replica", max_wal_senders="4", hot_standby="on"))

@@ -43,7 +43,7 @@ def nodes(durable_server: PostgresServer, tmp_path_factory: pytest.TempPathFacto
         yield one, other
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(("many", "bursts"), [(1, 200), (2, 250)], ids=["one node", "two nodes"])
 async def test_after_every_burst_every_node_answers_exactly(
     nodes: tuple[Addresses, ...], many: int, bursts: int, rounds

@@ -28,7 +28,7 @@ def settings_of(server: PostgresServer) -> PostgresSettings:
 # --- stopped ---
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_acknowledged_writes_survive_server_stop_and_crash(
     server: PostgresServer,
 ) -> None:
@@ -50,7 +50,7 @@ async def test_acknowledged_writes_survive_server_stop_and_crash(
 # --- read-only ---
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_read_only_database_answers_only_checks_that_need_no_head(server: PostgresServer) -> None:
     """Another server may be taking the writes."""
     async with serving(settings_of(server)) as client:
@@ -73,7 +73,7 @@ async def test_read_only_database_answers_only_checks_that_need_no_head(server: 
         await ensure_kept(client, account)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_primary_that_comes_back_as_a_standby_answers_nothing_at_head_until_it_is_promoted(
     server: PostgresServer,
 ) -> None:
@@ -98,7 +98,7 @@ async def test_a_primary_that_comes_back_as_a_standby_answers_nothing_at_head_un
 # --- killed ---
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_amid_statements_cancelled_and_connections_killed_nothing_acknowledged_is_lost(
     server: PostgresServer,
 ) -> None:
@@ -113,7 +113,7 @@ async def test_amid_statements_cancelled_and_connections_killed_nothing_acknowle
         await ensure_kept(client, account)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_killed_connections_do_not_fail_later_calls(server: PostgresServer) -> None:
     """Once nobody kills any more, nothing fails: no dead connection is left among those kept."""
     async with serving(settings_of(server)) as client:
@@ -130,7 +130,7 @@ async def test_killed_connections_do_not_fail_later_calls(server: PostgresServer
 # --- no connection left ---
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_node_is_unavailable_until_connections_are_free(
     server: PostgresServer,
 ) -> None:

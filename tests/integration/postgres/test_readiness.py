@@ -81,7 +81,7 @@ async def test_a_node_is_live_but_not_ready_during_a_database_outage(server: Pos
         assert await operations.metric("ringward_ready") == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_node_says_that_its_replica_was_promoted_and_serves_on() -> None:
     with ExitStack() as stack:
         writer = stack.enter_context(postgres_server(wal_level="replica"))

@@ -40,7 +40,7 @@ def ignored(_: Counter) -> None:
     """A report nobody reads."""
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("most_used_up", [10 * IDS_BEFORE, 100], ids=["ids used up", "stored ids lowered"])
 async def test_a_running_node_refuses_until_the_repair_and_goes_on_after_it(
     most_used_up: int, capsys: pytest.CaptureFixture[str]

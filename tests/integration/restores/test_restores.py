@@ -8,7 +8,7 @@ from tests.support.postgres import rejoin, replica_of
 from tests.support.programs import RINGWARD
 from tests.support.releases import RELEASE_0_3, program_of
 
-pytestmark = pytest.mark.extended
+pytestmark = pytest.mark.slow
 KINDS = (FILE, *PostgresDatabase.kinds)
 
 

@@ -1,4 +1,4 @@
-"""Tokens pass both ways between 0.3.0, which knows no histories, and the current code."""
+"""Tokens pass both ways between 0.2.0 or 0.3.0, which know no histories, and the current code."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -12,16 +12,17 @@ from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, addresses, fleet_of
 from tests.support.postgres import postgres_server
 from tests.support.programs import RINGWARD
-from tests.support.releases import RELEASE_0_3, program_of
+from tests.support.releases import RELEASE_0_3, program_of, since_0_2
 
-pytestmark = pytest.mark.extended
+pytestmark = pytest.mark.slow
 _WAITING = "SELECT count(*) FROM pg_locks WHERE locktype = 'relation' AND NOT granted"
 _TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = 'ringward'"
 
 
 @pytest.mark.parametrize("layout", ["sqlite", "postgres"])
-async def test_each_release_reads_the_tokens_of_the_other(tmp_path, layout):
-    old = program_of(RELEASE_0_3)
+@since_0_2
+async def test_each_release_reads_the_tokens_of_the_other(tmp_path, layout, release):
+    old = program_of(release)
     async with deployed(layout, tmp_path, program=old) as site:
         for site.program in (RINGWARD, old, RINGWARD):
             for user in ("ann", "eve", "ann"):

@@ -13,7 +13,7 @@ def pytest_generate_tests(metafunc):
     is_chosen = any("clock" in each.args[0] for each in metafunc.definition.iter_markers("parametrize"))
     if "clock" in metafunc.fixturenames and not is_chosen:
         is_quick = metafunc.definition.path.name in ("test_stores.py", "test_filters.py")
-        postgres = pytest.param("postgres", marks=() if is_quick else pytest.mark.extended)
+        postgres = pytest.param("postgres", marks=() if is_quick else pytest.mark.slow)
         metafunc.parametrize("clock", ["sqlite", postgres], indirect=True)
 
 

@@ -298,7 +298,7 @@ class History:
             await asyncio.sleep(0.001)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("is_stalled", [False, True])
 async def test_concurrent_histories_on_three_nodes_equal_the_naive_evaluator(store, clock, rounds, is_stalled):
     await store.schemas.write("t1", SCHEMA)

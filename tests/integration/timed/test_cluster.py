@@ -96,7 +96,7 @@ def grants(case):
     yield timed(f"doc:banned{case}#banned@user:{user}", end=second)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_the_first_call_after_a_transition_sees_it(cluster):
     fleet, ports, clock, replica = cluster
     async with AsyncExitStack() as stack:

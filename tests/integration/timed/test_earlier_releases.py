@@ -57,7 +57,7 @@ async def ensure_shut_out(old, store):
             await call()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_postgres_shuts_out_the_previous_release_until_the_times_are_gone(previous, tmp_path, database):
     settings = PostgresSettings(database)
     migrations = Migrations(partial(open_connection, settings))
@@ -77,7 +77,7 @@ async def test_postgres_shuts_out_the_previous_release_until_the_times_are_gone(
         assert await old.can(VIEW)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_postgres_shuts_out_a_running_node_of_the_first_release(tmp_path, databases):
     name = databases.new()
     databases.server.execute("DROP SCHEMA ringward CASCADE", name)
@@ -98,7 +98,7 @@ async def contents(node, token=""):
 
 
 @pytest.mark.parametrize("engine", ["sqlite", "postgres"])
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_times_and_history_survive_an_upgrade_and_a_rollback(engine, tmp_path, databases, database):
     databases.server.execute("DROP SCHEMA ringward CASCADE", database.rpartition("/")[2])
     place = (tmp_path, engine, database if engine == "postgres" else tmp_path / "store.db")
@@ -120,7 +120,7 @@ async def test_times_and_history_survive_an_upgrade_and_a_rollback(engine, tmp_p
         assert not await old.can(VIEW)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_the_release_that_knows_times_runs_on_the_newer_tables(tmp_path, database):
     async with node_running(program_of(LAST_RELEASE), tmp_path, "postgres", database) as old:
         await old.write_schema(SCHEMA)
@@ -133,7 +133,7 @@ async def test_the_release_that_knows_times_runs_on_the_newer_tables(tmp_path, d
         assert not await old.can(VIEW)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_sqlite_file_shuts_out_the_previous_release(previous, tmp_path):
     path = tmp_path / "store.db"
     store = await SqliteStorage.open(path)

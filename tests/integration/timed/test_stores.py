@@ -128,7 +128,7 @@ async def test_the_history_has_the_times(store, clock):
     ]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_many_ends_take_several_transactions_and_are_collected(store, clock):
     rows = [str(RelationTuple("doc", "1", "viewer", "user", str(n))) for n in range(TRANSITIONS_PER_COMMIT + 1)]
     written = decode_snap_token(await grant(store, *rows, end=10))

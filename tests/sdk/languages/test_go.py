@@ -16,7 +16,7 @@ from tests.sdk.languages.toolchains import GO, run
 from tests.support.certificates import Files, issue
 from tests.support.running_node import running_node
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 INTEGRATION = GO / "integration"
 SCHEMA = (INTEGRATION / "schema" / "schema.perm").read_text()

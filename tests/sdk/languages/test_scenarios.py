@@ -39,9 +39,7 @@ def secured_node(tmp_path_factory):
         yield addresses
 
 
-@pytest.fixture(
-    params=[pytest.param(each, marks=() if each == "python" else pytest.mark.clients) for each in LANGUAGES]
-)
+@pytest.fixture(params=[pytest.param(each, marks=() if each == "python" else pytest.mark.slow) for each in LANGUAGES])
 def player(request, secured_node):
     proxy, command = LANGUAGES[request.param]
     environment = os.environ | {"PYTHONPATH": str(ROOT / "sdk" / "python")}

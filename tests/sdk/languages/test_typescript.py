@@ -13,7 +13,7 @@ from tests.sdk.languages.toolchains import TYPESCRIPT, TYPESCRIPT_DRIVER, built,
 from tests.support.certificates import Files, issue
 from tests.support.running_node import running_node
 
-pytestmark = pytest.mark.clients
+pytestmark = pytest.mark.slow
 
 TOOLS = TYPESCRIPT / "node_modules" / ".bin"
 TSC = TOOLS / "tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node"

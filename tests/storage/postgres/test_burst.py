@@ -24,7 +24,7 @@ _ROUNDS = 150
 _VIEWERS = Wanted(memberships=("viewer",))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_after_every_burst_the_head_of_every_node_is_exact(database: str) -> None:
     chance = random.Random(7)
     async with AsyncExitStack() as stack:
@@ -57,7 +57,7 @@ async def _ensure_exact(node: PostgresStorage, *, granted: set[str], revoked: se
     assert {user for user, found in zip(users, facts, strict=True) if found.memberships} == granted
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_what_one_node_acknowledged_every_node_sees_while_others_write(database: str) -> None:
     """Reading at head right after the acknowledgement, on the other node, amid writers who never pause."""
     async with AsyncExitStack() as stack:

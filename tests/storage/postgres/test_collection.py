@@ -135,7 +135,7 @@ async def test_a_wider_window_later_does_not_move_the_horizon_back(store: Postgr
     assert (await store.collect_garbage(0)).horizon != high
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_an_idle_database_is_not_written_to(store: PostgresStorage, raw: asyncpg.Connection) -> None:
     await flip(store)
     await store.collect_garbage(0)

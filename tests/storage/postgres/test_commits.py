@@ -16,7 +16,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import TupleFilter
 from tests.support.eventually import eventually
-from tests.support.extended import if_extended
+from tests.support.extended import if_slow
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server
 from tests.support.store_examples import tuples
@@ -105,7 +105,7 @@ _WRITES: dict[str, Callable[[PostgresStorage], Awaitable[object]]] = {
 _KINDS = list(_WRITES)
 
 
-@pytest.mark.parametrize("kind", [*_KINDS[:2], *if_extended(*_KINDS[2:])])  # each waits two seconds
+@pytest.mark.parametrize("kind", [*_KINDS[:2], *if_slow(*_KINDS[2:])])  # each waits two seconds
 async def test_a_commit_that_is_not_acknowledged_in_time_is_neither_cancelled_nor_called_a_success(
     server: PostgresServer, store: PostgresStorage, raw: asyncpg.Connection, kind: str
 ) -> None:

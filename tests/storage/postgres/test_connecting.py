@@ -140,7 +140,7 @@ async def test_is_migrated_distinguishes_current_outdated_and_forbidden_tables(o
         await is_migrated(PostgresSettings(stranger))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_migration_code_is_not_imported_when_up_to_date(own_server: PostgresServer) -> None:
     start = (
         "import asyncio, sys\n"

@@ -15,7 +15,7 @@ from tests.support.writes import write_to
 _VIEWER = Wanted(memberships=("viewer",), subjects=("viewer",))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_wide_read_does_not_affect_its_batch(store: PostgresStorage) -> None:
     rows = [RelationTuple("doc", "wide", "viewer", "user", f"{n:05}") for n in range(5000)]
     rows += [RelationTuple("doc", f"d{n}", "viewer", "user", str(n)) for n in range(20)]

@@ -76,7 +76,7 @@ async def test_a_connection_to_a_standby_is_known_to_be_read_only(
     await connections.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_store_leaves_the_demoted_server_as_soon_as_the_name_leads_elsewhere(
     primary: PostgresServer, standby: PostgresServer, name: ServerName
 ) -> None:
@@ -98,7 +98,6 @@ async def test_a_store_leaves_the_demoted_server_as_soon_as_the_name_leads_elsew
     await store.close()
 
 
-@pytest.mark.extended
 async def test_a_write_that_a_failover_interrupts_is_applied_once_on_the_new_server(
     primary: PostgresServer, standby: PostgresServer, name: ServerName
 ) -> None:
@@ -160,7 +159,7 @@ async def test_a_refused_write_detects_an_unreported_read_only_connection(
     await pool.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("is_reported", [True, False])
 async def test_heads_are_refused_by_a_read_only_primary_until_the_name_moves(
     primary: PostgresServer,
@@ -191,7 +190,7 @@ async def test_heads_are_refused_by_a_read_only_primary_until_the_name_moves(
     await store.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_old_primary_is_not_read_at_a_snapshot_of_the_new_one(
     primary: PostgresServer, standby: PostgresServer, name: ServerName
 ) -> None:

@@ -66,7 +66,7 @@ async def test_a_restart_while_idle_fails_no_read(own_server: PostgresServer) ->
         assert await tuples_at(store, written) == [ANN]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_crashes_under_load_lose_nothing_acknowledged(own_server: PostgresServer) -> None:
     own_server.configure(synchronous_commit="on", fsync="on")
     own_server.stop()

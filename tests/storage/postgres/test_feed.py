@@ -94,7 +94,7 @@ async def test_late_commit_wakes_waiters(store: PostgresStorage, database: str) 
     assert await changes_since(store, since) == [["+doc:old#viewer@user:1"]]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_replaying_the_feed_gives_the_state_whatever_is_written_at_once_on_two_nodes(
     store: PostgresStorage, other: PostgresStorage, database: str
 ) -> None:

@@ -267,7 +267,7 @@ async def test_a_tenant_id_with_invalid_unicode_fails_alone(store: PostgresStora
     assert (await good).schema_version == ""
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_tenant_with_nul_has_no_schema_and_fails_no_other_call(store: PostgresStorage) -> None:
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(store.head(name)) for name in ("t1", "a\0b", "t2")]

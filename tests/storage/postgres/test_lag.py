@@ -56,7 +56,7 @@ async def until_caught_up(store: PostgresStorage) -> None:
     await eventually(has_none)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_the_lag_grows_while_the_replica_stands_still_and_ends_when_it_has_caught_up(
     primary: PostgresServer, replica: PostgresServer
 ) -> None:
@@ -76,7 +76,7 @@ async def test_the_lag_grows_while_the_replica_stands_still_and_ends_when_it_has
         await until_caught_up(store)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_replica_that_is_gone_lags_behind_what_is_written(
     primary: PostgresServer, replica: PostgresServer
 ) -> None:

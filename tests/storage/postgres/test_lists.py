@@ -94,7 +94,7 @@ async def test_lists_of_any_number_of_subjects_and_relations_are_one_statement(
     assert len(statements) == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_more_ids_than_a_statement_takes_are_listed_in_several(
     store: PostgresStorage, statements: list[str]
 ) -> None:

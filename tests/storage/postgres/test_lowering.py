@@ -95,7 +95,7 @@ async def run(server: PostgresServer, statement: str) -> None:
         await connection.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_data_recent_history_and_snap_tokens_are_kept(target: PostgresServer, snapshots: list[Snapshot]) -> None:
     before = await repair_of(target).examine()
     assert before.is_lowering
@@ -115,7 +115,7 @@ async def test_data_recent_history_and_snap_tokens_are_kept(target: PostgresServ
         assert commit.snapshot == snapshots[2]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_writes_feed_and_collection_work_after_the_repair(
     target: PostgresServer, snapshots: list[Snapshot]
 ) -> None:
@@ -137,7 +137,7 @@ async def test_writes_feed_and_collection_work_after_the_repair(
         assert not snapshots[1].covers(report.horizon)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_repair_that_is_cut_off_changes_nothing_and_can_be_run_again(
     target: PostgresServer, snapshots: list[Snapshot]
 ) -> None:
@@ -153,7 +153,7 @@ async def test_a_repair_that_is_cut_off_changes_nothing_and_can_be_run_again(
         assert await tuples_at(store, snapshots[1]) == [ANN, BEN]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_it_is_refused_while_nodes_write_and_keeps_what_they_wrote(
     target: PostgresServer, snapshots: list[Snapshot]
 ) -> None:
@@ -171,7 +171,7 @@ async def test_it_is_refused_while_nodes_write_and_keeps_what_they_wrote(
         assert (await head_of(store)).covers(snapshots[2])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_after_a_switch_to_a_server_filled_by_logical_replication_nothing_is_missing() -> None:
     with postgres_server(wal_level="logical") as blue, postgres_server() as green:
         use_up(blue, 9000)
@@ -212,7 +212,7 @@ async def until_copied(server: PostgresServer, last: Snapshot) -> None:
     await connection.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_repair_fails_at_once_without_table_ownership(target: PostgresServer, snapshots: list[Snapshot]) -> None:
     del snapshots
     await run(target, "CREATE ROLE plain LOGIN; GRANT USAGE ON SCHEMA ringward TO plain")
@@ -224,7 +224,7 @@ async def test_repair_fails_at_once_without_table_ownership(target: PostgresServ
     assert not steps
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_partitioned_tables_are_repaired_too(target: PostgresServer, snapshots: list[Snapshot]) -> None:
     transaction, _, _ = statements_with("PARTITION BY HASH").partition("COMMIT;")
     await run(target, f"{transaction}COMMIT;")
@@ -233,7 +233,7 @@ async def test_partitioned_tables_are_repaired_too(target: PostgresServer, snaps
         assert await tuples_at(store, snapshots[1]) == [ANN, BEN]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_transaction_whose_id_is_stored_is_waited_for(
     target: PostgresServer, snapshots: list[Snapshot], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -250,7 +250,7 @@ async def test_a_transaction_whose_id_is_stored_is_waited_for(
     await connection.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_replica_that_has_not_replayed_the_repair_is_not_read_from() -> None:
     """The ids of a snapshot mean something else there."""
     with postgres_server(wal_level="replica") as server:

@@ -146,7 +146,7 @@ async def test_a_database_of_the_first_migration_keeps_its_data_and_its_snap_tok
     await store.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_down_then_up_restores_the_same_schema(uri: str) -> None:
     await migrations(uri).up()
     before = await shape(uri)
@@ -158,7 +158,7 @@ async def test_down_then_up_restores_the_same_schema(uri: str) -> None:
     assert await shape(uri) == before
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_steps_go_up_and_down_to_a_number(uri: str, three_steps: Path) -> None:
     custom = migrations(uri, folder=three_steps)
 
@@ -185,7 +185,7 @@ async def test_a_step_that_fails_leaves_everything_as_it_was_before_the_call(uri
     assert numbers(await custom.up(2)) == [2]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_of_ten_that_start_at_once_one_migrates_and_all_find_it_done(uri: str) -> None:
     async def start() -> int:
         changed = await migrations(uri).up()

@@ -80,7 +80,7 @@ async def partitioned(database: str) -> PostgresSettings:
     return PostgresSettings(database)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_partitioning_keeps_data_and_privileges_and_accepts_writes(partitioned: PostgresSettings) -> None:
     uri = partitioned.writer_uri
     store = await PostgresStorage.open(PostgresSettings(uri.replace("//postgres@", f"//{role_of(uri)}@")))
@@ -98,7 +98,7 @@ async def test_partitioning_keeps_data_and_privileges_and_accepts_writes(partiti
         await store.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_read_looks_into_the_partition_of_its_tenant_alone(partitioned: PostgresSettings, monkeypatch) -> None:
     monkeypatch.setattr(readiness, "ensure_sequences", AsyncMock())  # it reads the newest rows of all partitions
     connection = await asyncpg.connect(partitioned.writer_uri)

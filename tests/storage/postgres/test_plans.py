@@ -30,7 +30,7 @@ from ringward.storage.reads import (
 )
 from tests.storage.postgres.plans import FILL, MODES, WatchedStore, plan_nodes
 
-pytestmark = pytest.mark.extended
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

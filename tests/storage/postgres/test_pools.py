@@ -183,7 +183,7 @@ async def test_a_cancelled_statement_is_cancelled_on_the_server_and_its_connecti
     assert lives == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_five_hundred_cancelled_statements_leave_a_usable_pool(database: str) -> None:
     settings = PostgresSettings(database, most_connections=5, acquire_timeout_s=PATIENCE_S, statement_timeout_s=NEVER_S)
     pool = await Pool.open(database, place="PostgreSQL", settings=settings)

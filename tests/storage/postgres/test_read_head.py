@@ -169,7 +169,7 @@ async def test_tables_are_read_only_after_commits() -> None:
 # --- how much ---
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_transactions_have_the_same_limit_as_rows(store: PostgresStorage, connection: asyncpg.Connection) -> None:
     head = (await store.read_head(None, {})).head
     await connection.execute(_empty_writes(MAX_CHANGED_ROWS - 1))
@@ -180,7 +180,7 @@ async def test_transactions_have_the_same_limit_as_rows(store: PostgresStorage, 
     assert (await store.read_head(head, {"t1": head.snapshot})).tenants["t1"].changes is None
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_changes_of_all_tenants_together_are_limited(store: PostgresStorage) -> None:
     start = await head_of(store)
     for tenant in "abcd":

@@ -92,7 +92,7 @@ def told(_: Counter) -> None:
     """A report nobody reads."""
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_restored_database_is_not_served_from_until_it_is_repaired(restored: PostgresServer) -> None:
     stored = await rows(restored)
     assert (await fetch(restored, VISIBLE))[0][0] == 0
@@ -145,7 +145,7 @@ async def test_an_open_store_refuses_everything_as_soon_as_its_data_is_from_a_hi
     await store.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_ids_are_consumed_in_batches_with_progress_reports(restored: PostgresServer) -> None:
     steps: list[int] = []
     before = await Repair(settings_of(restored)).examine()
@@ -156,7 +156,7 @@ async def test_ids_are_consumed_in_batches_with_progress_reports(restored: Postg
     assert steps[-1] == 0
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_lost_connection_is_opened_again_as_often_as_allowed(restored: PostgresServer) -> None:
     losses: list[Counter] = []
 
@@ -173,7 +173,7 @@ async def test_a_lost_connection_is_opened_again_as_often_as_allowed(restored: P
     assert after.missing == 0
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_repair_times_out_after_half_an_hour_with_instructions(restored: PostgresServer) -> None:
     times = iter([0.0, 1.0, LIMIT_S])
     steps: list[Counter] = []
@@ -182,7 +182,7 @@ async def test_repair_times_out_after_half_an_hour_with_instructions(restored: P
     assert len(steps) == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_pg_resetwal_with_the_suggested_epoch_closes_a_wide_gap(restored: PostgresServer) -> None:
     far = 3 * 2**32 + 7
     await fetch(restored, f"INSERT INTO ringward.transactions (tenant, id) VALUES ('t1', '{far}')")

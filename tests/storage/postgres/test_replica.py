@@ -103,7 +103,7 @@ async def test_with_replay_paused_everything_is_answered_exactly(
             replica.execute("SELECT pg_wal_replay_resume()")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_reads_with_a_replica_see_their_own_concurrent_writes(
     primary: PostgresServer, replica: PostgresServer
 ) -> None:
@@ -140,7 +140,7 @@ async def test_a_dead_replica_is_skipped_until_it_recovers(primary: PostgresServ
             assert pause_of(store)._until == 0.0
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_replica_that_lagged_while_another_was_set_up_catches_up_and_answers(primary: PostgresServer) -> None:
     with replica_of(primary) as lagging:
         async with opened(primary, lagging.uri()) as store:
@@ -153,7 +153,7 @@ async def test_a_replica_that_lagged_while_another_was_set_up_catches_up_and_ans
             assert store.counts.replica_reads["answered"] == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_hung_replica_delays_only_one_reader(primary: PostgresServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ringward.storage.postgres.replica._PAUSE_S", 3600.0)
     with socket.socket() as silent:  # takes connections and never says a word
@@ -229,7 +229,7 @@ async def test_an_independent_server_is_not_read_from(primary: PostgresServer) -
             assert ANN not in await tuples_at(store, snapshot)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_server_filled_by_logical_replication_is_not_read_from() -> None:
     with postgres_server(wal_level="logical") as publisher, postgres_server() as subscriber:
         migrate(publisher.uri())
@@ -259,7 +259,7 @@ async def until_copied(subscriber: PostgresServer) -> None:
     await connection.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_standby_that_stays_with_the_old_writer_after_a_failover_is_not_read_from(
     primary: PostgresServer,
 ) -> None:
@@ -276,7 +276,7 @@ async def test_a_standby_that_stays_with_the_old_writer_after_a_failover_is_not_
             assert ANN not in await tuples_at(store, snapshot)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_standby_of_a_promoted_server_is_not_read_from_for_the_writer(primary: PostgresServer) -> None:
     """Nodes have written nothing there, so it still names the writer; but it lacks the newest transactions."""
     with replica_of(primary) as promoted, replica_of(promoted) as follower:
@@ -291,7 +291,7 @@ async def test_a_standby_of_a_promoted_server_is_not_read_from_for_the_writer(pr
             assert store.counts.replica_reads["behind"] == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_after_a_failover_a_standby_that_follows_the_new_writer_is_read_from(primary: PostgresServer) -> None:
     with replica_of(primary) as successor, replica_of(successor) as follower:
         await replayed(primary, follower)
@@ -361,7 +361,7 @@ async def test_an_unknown_snapshot_is_unavailable_while_the_writer_is_lost(
     await store.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_promoted_replica_is_asked_only_for_what_it_showed_before(primary: PostgresServer) -> None:
     """It gives again the ids of what it never received, so a snapshot that sees these would show something else."""
     with replica_of(primary) as replica:

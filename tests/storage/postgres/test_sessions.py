@@ -110,7 +110,7 @@ async def test_a_stalled_lock_holder_is_ended(stack, with_defaults, admin, monke
     assert await tuples_at(store, await write_to(store, "t1", GRANT)) == [ANN]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_replica_answers_where_transactions_are_serializable(stack, route):
     primary = stack.enter_context(postgres_server())
     migrate(primary.uri())
@@ -127,7 +127,7 @@ async def test_a_replica_answers_where_transactions_are_serializable(stack, rout
     await eventually(has_answered)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_repair_outlasts_the_statement_timeout(stack, route):
     server = stack.enter_context(postgres_server())
     migrate(server.uri())

@@ -75,7 +75,7 @@ async def use_up_ids(raw: asyncpg.Connection, *, until: int) -> None:
     await raw.execute(f"DO $$ BEGIN WHILE pg_current_xact_id() < '{until - 1}'::xid8 LOOP COMMIT; END LOOP; END $$")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_a_write_with_the_last_id_of_an_epoch_is_seen_by_all_readers(
     store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:

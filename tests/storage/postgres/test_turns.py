@@ -86,7 +86,7 @@ async def test_long_deletions_hold_up_no_other_tenant(open_store, connection, ki
     assert await connection.fetchval(_LIVE) == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("slow", ["tuples", "history"])
 @pytest.mark.parametrize("kind", ["tenant", "filter"])
 async def test_a_deletion_outlasts_the_time_limit(store, open_store, connection, monkeypatch, kind, slow):

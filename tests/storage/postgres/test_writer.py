@@ -114,7 +114,7 @@ async def test_a_snapshot_sees_all_that_its_transaction_waited_for(store: Postgr
     assert len(set(ids)) == 80
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_many_writers_of_many_keys_at_once_neither_deadlock_nor_lose_anything(
     store: PostgresStorage, raw: asyncpg.Connection
 ) -> None:

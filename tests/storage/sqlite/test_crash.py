@@ -11,8 +11,6 @@ import time
 from collections import Counter
 from pathlib import Path
 
-import pytest
-
 from ringward.model.attributes import AttributeKind, AttributeValue
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import SubjectRef
@@ -39,7 +37,6 @@ def acknowledged_before_kill(path: Path, first: int, *, lines: int, delay_s: flo
     return {int(number): token for number, token in whole}
 
 
-@pytest.mark.extended
 async def test_acknowledged_writes_survive_kill_9_whole(path: Path) -> None:
     moments = random.Random()
     tokens: dict[int, str] = {}

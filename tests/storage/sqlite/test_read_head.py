@@ -54,7 +54,7 @@ async def test_huge_commit_yields_to_the_event_loop(store: SqliteStorage) -> Non
     assert await turns_during(store.read_head(None, {"t1": start})) >= 6
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 async def test_oversized_commit_is_read_only_up_to_the_limit(store: SqliteStorage) -> None:
     start = await head_of(store)
     await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "v", "user", "1") for i in range(60_000)])])

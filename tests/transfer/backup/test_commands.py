@@ -42,7 +42,7 @@ def export(source: NodeClient, tmp_path: Path) -> Path:
     return tmp_path / "acme.jsonl"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_pinned_version_answers_as_before(source: NodeClient, target: NodeClient, export: Path) -> None:
     for _ in range(2):  # the second import changes nothing
         command(target, "import", export)
@@ -208,7 +208,7 @@ def test_compare_checks_order_time_and_text_of_versions(source: NodeClient, targ
         assert message in output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_previous_release_is_a_source_and_a_target(source: NodeClient, target: NodeClient, tmp_path: Path) -> None:
     release = program_of(PREVIOUS_RELEASE)
     file, folder = tmp_path / "old.jsonl", tmp_path / "all"

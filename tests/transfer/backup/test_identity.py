@@ -84,7 +84,7 @@ def observe(node: NodeClient) -> list[object]:
     return seen
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("stores", [("embedded", "postgres"), ("postgres", "embedded")], ids="-to-".join)
 @settings(max_examples=20)
 @given(tenants=st.dictionaries(st.sampled_from(TENANTS), HISTORIES, min_size=1, max_size=3))

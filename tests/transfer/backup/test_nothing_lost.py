@@ -7,7 +7,7 @@ import pytest
 
 import ringward_client as sdk
 from ringward.transfer.backup.catalog import read_versions, write_version
-from tests.support.extended import if_extended
+from tests.support.extended import if_slow
 from tests.support.patience import PATIENCE_S
 from tests.transfer.backup.nodes import NEW, OLD, clear, command, rows_of
 
@@ -30,7 +30,7 @@ TUPLES = "tuples:\n" + "".join(
 )
 
 
-@pytest.fixture(params=["embedded", *if_extended("postgres")])
+@pytest.fixture(params=["embedded", *if_slow("postgres")])
 def empty(nodes, request):
     return clear(nodes[request.param])
 

@@ -21,7 +21,7 @@ from ringward.node_access.pages import current_snap_token, read_items
 from ringward.transfer.backup.catalog import write_version
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.change_copier import ChangeCopier
-from tests.support.extended import if_extended
+from tests.support.extended import if_slow
 from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
 from tests.support.programs import read_until, started
@@ -120,7 +120,7 @@ WAYS = {
 }
 
 
-@pytest.mark.parametrize("stores", [("embedded", "postgres"), *if_extended(("postgres", "embedded"))], ids="-to-".join)
+@pytest.mark.parametrize("stores", [("embedded", "postgres"), *if_slow(("postgres", "embedded"))], ids="-to-".join)
 @settings(max_examples=30)
 @given(writes=WRITES)
 @example(

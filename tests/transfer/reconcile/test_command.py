@@ -22,9 +22,7 @@ TABLES = (
     "CREATE TABLE docs (id integer, owner text, size text); INSERT INTO docs VALUES (1, 'ann', '5'), (2, 'bob', '7');"
 )
 
-on_both = pytest.mark.parametrize(
-    "app", ["sqlite", pytest.param("postgres", marks=pytest.mark.extended)], indirect=True
-)
+on_both = pytest.mark.parametrize("app", ["sqlite", pytest.param("postgres", marks=pytest.mark.slow)], indirect=True)
 
 
 class App(NamedTuple):
@@ -91,7 +89,7 @@ def test_ids_may_have_constant_parts(app: App, template: str) -> None:
     assert "repaired 2 missing" in result.stdout
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("app", ["postgres"], indirect=True)
 @pytest.mark.parametrize("value", ["md5('a')::uuid", "7::smallint", "7.50", "'a''b'::char(9)", "DATE '2027-01-01'"])
 def test_postgres_ids_of_any_type_are_found_again(app: App, value: str) -> None:
@@ -286,7 +284,6 @@ def test_an_empty_template_does_not_block_deletions_from_other_entities(app: App
     assert "1 extra" in app.reconcile("--query", "SELECT 'ann' AS a, NULL AS b", *rows, "--repair").stdout
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("app", ["postgres"], indirect=True)
 def test_rows_hidden_by_row_level_security_fail_the_run(app: App) -> None:
     app.reconcile(*OWNERS, "--repair")

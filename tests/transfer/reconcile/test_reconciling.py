@@ -183,7 +183,7 @@ def test_a_concurrent_change_wins_over_the_repair_of_the_same_row(
     assert world.stored() == {fact: value for fact, value in expected.items() if value is not None}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_both_sides_are_equal_after_a_concurrent_history(
     world: World, seed: int, monkeypatch: pytest.MonkeyPatch

@@ -66,7 +66,7 @@ async def paged(reader, tenant, snapshot, listing, about):
     return ids
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_history", [True, False])
 async def test_reads_and_paged_listings_equal_those_of_the_store(storage, monkeypatch, keeps_history):
     monkeypatch.setattr(versioned_records, "MAX_NARROW", 2)
