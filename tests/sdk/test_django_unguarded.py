@@ -2,6 +2,8 @@
 # ruff: noqa: PLC0415 - Django must be configured first, and slow imports would delay every test run
 # ruff: noqa: ARG001 - fixtures that only set something up
 
+from importlib import import_module
+
 import pytest
 
 from ringward_client import Entity, Related
@@ -243,7 +245,7 @@ def test_further_rows_of_an_action_are_reported_or_filtered(act, caplog):
 def test_the_form_of_django_filter_offers_only_viewable_rows(ben, site, monkeypatch):
     from django.test import modify_settings
 
-    backend = pytest.importorskip("django_filters.rest_framework").DjangoFilterBackend
+    backend = import_module("django_filters.rest_framework").DjangoFilterBackend
     monkeypatch.setattr(site.Documents, "filter_backends", (site.RingwardFilter, backend))
     monkeypatch.setattr(site.Documents, "filterset_fields", ("folder", "owner"), raising=False)
     monkeypatch.setattr(site.Documents, "http_method_names", ("get",))
