@@ -70,6 +70,18 @@ def _object(required: Sequence[str] = (), **properties: Schema) -> Schema:
     return schema | ({"required": list(required)} if required else {})
 
 
+def _containers(**more: Schema) -> Schema:
+    """Only the fields that the templates read; the API server validates the rest."""
+    port = {"type": "object", "required": ["containerPort"], "properties": {"containerPort": _PORT}}
+    fields = {
+        "name": {"type": "string", "pattern": "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"},
+        "ports": {"type": "array", "items": port},
+        "restartPolicy": _TEXT,
+        "securityContext": {"type": "object"},
+    }
+    return {"type": "array", "items": {"type": "object", "required": ["name", "image"], "properties": fields | more}}
+
+
 _SECRET = _object(("name", "key"), name={"type": "string", "minLength": 1}, key={"type": "string", "minLength": 1})
 _RESOURCES = _object(limits=_AMOUNTS, requests=_AMOUNTS)
 _ROUTE_PARENT = {"type": "object", "required": ["name"], "properties": {"name": _TEXT}}
@@ -101,6 +113,9 @@ BOUNDS: Mapping[str, Schema] = {
         },
     },
     "externalSecrets.store": _object(name=_TEXT, kind=_one_of("SecretStore", "ClusterSecretStore")),
+    "extraContainers": _containers(),
+    "extraInitContainers": _containers(),
+    "extraSidecars": _containers(restartPolicy=_one_of("Always")),
     "extraVolumeMounts": {"type": "array", "items": {"type": "object", "required": ["name", "mountPath"]}},
     "extraVolumes": {"type": "array", "items": {"type": "object", "required": ["name"]}},
     "gateway.grpcHostnames": _NAMES,

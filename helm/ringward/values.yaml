@@ -359,8 +359,8 @@ serviceAccount:
   annotations: {}
 
 shutdown:
-  # Seconds for which a stopping node still answers, so that load balancers can remove its address. All other time limits
-  # follow from this one ([why](#leaving)).
+  # Seconds for which a stopping node still answers, so that load balancers can remove its address. Raise it for one with
+  # a deregistration delay. The pod's grace period is 25 s longer.
   drainSeconds: 15
 
 startup:
@@ -408,6 +408,12 @@ sidecar:
   # Create only what nodes beside applications share; a template provides the container ([how](#sidecar)).
   enabled: false
 
+# Native sidecars for the pods of nodes and migrations (Container each; [details](#extra-containers)).
+extraSidecars: []
+# Init containers for the same pods. They run after those sidecars have started, and before the chart's own.
+extraInitContainers: []
+# Ordinary containers for the pods of nodes only.
+extraContainers: []
 # More volumes for the pods of nodes and migrations (Volume each).
 extraVolumes: []
 # Their mounts in the containers that run Ringward (VolumeMount each).

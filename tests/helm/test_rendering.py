@@ -51,7 +51,7 @@ def test_an_old_kubernetes_version_is_rejected_with_a_reason() -> None:
 @pytest.mark.parametrize("file", VALUE_FILES)
 def test_notes_show_the_address_and_warn_of_unauthenticated_access(file: str, tmp_path: Path) -> None:
     notes = notes_of(file, tmp_path)
-    assert ("whoever reaches the Service may ask" in notes) == (file in ("one-node", "aurora", "gossip"))
+    assert ("whoever reaches the Service may ask" in notes) == (file in ("one-node", "aurora", "cloud-sql", "gossip"))
     assert ("whoever reaches a pod may ask" in notes) == (file == "sidecar")
     assert ("ringward.authz.svc:3478" in notes) == (file != "sidecar")
 
@@ -69,6 +69,11 @@ def test_notes_show_the_address_and_warn_of_unauthenticated_access(file: str, tm
 def test_notes_state_which_callers_are_trusted_as_peers(authn: dict[str, str], who: str, tmp_path: Path) -> None:
     notes = notes_of("aurora", tmp_path, authn=authn, cluster__keySecret__name="")
     assert f"{who} is taken for a node" in notes
+
+
+def test_notes_say_that_extra_containers_miss_the_migration(tmp_path: Path) -> None:
+    notes = notes_of("three-az", tmp_path, extraContainers=[{"name": "proxy", "image": "proxy:1"}])
+    assert "A database proxy belongs in extraSidecars" in notes
 
 
 def notes_of(file: str, folder: Path, **values: Any) -> str:

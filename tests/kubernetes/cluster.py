@@ -174,6 +174,10 @@ def _write_images(folder: Path) -> None:
     images: dict[str, Object] = {
         "traefik:3": {"entrypoint": [str(tools() / "bin" / "traefik")], "folders": [str(tools())]},
         "example/application:1": {"entrypoint": ["tini", "--", "sleep", "infinity"]},
+        "example/sql-proxy:1": {
+            "entrypoint": [sys.executable, str(Path(__file__).with_name("sql_proxy.py"))],
+            "folders": [sys.base_prefix, str(ROOT), sys.prefix],
+        },
     }
     for tag, code in programs.items():
         script = home / f"bin-{tag}" / "ringward"

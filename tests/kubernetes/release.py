@@ -28,9 +28,9 @@ class Release:
         cluster.postgres.execute(f"CREATE DATABASE {namespace}")
         self.connect_as("postgres", owner="postgres")
 
-    def connect_as(self, user: str, *, owner: str) -> None:
-        """Write the Secret with these users of the database."""
-        place = f"{self.cluster.postgres.host}:{self.cluster.postgres.port}/{self.namespace}"
+    def connect_as(self, user: str, *, owner: str, place: str = "") -> None:
+        """Write the Secret with these users of the database. place: what follows the @ in their URIs."""
+        place = place or f"{self.cluster.postgres.host}:{self.cluster.postgres.port}/{self.namespace}"
         uris = {"uri": f"postgres://{user}@{place}", "owner-uri": f"postgres://{owner}@{place}"}
         self.put_secret("ringward", {**uris, "keys": KEY, "cluster-key": "the-cluster-key-of-the-tests"})
 

@@ -139,6 +139,9 @@
 {{- if and .Values.sidecar.enabled (eq .Values.migrations.by "job") -}}
   {{- $problems = append $problems "migrations.by: beside an application nodes migrate at their start; the job belongs to a release of its own" -}}
 {{- end -}}
+{{- if or .Values.extraSidecars .Values.extraInitContainers .Values.extraContainers -}}
+  {{- $problems = concat $problems (include "ringward.extra-problems" . | fromJsonArray) -}}
+{{- end -}}
 {{- with $problems -}}
 {{- printf "\n\nThese values do not go together:\n  - %s\n" (join "\n  - " .) | fail -}}
 {{- end -}}

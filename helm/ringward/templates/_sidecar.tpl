@@ -6,6 +6,7 @@ stops after them.
 {{- define "ringward.sidecar.container" -}}
 {{- $container := include "ringward.container" . | fromYaml -}}
 {{- $ready := dict "httpGet" (dict "path" "/readyz" "port" "rw-operations") "periodSeconds" 1 "failureThreshold" (.Values.startup.seconds | int) -}}
+{{- include "ringward.extra-init-containers" . -}}
 {{- list (mergeOverwrite (omit $container "startupProbe") (dict "restartPolicy" "Always" "startupProbe" $ready)) | toYaml -}}
 {{- end }}
 

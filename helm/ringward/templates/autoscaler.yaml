@@ -9,8 +9,15 @@ spec:
   minReplicas: {{ .Values.autoscaling.minReplicas }}
   maxReplicas: {{ .Values.autoscaling.maxReplicas }}
   metrics:
+    {{- if or .Values.extraSidecars .Values.extraInitContainers .Values.extraContainers }}
+    {{- /* In the pod's total, an idle container would hide a busy node, and one without a request would stop scaling. */}}
+    - type: ContainerResource
+      containerResource:
+        container: ringward
+    {{- else }}
     - type: Resource
       resource:
+    {{- end }}
         name: cpu
         {{- $resources := .Values.resources | default (include "ringward.size" . | fromYaml).resources }}
         {{- $limit := dig "limits" "cpu" 0 $resources }}

@@ -41,11 +41,14 @@ spec:
       {{- include "ringward.pod-basics" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ include "ringward.grace-seconds" . }}
       {{- include "ringward.spread" . | nindent 6 }}
-      {{- with include "ringward.containers-before" . }}
+      {{- with print (include "ringward.extra-init-containers" .) (include "ringward.containers-before" .) }}
       initContainers: {{- . | trim | nindent 8 }}
       {{- end }}
       containers:
         - {{ include "ringward.container" . | nindent 10 | trim }}
+        {{- range .Values.extraContainers }}
+        {{- include "ringward.extra-container" . | trim | nindent 8 }}
+        {{- end }}
       volumes:
         {{- include "ringward.volumes" . | nindent 8 }}
         {{- if $hasVolume }}

@@ -1,6 +1,9 @@
 {{- if eq .Values.migrations.by "job" }}
 {{- $spec := include "ringward.migration" . }}
-{{- /* Not a hook: see README.md. A Job cannot be changed or run again, so each revision and each spec has its own. */}}
+{{- /*
+Not a hook: pre-install would run before its Secrets and service account exist, and post-upgrade would deadlock with the
+nodes. No TTL, or Argo CD would recreate it. A Job cannot be changed or run again, so each revision and spec has its own.
+*/}}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -22,6 +25,9 @@ template:
     {{- include "ringward.pod-basics" . | nindent 4 }}
     restartPolicy: OnFailure
     activeDeadlineSeconds: {{ .Values.migrations.timeoutSeconds }}
+    {{- with include "ringward.extra-init-containers" . }}
+    initContainers: {{- . | trim | nindent 6 }}
+    {{- end }}
     containers:
       - name: migrate
         image: {{ include "ringward.image" . }}

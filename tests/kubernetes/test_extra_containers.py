@@ -1,0 +1,94 @@
+"""values/cloud-sql.yaml on a real control plane, with ``sql_proxy.py`` in place of Google's proxy.
+
+The URIs name 127.0.0.1, so a pod reaches the database only through a proxy of its own.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import yaml
+
+from tests.kubernetes.api import Object
+from tests.kubernetes.cluster import MARKS, until
+from tests.kubernetes.load import Load
+from tests.kubernetes.release import Release
+from tests.support.chart import CHART, application_chart, values_file
+from tests.support.releases import RELEASE_0_3, source_of
+
+pytestmark = MARKS
+
+SMALL = {"replicas": 1, "shutdown": {"drainSeconds": 6}, "size": "small"}
+
+
+def example(release: Release) -> Object:
+    values = yaml.safe_load(values_file("cloud-sql").read_text())
+    (proxy,) = values["extraSidecars"]
+    proxy["image"] = "example/sql-proxy:1"
+    proxy["args"][-1] = f"{release.cluster.postgres.host}:{release.cluster.postgres.port}"
+    return {**values, **SMALL}
+
+
+def connect_through_the_proxy(release: Release, *, user: str = "postgres", owner: str = "postgres") -> None:
+    release.connect_as(user, owner=owner, place=f"127.0.0.1:5432/{release.namespace}?sslmode=disable")
+
+
+def test_the_job_ends_and_a_rollout_through_the_proxy_fails_no_call(release: Release) -> None:
+    roles = (CHART / "README.md").read_text().partition("```sql\n")[2].partition("```")[0]
+    release.cluster.postgres.execute(roles.replace("ringward_", "proxied_"), release.namespace)
+    connect_through_the_proxy(release, user="proxied_app", owner="proxied_owner")
+    values = example(release) | {"replicas": 2}
+    release.deploy("--wait", "--wait-for-jobs", **values)
+    assert release.get("jobs")[0]["status"]["succeeded"] == 1
+    assert release.passes_helm_test()
+    old, _ = release.wait_for_pods(2)
+    load = Load(release)
+    load.write_data()
+    with load.running():
+        release.deploy("--wait", "--wait-for-jobs", **values, log__level="warn")
+        assert until(lambda: release.output(old, "cloud-sql-proxy.exit"), "an old pod has stopped") == "0"
+    assert (load.wrong, load.failed, release.output(old, "ringward.exit")) == ([], [], "0")
+
+
+def test_containers_share_a_volume_and_wait_for_a_late_secret(release: Release) -> None:
+    def shell(name: str, script: str) -> Object:
+        mounts = [{"name": "shared", "mountPath": "/shared"}, {"name": "late", "mountPath": "/late"}]
+        command = ["tini", "--", "sh", "-c", script]
+        return {"name": name, "image": "example/application:1", "command": command, "volumeMounts": mounts}
+
+    connect_through_the_proxy(release)
+    release.deploy(
+        **example(release),
+        extraInitContainers=[shell("copy", "cp /late/word /shared")],
+        extraContainers=[shell("show", "cat /shared/word; exec sleep infinity")],
+        extraVolumes=[{"name": "shared", "emptyDir": {}}, {"name": "late", "secret": {"secretName": "late"}}],
+    )
+    (job,) = until(lambda: release.pods("job-name"), "the Job has a pod")
+    until(lambda: "late" in release.output(job, "waiting.log"), "it waits for the Secret")
+    release.put_secret("late", {"word": "copied"})
+    (pod,) = release.wait_for_pods(1)
+    assert until(lambda: release.output(pod, "show.log"), "the extra container runs") == "copied"
+    until(lambda: release.get("jobs")[0]["status"].get("succeeded"), "the Job has ended")
+
+
+def test_a_release_of_0_3_gains_the_proxy_with_reused_values(release: Release) -> None:
+    values = example(release) | {"autoscaling": {"enabled": True, "minReplicas": 1}}
+    sidecars = values.pop("extraSidecars")
+    release.deploy(chart=source_of(RELEASE_0_3) / "helm" / "ringward", **values)  # its image is missing here
+    release.deploy("--reuse-values", "--wait", "--wait-for-jobs")
+    Load(release).write_data()
+    connect_through_the_proxy(release)
+    release.deploy("--reuse-values", "--wait", "--wait-for-jobs", extraSidecars=sidecars)
+    (pod,) = release.wait_for_pods(1)
+    assert pod["spec"]["initContainers"][0]["name"] == "cloud-sql-proxy"
+    assert Load(release).allows(1, "u1")
+    assert [it["type"] for it in release.get("hpa")[0]["spec"]["metrics"]] == ["ContainerResource"]
+
+
+def test_a_node_beside_an_application_migrates_through_the_proxy(release: Release, tmp_path: Path) -> None:
+    connect_through_the_proxy(release)
+    values = example(release) | {"sidecar": {"enabled": True}, "migrations": {"by": "node"}}
+    release.deploy("--wait", chart=application_chart(tmp_path), ringward=values)
+    load = Load(release, selector="app=ringward")
+    load.write_data()
+    assert (load.allows(1, "u1"), load.allows(1, "u2")) == (True, False)
