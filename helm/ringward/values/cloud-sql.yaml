@@ -1,6 +1,6 @@
 # Three nodes on GKE that reach Cloud SQL through its Auth Proxy, which runs beside each node and the migration Job.
 #
-# 1. Replace PROJECT, REGION and INSTANCE below.
+# 1. Replace PROJECT, REGION and INSTANCE below, and REGISTRY with Google's container registry or your mirror of it.
 # 2. Give the Google service account roles/cloudsql.client. On that account, give roles/iam.workloadIdentityUser to the
 #    chart's service account: serviceAccount:PROJECT.svc.id.goog[NAMESPACE/ringward] for a release named ringward.
 # 3. Create the two database users (README.md, "Migrations") with passwords, and the Secret. The proxy encrypts.
@@ -15,7 +15,7 @@ serviceAccount:
 
 extraSidecars:
   - name: cloud-sql-proxy
-    image: gcr.io/cloud-sql-connectors/cloud-sql-proxy:2.25.3
+    image: REGISTRY/cloud-sql-connectors/cloud-sql-proxy:2.25.3
     args:
       - --port=5432
       - --private-ip # remove this for an instance that has only a public address
