@@ -75,12 +75,12 @@ def assert_reported(app, caplog, ringward_client):
             transaction.set_rollback(True)
         return caplog.text.count(f"add {name!r} to RINGWARD_UNGUARDED")
 
-    def assert_reported(name, send):
+    def assert_reported(name, send, *others):
         before = stored(ringward_client)
         with strict():
             assert (send().status_code, stored(ringward_client)) == (403, before)
         assert f"denies a request: {name} " in caplog.text
-        with strict(name):
+        with strict(name, *others):
             assert mentions(name, send) == 0
         assert [mentions(name, send) for _ in range(2)] == [1, 0]
 
@@ -188,7 +188,7 @@ def serve(site, monkeypatch):
     ("model", "data"),
     [
         ("Document", {"folder": "secret"}),
-        ("Document", {"owner": None}),
+        ("Document", {"owner": 1}),
         ("Document", {"viewers": [3]}),
         ("Contract", {"teams": [1]}),
         ("Membership", {"team": 1, "user": 2}),
@@ -198,7 +198,8 @@ def serve(site, monkeypatch):
 )
 def test_input_that_writes_relationships_is_reported(app, ben, serve, assert_reported, model, data):
     serve(getattr(app, model), *data)
-    assert_reported(f"Fields.{next(iter(data))}", lambda: ben.post("/documents/", data, JSON))
+    name, *others = (f"Fields.{each}" for each in data)
+    assert_reported(name, lambda: ben.post("/documents/", data, JSON), *others)
 
 
 def test_required_hidden_and_omitted_fields_are_not_reported(app, ben, site, serve, required):
@@ -206,6 +207,48 @@ def test_required_hidden_and_omitted_fields_are_not_reported(app, ben, site, ser
     serve(app.Document, "title", "folder", "viewers", owner=owner)
     with strict():
         assert ben.post("/documents/", {"title": "new", "folder": "own", "owner": 1}, JSON).status_code == 201
+
+
+def test_unchanged_relations_are_not_reported(app, ben, serve):
+    serve(app.Document, "owner", "viewers")
+    app.Document.objects.get(pk=1).viewers.add(3)
+    with strict():
+        assert ben.put("/documents/1/", {"owner": 2, "viewers": [3]}, JSON).status_code == 200
+        assert ben.post("/documents/", {"title": "a form sends no empty list"}).status_code == 201
+        for changed in ({"owner": None}, {"viewers": []}, {"viewers": [3, 1]}):
+            assert ben.patch("/documents/1/", changed, JSON).status_code == 403
+
+
+@pytest.mark.parametrize("data", [{"role": "admin"}, {"user": 3}])
+def test_a_change_of_the_users_own_link_is_reported(app, ben, site, serve, monkeypatch, assert_reported, data):
+    rows = app.Membership.objects
+    rows.create(team_id=1, user_id=2, role="guest")
+    serve(app.Membership, "role", "user")
+    monkeypatch.setattr(site.Documents, "get_object", lambda view: rows.get(user=view.request.user, **view.kwargs))
+    assert_reported(f"Fields.{next(iter(data))}", lambda: ben.patch("/documents/1/", data, JSON))
+    with strict():
+        assert ben.patch("/documents/1/", {"role": "guest", "user": 2}, JSON).status_code == 200
+
+
+def test_a_row_without_permissions_is_reported_on_a_hidden_parent(app, ben, site, monkeypatch, assert_reported):
+    class Comment(site.serializers.Serializer):
+        document = site.serializers.PrimaryKeyRelatedField(queryset=app.Document.objects.all())
+
+        def create(self, values):
+            return values
+
+    monkeypatch.setattr(site.Documents, "serializer_class", Comment)
+    assert_reported("Comment.document", lambda: ben.post("/documents/", {"document": 2}, JSON))
+    with strict():
+        assert ben.post("/documents/", {"document": 1}, JSON).status_code == 201
+
+
+@pytest.mark.parametrize("key", ["id", "pk", "document_ptr_id"])
+def test_creating_a_child_model_does_not_overwrite_a_foreign_parent(app, ben, site, serve, key):
+    serve(app.Contract, "title", **{key: site.serializers.IntegerField()})
+    app.Document.objects.get(pk=2).viewers.add(2)
+    statuses = [ben.post("/documents/", {key: pk, "title": "mine"}, JSON).status_code for pk in (2, 1, 9)]
+    assert (statuses, app.Document.objects.get(pk=2).title) == ([403, 201, 201], "")
 
 
 def test_a_link_table_with_requires_is_not_reported(app, ben, serve, monkeypatch, ringward_client, ringward_schema):
@@ -272,6 +315,8 @@ def test_the_system_check_names_admins_and_inlines_without_the_mixin(app, site):
     other.unregister(app.Document)
     other.register(app.Document, site.DocumentAdmin)
     assert warned("W004", "'other'") == []
+    other.register(app.Membership)
+    assert warned("W004", "'other'") == ["MembershipAdmin"]
 
 
 def test_the_system_check_names_a_class_that_admits_everyone_before_the_guard(site, monkeypatch):

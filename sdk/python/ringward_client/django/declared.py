@@ -98,6 +98,15 @@ def has_own_permissions(model: Any, *, parent: Any = None) -> bool:
     )
 
 
+def link_columns(model: Any) -> set[Any]:
+    """Return the columns by which an undeclared model, such as a link table, decides relationships of others."""
+    columns = set()
+    for declaration in () if has_own_permissions(model) else declarations().values():
+        for source in (each for each in declaration.sources if issubclass(model, each.table)):
+            columns |= {source.key, source.value, *(column for column, _ in (*source.where, *source.reads))}
+    return columns
+
+
 def all_rows(model: Any, using: str) -> Any:
     """Return a queryset of all rows of a model, in no order."""
     return models.QuerySet(model, using=using).order_by()

@@ -36,7 +36,7 @@ from .queries import permits_of
 from .querysets import QuerysetFilter
 from .request_checks import NamedRow, RequestChecks
 from .routes import OBJECT_ACTIONS, Route, is_stock
-from .serializers import report_fields, restrict_serializer, restricted_backend
+from .serializers import protect_parent_rows, report_fields, restrict_serializer, restricted_backend
 
 log = logging.getLogger("ringward_client")
 
@@ -346,7 +346,8 @@ class Guard:
         if self.view.request.method not in SAFE_METHODS:  # the browsable API builds a form under the form's method
             restrict_serializer(serializer, self.route.user)
         if not self._is_trusted:
-            report_fields(serializer)
+            protect_parent_rows(serializer, self.route)
+            report_fields(serializer, self.route)
         return serializer
 
 

@@ -50,6 +50,7 @@ class Route:
         self.is_mapped = any((each or verb) in mapping for each in names)
         self.permission: str = next(filter(None, map(mapping.get, (*names, verb))), verb)
         self.to_view: str = mapping.get("view", "view")
+        self.to_change: str = mapping.get("update", mapping.get("change", "change"))
         self.is_custom = not self.is_mapped and self.action not in _ASYNC_NAMES  # it may choose its own permission
 
     def has_queryset(self) -> bool:

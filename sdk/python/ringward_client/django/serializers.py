@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from copy import copy
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from django.core.exceptions import PermissionDenied
@@ -13,9 +13,12 @@ from rest_framework.fields import SkipField, empty
 from rest_framework.serializers import ListSerializer, ManyRelatedField, RelatedField, Serializer
 
 from ..errors import CallFailed, is_outside_schema
-from .backend import _is_superuser, permitted
-from .declared import declarations, has_own_permissions
+from ..listeners import muted
+from .backend import _is_superuser, allows, permitted, verdict
+from .declared import declarations, has_own_permissions, link_columns
+from .entity_types import key_owner
 from .foreign_keys import ensure_settable, required_key, requirements, settable
+from .routes import Route
 from .unguarded import report
 
 
@@ -31,9 +34,30 @@ def restrict_serializer(serializer: Any, user: Any) -> None:
         _visit_fields(serializer, restrict)
 
 
-def report_fields(serializer: Any) -> None:
-    """Report nested serializers of declared models, and input that sets a relation without ``requires``."""
-    _visit_fields(serializer, _report_field)
+def protect_parent_rows(serializer: Any, route: Route) -> None:
+    """Require ``change`` on a row whose key is given for a new child model, since Django then overwrites that row."""
+
+    def protect(owner: Any, name: str, field: Any) -> None:
+        model, name = _model_of(owner), field.source or name
+        if field.read_only or not (has_own_permissions(model) and model._meta.concrete_model._meta.parents):
+            return
+        key = model._meta.pk if name == "pk" else getattr(getattr(model, name, None), "field", None)
+        if key and (key.primary_key or getattr(key.remote_field, "parent_link", False)):
+            field.validators = [*field.validators, partial(validate, key_owner(key.related_model or key.model))]
+
+    def validate(parent: Any, value: Any) -> None:
+        with muted():
+            row = QuerySet(parent).filter(pk=getattr(value, "pk", value)).first()
+            if row is not None and not allows(route.user, route.to_change, row):
+                raise PermissionDenied("Another row has this key.")
+
+    if getattr(serializer, "instance", None) is None:
+        _visit_fields(serializer, protect)
+
+
+def report_fields(serializer: Any, route: Route) -> None:
+    """Report nested declared models, and input that changes a relation without ``requires`` or names a hidden row."""
+    _visit_fields(serializer, partial(_report_field, route=route))
 
 
 def restricted_backend(backend: Any) -> Any:
@@ -74,28 +98,51 @@ def _model_of(serializer: Any) -> Any:
     return getattr(getattr(serializer, "Meta", None), "model", Model)
 
 
-def _report_field(serializer: Any, name: str, field: Any) -> None:
+def _report_field(serializer: Any, name: str, field: Any, *, route: Route) -> None:
     place, model = f"{type(serializer).__name__}.{name}", _model_of(serializer)
     nested, validate = _model_of(getattr(field, "child", field)), field.run_validation
 
     def run_validation(data: Any = empty) -> Any:
+        value = validate(data)
+        is_changed = partial(_is_changed, field, value, serializer=serializer)
         if data is not empty and _sets_relation(model, field.source):
             remedy = "make it read-only, or declare its foreign key with requires="
-            report(place, f"lets the user write relationships with any row; {remedy}")
-        return validate(data)
+            report(place, f"lets the user write relationships with any row; {remedy}", applies=is_changed)
+        elif data is not empty and has_own_permissions(type(value)) and not has_own_permissions(model):
+            report(
+                place,
+                "accepts a row that the user may not view; restrict its queryset with permitted()",
+                applies=lambda: is_changed() and verdict(route.user, route.to_view, type(value), value.pk) is False,
+            )
+        return value
 
     only_creates = field.write_only and serializer.root.instance is None
     if field.source != "*" and not only_creates and has_own_permissions(nested, parent=model):
         report(place, f"nests rows of {nested._meta.label} without checking them; select them with permitted()")
     elif not field.read_only and nested is Model:
         field.run_validation = run_validation
-    report_fields(field)
+    report_fields(field, route)
+
+
+def _is_changed(field: Any, value: Any, *, serializer: Any) -> bool:
+    """Whether a validated value may differ from the stored one, or is not empty in a new row."""
+    rows = _updated_rows(serializer)
+    if rows is None or len(rows) > 1:
+        return True
+    if not rows:
+        return value not in (None, [])
+    stored = getattr(rows[0], field.source, empty)
+    if isinstance(field, ManyRelatedField) and hasattr(stored, "all"):
+        return {each.pk for each in stored.all()} != {getattr(each, "pk", None) for each in value or ()}
+    return bool(stored != value)
 
 
 def _sets_relation(model: Any, name: str) -> bool:
-    """Whether an attribute is either side of a declared relation that has no ``requires``."""
+    """Whether an attribute decides a declared relation that has no ``requires``."""
     descriptor = getattr(model, name, None)
     column, through = getattr(descriptor, "field", None), getattr(descriptor, "through", None)
+    if column in link_columns(model):
+        return True
     return column not in requirements() and any(
         through is source.table or column is (source.value if source.key is declaration.key else source.key)
         for declaration in declarations().values()

@@ -14,7 +14,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.urls import get_resolver
 
 from ..declarations import InvalidDeclaration
-from .declared import declarations, has_own_permissions
+from .declared import declarations, has_own_permissions, link_columns
 from .managers import restriction_of
 from .unguarded import is_intended, message_of
 
@@ -45,6 +45,9 @@ def _admins() -> Iterator[_Finding]:
             name = f"{model.__name__}Admin" if name == "ModelAdmin" else name  # registered without a class
             if has_own_permissions(model) and not has_mixin:
                 yield name, f"on the site {site.name!r} gives staff every {model._meta.label}; add RingwardAdminMixin"
+            elif link_columns(model) and not has_mixin:
+                remedy = "edit it as an inline of a guarded admin"
+                yield name, f"on the site {site.name!r} lets staff grant access with any {model._meta.label}; {remedy}"
             for inline in admin.inlines:
                 rows: Any = getattr(inline, "model", None)
                 if has_own_permissions(rows, parent=model) and not (has_mixin and admin._guarded_admin(rows)):
