@@ -317,5 +317,6 @@ async def test_concurrent_histories_on_three_nodes_equal_the_naive_evaluator(sto
                 group.create_task(history.read(node))
             for _ in rounds(1000):
                 await history.step()
+            while len(history.seen) < 4:  # a short history may not have shown enough states to the readers
+                await history.step()
             history.is_over = True
-    assert len(history.seen) > 3

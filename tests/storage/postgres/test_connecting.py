@@ -156,4 +156,4 @@ def test_migration_code_is_not_imported_when_up_to_date(own_server: PostgresServ
     )
     command = [sys.executable, "-c", start, own_server.uri()]
     done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=PATIENCE_S)
-    assert done.stdout.strip() == "neither"
+    assert done.stdout.splitlines()[-1] == "neither"  # after the warnings about the test server's settings
