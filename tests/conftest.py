@@ -71,8 +71,6 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 def pytest_itemcollected(item: pytest.Item) -> None:
     if item.path.is_relative_to(_BENCH):
         item.add_marker(pytest.mark.extended)
-    if item.get_closest_marker("clients"):  # its name in tests/docs
-        item.add_marker(pytest.mark.slow)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -12,7 +12,7 @@ from tests.support.programs import ROOT
 
 DOCS = ROOT / "docs"
 PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), DOCS / "reference/validation-files.md"]
-MARKS = {"tutorial": (), "tutorial-go": pytest.mark.clients, "tutorial-typescript": pytest.mark.clients}
+MARKS = {"tutorial": (), "tutorial-go": pytest.mark.slow, "tutorial-typescript": pytest.mark.slow}
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ def test_commands_do_what_the_page_says(page: Path, tmp_path: Path, request: pyt
     steps = steps_of(page.read_text("utf-8"))
     needs_database = any("$DATABASE" in step.script for step in steps if isinstance(step, Command))
     variables = {"DATABASE": request.getfixturevalue("database")} if needs_database else {}
-    start = toolchain_session if request.node.get_closest_marker("clients") else Session
+    start = toolchain_session if request.node.get_closest_marker("slow") else Session
     with start(tmp_path, variables) as session:
         for step in steps:
             session.do(step)
