@@ -56,7 +56,8 @@ class Hosts(ExitStack):
 
 
 @pytest.mark.parametrize("groups", [[[0, 1, 2]], [[2], [0], [1]]], ids=["together", "in turn"])
-async def test_a_healthy_start_logs_no_warning(groups: list[list[int]], tmp_path: Path, database: str) -> None:
+async def test_a_healthy_start_logs_no_warning(groups, tmp_path, database, databases):
+    databases.server.execute(f"ALTER DATABASE {database.rpartition('/')[2]} SET synchronous_commit = on")
     with await asyncio.to_thread(Hosts, tmp_path, database) as hosts:
         for group in groups:
             for host in group:

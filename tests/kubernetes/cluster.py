@@ -108,7 +108,9 @@ def running_cluster() -> Iterator[Cluster]:
         command = [*inside, *isolated, sys.executable, "-B", "-m", "tests.kubernetes.host", folder, address, tools()]
         stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, cwd=ROOT))
         as_caller = ("setpriv", f"--reuid={os.getuid()}", f"--regid={os.getgid()}", "--clear-groups")
-        postgres = stack.enter_context(postgres_server(host=address, through=(*inside, *as_caller)))
+        postgres = stack.enter_context(
+            postgres_server(host=address, through=(*inside, *as_caller), synchronous_commit="on")
+        )
         _offer_tls(postgres, ca.issue_cert(address))
         cluster = Cluster(folder, Api(address, folder), ca, postgres)
         until(lambda: cluster.run("kubectl", "get", "--raw", "/readyz").returncode == 0, "the API server is ready")
