@@ -12,7 +12,7 @@ from tests.support.programs import ROOT
 
 DOCS = ROOT / "docs"
 PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), DOCS / "reference/validation-files.md"]
-MARKS = {"tutorial": (), "tutorial-go": pytest.mark.slow, "tutorial-typescript": pytest.mark.slow}
+MARKS = {"tutorial": (), "tutorial-go": pytest.mark.slow}
 
 
 @pytest.mark.parametrize(

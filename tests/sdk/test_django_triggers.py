@@ -7,6 +7,7 @@ import pytest
 
 from tests.sdk.drive import stored
 from tests.sdk.project import Project
+from tests.support.extended import if_extended
 
 pytestmark = pytest.mark.slow
 
@@ -81,7 +82,7 @@ def test_migrations_install_the_triggers_and_are_recorded(project, ringward_clie
     project.manage("migrate", "notes", "zero")
 
 
-@pytest.mark.parametrize("step", ["install", "uninstall"])
+@pytest.mark.parametrize("step", ["install", *if_extended("uninstall")])
 def test_a_deletion_in_one_database_needs_no_table_of_the_other(project, ringward_client, step):
     project.databases["users"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": "users.db"}
     project.settings["DATABASE_ROUTERS"] = ["notes.models.Router"]
@@ -128,6 +129,7 @@ def test_a_foreign_key_in_another_case_names_the_row_that_it_refers_to(project, 
     project.manage("ringward", "reconcile")
 
 
+@pytest.mark.extended
 def test_the_worker_reports_drift_until_it_is_repaired(project, ringward_client):
     project.manage("migrate")
     project.run(CREATE)

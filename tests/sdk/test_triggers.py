@@ -361,7 +361,7 @@ def downgrade():
 """
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_alembic_keeps_the_outbox_and_its_helper_renews_the_triggers(engine, ringward_client, tmp_path, caplog):
     def alembic(words):
         variables = {"PYTHONPATH": f"{ROOT}:{ROOT / 'sdk/python'}", "URI": str(engine.url)}

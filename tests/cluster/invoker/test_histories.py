@@ -461,9 +461,10 @@ class FolderHistory(History):
 
 
 @pytest.mark.slow
-def test_answers_are_exact_while_grants_change(runner: asyncio.Runner) -> None:
+@pytest.mark.parametrize("seeds", [60, pytest.param(200, marks=pytest.mark.extended)])
+def test_answers_are_exact_while_grants_change(runner: asyncio.Runner, seeds: int) -> None:
     seen: Counter[str] = Counter()
-    for seed in range(200):
+    for seed in range(seeds):
         history = FolderHistory(seed)
         runner.run(history.run())
         seen += history.seen
@@ -477,7 +478,7 @@ def test_answers_are_exact_while_grants_change(runner: asyncio.Runner) -> None:
         "old tokens from memory",
         "replaced tokens",
     ):
-        assert seen[event] > 20, seen
+        assert seen[event] > seeds // 10, seen
 
 
 @pytest.mark.slow

@@ -17,7 +17,7 @@ from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
 from ringward_client.errors import failure_of
 from tests.support.cluster_load import SCHEMA, client_of, load_on
 from tests.support.eventually import wait_until
-from tests.support.extended import if_slow
+from tests.support.extended import if_extended, if_slow
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.processes import free_port
 
@@ -27,7 +27,7 @@ def fleet_named(names, folder, database_uri, *options):
 
 
 @pytest.mark.parametrize("forward", ["all", *if_slow("costly")])
-@pytest.mark.parametrize("names", ["abc", *if_slow("abcdef")])
+@pytest.mark.parametrize("names", ["abc", *if_extended("abcdef")])
 async def test_answers_stay_exact_while_nodes_are_killed_paused_and_join(databases, tmp_path, names, forward):
     database = databases.new()
     options = (f"--distributed-forward={forward}", "--database-max-connections=6")

@@ -97,7 +97,7 @@ async def test_old_nodes_fail_on_a_schema_with_wildcards(mixed: Fleet) -> None:
         assert outcomes == [{False}, {grpc.StatusCode.INVALID_ARGUMENT}]
 
 
-@pytest.mark.slow  # starts both releases several times
+@pytest.mark.extended  # starts both releases several times
 async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet) -> None:
     async with load_on(addresses(mixed, "ao")) as load, client_of(mixed["a"].client_address) as client:
         await client.write(*(f"doc:{n}#viewer@{user}" for n in "pb" for user in USERS))
@@ -116,7 +116,7 @@ async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet
     load.ensure_exact()
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize("release", [LAST_RELEASE, RELEASE_0_2], ids=lambda commit: commit[:7])
 async def test_a_rolling_upgrade_fails_no_call(databases: Databases, tmp_path: Path, release: str) -> None:
     database = databases.new()

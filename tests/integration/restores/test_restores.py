@@ -4,12 +4,18 @@ import pytest
 
 from tests.integration.restores.databases import DUMP_ELSEWHERE, FILE, STANDBY, PostgresDatabase
 from tests.integration.restores.deployment import deployed
+from tests.support.extended import if_extended
 from tests.support.postgres import rejoin, replica_of
 from tests.support.programs import RINGWARD
 from tests.support.releases import RELEASE_0_3, program_of
 
 pytestmark = pytest.mark.slow
 KINDS = (FILE, *PostgresDatabase.kinds)
+
+
+def each_kind(kinds, *, slow):
+    """Run a test with each kind of restore: one in the slow tier, the others in the extended one."""
+    return pytest.mark.parametrize("kind", [slow, *if_extended(*(kind for kind in kinds if kind != slow))])
 
 
 def deployed_for(kind, folder, **options):
@@ -42,7 +48,7 @@ async def test_the_token_of_a_lost_revocation_allows_neither_ann_nor_eve(tmp_pat
         await site.check_tokens()
 
 
-@pytest.mark.parametrize("kind", PostgresDatabase.kinds)
+@each_kind(PostgresDatabase.kinds, slow=STANDBY)
 async def test_running_nodes_detect_a_lost_revocation_below_a_surviving_write(tmp_path, kind):
     async with deployed_for(kind, tmp_path) as site:
         backup = await site.back_up_between_commits(kind)
@@ -53,7 +59,7 @@ async def test_running_nodes_detect_a_lost_revocation_below_a_surviving_write(tm
         await site.check_tokens()
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@each_kind(KINDS, slow=FILE)
 async def test_restoring_an_abandoned_branch_makes_its_tokens_valid_again(tmp_path, kind):
     async with deployed_for(kind, tmp_path) as site:
         for backup in (await revoke_ann_after_a_backup(site, kind), await site.back_up(kind)):
@@ -76,6 +82,7 @@ async def test_a_read_replica_does_not_answer_from_the_lost_history(tmp_path):
             await site.check_tokens()
 
 
+@pytest.mark.extended
 async def test_a_repair_that_lowers_ids_keeps_the_histories_apart(tmp_path):
     async with deployed("postgres", tmp_path) as site:
         server = site.database.server
@@ -90,7 +97,7 @@ async def test_a_repair_that_lowers_ids_keeps_the_histories_apart(tmp_path):
             await site.check_tokens()
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@each_kind(KINDS, slow=DUMP_ELSEWHERE)
 async def test_writes_of_an_old_node_after_a_restore_do_not_revive_lost_tokens(tmp_path, kind):
     async with deployed_for(kind, tmp_path) as site:
         backup = await revoke_ann_after_a_backup(site, kind)
