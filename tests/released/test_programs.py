@@ -16,7 +16,6 @@ from pathlib import Path
 import pytest
 
 from tests.support import releases
-from tests.support.extended import if_extended
 from tests.support.forking import ROOT
 from tests.support.processes import free_ports
 from tests.support.programs import RINGWARD, read_until, started
@@ -65,7 +64,7 @@ def run(program, *, commit, home, addresses):
     script = f'{ASSERTIONS}\nringward() {{ python -c {shlex.quote(code_of(commit))} "$@"; }}\n'
     if program.endswith(".sh") and commit != releases.FIRST_RELEASE:  # which has no client commands
         script += 'ringward context set test --address "$GRPC"; ringward context use test\n'
-    script += 'set -x; source "$0"' if program.endswith(".sh") else 'exec python -B "$0"'
+    script += 'set -x; source "$0"' if program.endswith(".sh") else 'exec python "$0"'
     variables = {
         "HOME": str(home),
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
@@ -81,9 +80,14 @@ def run(program, *, commit, home, addresses):
         pytest.fail(f"{done.stdout[-4000:]}\n{done.stderr[-4000:]}", pytrace=False)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("on", [*if_extended("own-release"), "new-server", "current"])
-@pytest.mark.parametrize("program", PROGRAMS)
+def case(program, on):
+    is_extended = on == "own-release" or (on == "new-server" and program.endswith(".sh"))
+    return pytest.param(program, on, marks=pytest.mark.extended if is_extended else pytest.mark.slow)
+
+
+@pytest.mark.parametrize(
+    ("program", "on"), [case(program, on) for program in PROGRAMS for on in ("own-release", "new-server", "current")]
+)
 def test_a_released_program_works(program, on, tmp_path):
     release = COMMITS[Path(program).parent.name]
     with node_of(release if on == "own-release" else CURRENT, tmp_path) as addresses:

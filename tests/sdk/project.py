@@ -1,5 +1,6 @@
 """A Django project whose commands run as processes."""
 
+import shutil
 import subprocess
 import sys
 
@@ -28,7 +29,9 @@ class Project:
     def manage(self, *words, code=0):
         (self.folder / "settings.py").write_text(f"globals().update({self.settings})")
         variables = {"PYTHONPATH": str(self.source / "sdk/python"), "DJANGO_SETTINGS_MODULE": "settings"}
-        command = [sys.executable, "-B", "-m", "django", *words]
+        for cache in list(self.folder.rglob("__pycache__")):  # Python can miss an edit within the same second
+            shutil.rmtree(cache)
+        command = [sys.executable, "-m", "django", *words]
         done = subprocess.run(command, cwd=self.folder, env=variables, capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stdout + done.stderr
         return done.stdout + done.stderr

@@ -8,8 +8,11 @@ from ringward_client import Entity, InvalidDeclaration, Related
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import SCHEMA
 from tests.sdk.drive.fixtures import app, configured, outage
+from tests.support.extended import if_extended
 
 __all__ = ("app", "configured", "outage", "ringward_django")
+
+pytestmark = pytest.mark.parametrize("application_uri", ["sqlite", *if_extended("postgres")], indirect=True)
 
 MIGRATES_ONCE = True  # see the fixture app
 JSON = "application/json"

@@ -10,6 +10,7 @@ from tests.sdk.project import Project
 from tests.support.extended import if_extended
 
 pytestmark = pytest.mark.slow
+each_database = pytest.mark.parametrize("application_uri", ["postgres", *if_extended("sqlite")], indirect=True)
 
 SCHEMA = "entity user {} entity note { relation owner @user  relation guest @user  relation other @user }"
 MODELS = """
@@ -63,6 +64,7 @@ def project(tmp_path, application_uri, ringward_address, ringward_tenant):
     return Project(tmp_path, application_uri, access, MODELS)
 
 
+@each_database
 def test_migrations_install_the_triggers_and_are_recorded(project, ringward_client):
     project.manage("migrate")
     project.manage("ringward", "uninstall")
@@ -83,6 +85,7 @@ def test_migrations_install_the_triggers_and_are_recorded(project, ringward_clie
 
 
 @pytest.mark.parametrize("step", ["install", *if_extended("uninstall")])
+@each_database
 def test_a_deletion_in_one_database_needs_no_table_of_the_other(project, ringward_client, step):
     project.databases["users"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": "users.db"}
     project.settings["DATABASE_ROUTERS"] = ["notes.models.Router"]
@@ -147,6 +150,7 @@ def test_the_worker_reports_drift_until_it_is_repaired(project, ringward_client)
     project.manage("ringward", "status", "--fail-on-drift")
 
 
+@each_database
 def test_deliver_sends_nothing_that_may_still_be_rolled_back(project, ringward_client):
     project.manage("migrate")
     imports = "from django.db import transaction; from ringward_client.django import deliver"

@@ -173,7 +173,7 @@ outbox = AsyncOutbox(AsyncClient({!r}, tenant={!r}, timeout=60), engine_for({!r}
 """
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_two_workers_report_only_the_drift_amid_writes(
     engine, start, stack, tmp_path, ringward_address, ringward_tenant
 ):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.restores.databases import DUMP_ELSEWHERE, FILE, STANDBY, PostgresDatabase
+from tests.integration.restores.databases import DUMP_ELSEWHERE, FILE, POINT_IN_TIME, STANDBY, PostgresDatabase
 from tests.integration.restores.deployment import deployed
 from tests.support.extended import if_extended
 from tests.support.postgres import rejoin, replica_of
@@ -37,7 +37,7 @@ async def grant_eve_and_revoke_both(site):
         await site.toggle(user)
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@each_kind(KINDS, slow=POINT_IN_TIME)
 async def test_the_token_of_a_lost_revocation_allows_neither_ann_nor_eve(tmp_path, kind):
     async with deployed_for(kind, tmp_path) as site:
         await site.restore(await revoke_ann_after_a_backup(site, kind), stopping=site.nodes)

@@ -127,7 +127,7 @@ async def test_a_replica_answers_where_transactions_are_serializable(stack, rout
     await eventually(has_answered)
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 async def test_a_repair_outlasts_the_statement_timeout(stack, route):
     server = stack.enter_context(postgres_server())
     migrate(server.uri())
