@@ -27,7 +27,7 @@ def test_commands_do_what_the_page_says(page: Path, tmp_path: Path, request: pyt
     steps = steps_of(page.read_text("utf-8"))
     needs_database = any("$DATABASE" in step.script for step in steps if isinstance(step, Command))
     variables = {"DATABASE": request.getfixturevalue("database")} if needs_database else {}
-    start = toolchain_session if request.node.get_closest_marker("slow") else Session
+    start = toolchain_session if page.stem in {"tutorial-go", "tutorial-typescript"} else Session
     with start(tmp_path, variables) as session:
         for step in steps:
             session.do(step)
