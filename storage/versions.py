@@ -123,7 +123,8 @@ class StoreHead(NamedTuple):
     timeline: identifies the sequence of transaction ids. It changes after a failover, restore or restart, and snapshots
     of different timelines can't be compared. horizon: snapshots that don't cover it have expired. position: opaque; two
     heads with equal timeline and position, from any node, show the same data, schemas and horizon. lineage: stays
-    the same through restarts and failovers, and changes when a repair or a dump may have rewritten rows.
+    the same through restarts and failovers, and changes when a repair or a dump may have rewritten rows. losses: how
+    often the readers of earlier heads have seen this timeline recover from a crash that may have lost commits.
     """
 
     timeline: str
@@ -132,6 +133,11 @@ class StoreHead(NamedTuple):
     position: str
     epochs: Epochs = Epochs()
     lineage: str = ""
+    losses: int = 0
+
+    def continues(self, previous: StoreHead) -> bool:
+        """Whether transaction ids mean the same as at the previous head."""
+        return self.timeline == previous.timeline and self.losses == previous.losses
 
     def includes(self, snapshot: Snapshot) -> bool:
         """Whether the head shows every write of a snapshot, which may be of another timeline."""
@@ -144,7 +150,7 @@ class TenantUpdate(NamedTuple):
     schema_version: the latest; empty if there is none. deleted_by: the newest transaction that deleted the tenant or an
     erased subject; 0 if there is none or the horizon has passed it. changes: the versions whose creation or expiry the
     head sees and the given snapshot does not, in any order. None if no snapshot was given, it has expired, is not
-    covered by the head or misses ``deleted_by``, the timeline is not that of the previous head, or there are too many.
+    covered by the head or misses ``deleted_by``, the head does not continue the previous one, or there are too many.
 
     due_at: the Unix time of the earliest start or end that the head does not show. timed_by: the newest transaction
     that applied, replaced or deleted times; 0 if there is none or it has been collected.

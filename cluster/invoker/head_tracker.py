@@ -74,7 +74,7 @@ class TenantHead:
     changed_at: every snapshot between this one and the head shows the same data. revision: replaced whenever an answer
     may change. written_at: when this node last acknowledged a write. serves_stale: a call has accepted an older head.
     busy_until: it changed recently, so until then each read asks for its changes right away. due_at, timed_by: see
-    ``TenantUpdate``. lineage: that of the ``StoreHead``, and how often a timeline was seen to go back.
+    ``TenantUpdate``. lineage: that of the ``StoreHead``, and how often a timeline may have gone back.
     """
 
     name: str
@@ -287,7 +287,7 @@ class HeadTracker:
         if shared is not None and head is not shared.head:
             before = replace(shared)
             self._past.append(before)
-            if head.timeline != before.head.timeline or not head.snapshot.covers(before.head.snapshot):
+            if not head.continues(before.head) or not head.snapshot.covers(before.head.snapshot):
                 self._drop(list(self._tenants.values()))
                 self._past.clear()
                 self._setbacks += head.timeline == before.head.timeline

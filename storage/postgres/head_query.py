@@ -1,13 +1,13 @@
 """Builds the statement that reads a head with the changes before it, and interprets its rows.
 
-One statement has one view of the database, so all its parts show the same moment. The head's *position* is that view,
-``pg_current_snapshot()``. Its *snapshot* is the view cut off behind the newest transaction of the store.
+One statement has one view of the database, so all its parts show the same moment. The head's *position* holds that view
+(``position.py``). Its *snapshot* is the view cut off behind the newest transaction of the store.
 
 *Changed tenants.* Each transaction that changes data leaves one row with its id and tenant. Positions give the number
 of transactions that ended between them. If as many rows lie between them, these name all changed tenants. Otherwise
 something else ended: usually a notification or the work of another database, but perhaps a schema write, which leaves
-no such row. Then the table of schemas is scanned for rows with a new ``xmin``. If it is too large for that, or the
-horizon has moved, any tenant may have changed.
+no such row. Then the table of schemas is scanned for rows with a new ``xmin``. If it is too large for that, the
+horizon has moved, or the server has recovered from a crash, any tenant may have changed.
 
 *Changes of a tenant* are the rows that its new transactions created or expired. They are complete unless the horizon
 has passed the earlier snapshot or the tenant was deleted since. Rows are collected only after the new horizon is
@@ -32,6 +32,7 @@ from ringward.model.errors import ErrorCode, StorageFailed
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.epochs import ORIGIN, with_origin
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
+from ringward.storage.postgres.position import POSITION, Position
 from ringward.storage.postgres.readiness import ensure_counter
 from ringward.storage.postgres.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import (
@@ -93,7 +94,7 @@ _UNSEEN_OF_TENANT = _UNSEEN.format(
     where="tenant = given.tenant", since="since::pg_snapshot", limit=MAX_CHANGED_ROWS + 1
 )
 
-# Parameters: $1 the previous position, $2 the tenants, $3 the snapshot of each, $4 its next transition then, or 0.
+# Parameters: $1 the previous view, $2 the tenants, $3 the snapshot of each, $4 its next transition then, or 0.
 _BEFORE = "$1::text::pg_snapshot"
 _ENDED = "(SELECT pg_snapshot_xmax({0})::text::bigint - count(*) FROM pg_snapshot_xip({0}))"
 _RECORDED = f"""
@@ -101,7 +102,7 @@ WITH recorded AS MATERIALIZED (
     SELECT * FROM {_UNSEEN.format(where="true", since=_BEFORE, limit=_MAX_TRANSACTIONS_BETWEEN)}
 )"""  # noqa: S608 - names are constants
 _HEAD_ROW = f"""
-SELECT {WRITABLE_TIMELINE}, pg_current_snapshot()::text, snapshot::text, id_offset::text, {CLOCK}::text, {ORIGIN},
+SELECT {WRITABLE_TIMELINE}, {POSITION}, snapshot::text, id_offset::text, {CLOCK}::text, {ORIGIN},
     recorded.id, NULL::xid8, {_HEAD}, 0::bigint
 FROM {HORIZON}
 LEFT JOIN (SELECT id, epoch, concurrent FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS recorded ON true
@@ -209,15 +210,16 @@ def head_query(
 
     For a tenant in ``due``, the result has the right ``due_at`` only if it has its changes too.
     """
+    before = previous.position.partition(" ")[0] if previous else None
     if previous and not tenants:
-        return _ONLY_HEAD, (previous.position,)
+        return _ONLY_HEAD, (before,)
     names = [tenant if is_searchable(tenant) else None for tenant in tenants]
     sinces = [
         text_of(raised(since, -id_offset)) if since and is_possible(since) else None for since in tenants.values()
     ]
     dues = [int(min(due.get(tenant, 0), LIVE)) for tenant in tenants]
     if previous or any(sinces):
-        return _WITH_CHANGES, (previous.position if previous else None, names, sinces, dues)
+        return _WITH_CHANGES, (before, names, sinces, dues)
     return _WITHOUT_CHANGES, (names, dues)
 
 
@@ -245,14 +247,18 @@ class HeadRows:
         if previous and (previous.timeline, previous.position) == (timeline, position):
             head, changed = previous, ()
         else:
-            view = parse_snapshot(position)
-            ensure_counter(next_id=view.xmax, newest_id=newest or 0)
-            snapshot = with_origin(raised(trimmed(view, newest or 0), self.id_offset), origin, self.id_offset)
+            now = Position.parse(position)
+            ensure_counter(next_id=now.view.xmax, newest_id=newest or 0)
+            snapshot = with_origin(raised(trimmed(now.view, newest or 0), self.id_offset), origin, self.id_offset)
             head = StoreHead(timeline, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
             head = head._replace(lineage=f"{timeline.partition(' ')[2]} {self.id_offset}")  # without the start time
-            if previous and previous.timeline == timeline and previous.horizon == head.horizon:
-                changed = self._changed_tenants(parse_snapshot(previous.position), view)
-        if previous and previous.timeline != timeline:
+            if previous and previous.timeline == timeline:
+                before = Position.parse(previous.position)
+                has_recovered = before.recovery != now.recovery
+                head = head._replace(losses=previous.losses + (has_recovered and now.is_lossy))
+                if not has_recovered and previous.horizon == head.horizon:
+                    changed = self._changed_tenants(before.view, now.view)
+        if previous and not head.continues(previous):
             tenants = dict.fromkeys(tenants)
         updates = {name: self._tenant(place, since, head) for place, (name, since) in enumerate(tenants.items(), 1)}
         return StoreUpdate(head, changed, updates, float(time))

@@ -1,18 +1,14 @@
 """Reads the newest state of the store from the writer.
 
 Most reads find that nothing was committed. They run only a statement that touches no table and returns the timeline and
-the *position*, ``pg_current_snapshot()``. If either differs from the previous head, the full statement follows
+the *position* (``position.py``). If either differs from the previous head, the full statement follows
 (``head_query.py``). While every read finds a new head, the first statement is skipped.
-
-Equal positions prove that nothing was committed. A position holds xmax, one above the largest transaction id that has
-ended, and the ids below it that are in progress. While xmax stays the same, ids can only leave that list, since a new
-transaction gets a higher one. So every commit changes the position, and it never returns to an earlier value.
 
 Both statements refuse a read-only server: after a switchover it stays up, unchanged, while another takes the writes.
 
 The *timeline* identifies the sequence in which transaction ids are given: by the start time of the server, and the file
 of a table. A writer stays a writer until it stops, since only a restart makes it a standby. So during one run of a
-server ids increase, and no commit is lost. After a failover or a restore the start time differs; after a dump was
+server no flushed commit is lost. After a failover or a restore the start time differs; after a dump was
 loaded into the same server, the file does. The timeline of the write-ahead log would add nothing, and some managed
 services do not reveal it.
 
@@ -27,16 +23,22 @@ from collections.abc import Mapping, Sequence
 from math import inf
 from time import perf_counter
 
-from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageReadOnly
+import asyncpg
+import structlog
+
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageFailed, StorageReadOnly
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Head
 from ringward.storage.postgres.epochs import EpochReader
 from ringward.storage.postgres.head_query import CLOCK, WRITABLE_TIMELINE, HeadRows, head_query
 from ringward.storage.postgres.pools import Pool
+from ringward.storage.postgres.position import POSITION, POSITION_BY_SESSION
 from ringward.storage.statement_batcher import StatementBatcher
 from ringward.storage.versions import NONE_DUE, StoreHead, StoreUpdate, TenantUpdate, Versions
 
-_POSITION = f"SELECT {WRITABLE_TIMELINE}, pg_current_snapshot()::text, {CLOCK}"
+log = structlog.get_logger(__name__)
+
+_POSITION = f"SELECT {WRITABLE_TIMELINE}, {POSITION}, {CLOCK}"
 _BUSY_MOVES = 3  # after so many reads in a row have found a new head, the next one is expected to
 _MAX_KNOWN_TENANTS = 10_000
 _NO_CHANGES = Versions()
@@ -69,6 +71,7 @@ class HeadReader:
         self._running: list[float] = []  # when each read in progress began, in order
         self._has_ended = asyncio.Event()
         self._succeeded_at = -inf
+        self._position = POSITION
 
     async def read_head(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float] = NONE_DUE
@@ -165,7 +168,7 @@ class HeadReader:
         self._running.append(began_s)
         try:
             if expected is not None:
-                ((timeline, position, time),) = await self._writer.fetch(_POSITION)
+                ((timeline, position, time),) = await self._fetch(_POSITION)
                 head = expected.head
                 is_unchanged = position == head.position and timeline == head.timeline
                 expected = StoreUpdate(head, (), expected.tenants, time) if is_unchanged else None
@@ -186,7 +189,7 @@ class HeadReader:
     ) -> StoreUpdate:
         offset = self.id_offset
         statement, arguments = head_query(previous, tenants, due, offset)
-        rows = HeadRows(await self._writer.fetch(statement, *arguments))
+        rows = HeadRows(await self._fetch(statement, *arguments))
         if rows.timeline is None:
             self._writer.mark_read_only()
             raise StorageReadOnly(
@@ -201,3 +204,15 @@ class HeadReader:
             return update
         epochs = await self.epochs.at_head(self._writer.fetch, head.timeline, head.snapshot)
         return update._replace(head=head._replace(epochs=epochs))
+
+    async def _fetch(self, statement: str, *arguments: object) -> Sequence[asyncpg.Record]:
+        """Run a statement that has ``POSITION``, or in its place what the server allows."""
+        try:
+            return await self._writer.fetch(statement.replace(POSITION, self._position), *arguments)
+        except StorageFailed as error:
+            # Services refuse with different codes. If the position was not the cause, this fails too.
+            rows = await self._writer.fetch(statement.replace(POSITION, POSITION_BY_SESSION), *arguments)
+            if self._position == POSITION:
+                log.info("head reads are slower, since the database hides its last recovery", reason=str(error))
+            self._position = POSITION_BY_SESSION
+            return rows

@@ -6,10 +6,11 @@ import asyncio
 import atexit
 import os
 import shutil
+import signal
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import cache, cached_property
 from pathlib import Path
 from unittest.mock import patch
@@ -27,6 +28,8 @@ from ringward.bench.postgres_server import (
     server_folder,
 )
 from ringward.bench.processes import free_port
+from ringward.storage.postgres.errors import DRIVER_ERRORS
+from tests.support.eventually import eventually
 from tests.support.extended import require_marker
 from tests.support.patience import PATIENCE_S
 
@@ -34,10 +37,12 @@ __all__ = (
     "HOLD_COMMITS",
     "PROGRAMS",
     "SUPERUSER",
+    "UNFLUSHED_IDS",
     "Databases",
     "PostgresMissing",
     "PostgresServer",
     "change_places",
+    "crash_backend",
     "give_to_plain_user",
     "migrate",
     "plain_user",
@@ -47,6 +52,9 @@ __all__ = (
     "replica_of",
     "switch_over",
 )
+
+UNFLUSHED_IDS = 100
+_NEW_WAL_WRITER = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walwriter' AND pid <> $1)"
 
 _TEMPLATE = "template_of_tests"
 _MEMORY, _MIN_FREE_BYTES = "/dev/shm", 6 << 30
@@ -156,6 +164,35 @@ def replica_of(primary: PostgresServer) -> Iterator[PostgresServer]:
             yield server
         finally:
             server.stop("immediate")
+
+
+async def crash_backend(server: PostgresServer, *, meanwhile: Callable[[], Awaitable[object]]) -> None:
+    """Use transaction ids that are not flushed, do something, kill a backend, and wait until the server has recovered.
+
+    It then gives those ids again, unless a commit was flushed meanwhile.
+    """
+    admin = await asyncpg.connect(server.uri(), ssl=False, timeout=PATIENCE_S)
+    wal_writer = await admin.fetchval("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'")
+    os.kill(wal_writer, signal.SIGSTOP)
+    try:
+        for _ in range(UNFLUSHED_IDS):
+            await admin.execute("SELECT pg_current_xact_id()")
+        await meanwhile()
+    finally:
+        for pid in (admin.get_server_pid(), wal_writer):
+            os.kill(pid, signal.SIGKILL)
+        admin.terminate()
+
+    async def has_recovered() -> bool:
+        with suppress(*DRIVER_ERRORS):
+            probe = await asyncpg.connect(server.uri(), ssl=False, timeout=PATIENCE_S)
+            try:
+                return await probe.fetchval(_NEW_WAL_WRITER, wal_writer)
+            finally:
+                probe.terminate()
+        return False
+
+    await eventually(has_recovered)
 
 
 def change_places(primary: PostgresServer, standby: PostgresServer) -> None:

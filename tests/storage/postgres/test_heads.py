@@ -40,7 +40,7 @@ class SlowDatabase:
         self.readings.append((tenants, end))
         await end
         newest = seen if self.newest is None else self.newest
-        head = (self.timeline, f"{seen + 1}:{seen + 1}:", "1:1:", "0", "0", None, newest, None, _HEAD, 0)
+        head = (self.timeline, f"{seen + 1}:{seen + 1}:  f", "1:1:", "0", "0", None, newest, None, _HEAD, 0)
         return [head, *((None, "0", *[None] * 6, _TENANT, place) for place in range(1, len(tenants) + 1))]
 
     def mark_read_only(self) -> None:
