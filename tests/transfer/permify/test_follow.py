@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import signal
 import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from threading import Thread
 
@@ -17,7 +19,7 @@ from ringward.node_access.data_text import parse_stored
 from tests.support.commands import Run
 from tests.support.patience import PATIENCE_S
 from tests.support.permify import DEFINITIONS, PermifyStore
-from tests.support.postgres import postgres_server, replica_of
+from tests.support.postgres import crash_backend, postgres_server, replica_of
 from tests.support.programs import read_until, started
 from tests.support.seeds import seeded
 
@@ -203,3 +205,18 @@ def test_on_a_replica_a_transaction_that_commits_late_is_not_lost_either(address
         for each in (store, late, reader):
             each.close()
     assert (code, "replicated: equal, 2 relationships" in output) == (0, True), output
+
+
+def test_a_deletion_with_an_id_that_a_crash_gave_again_is_imported(address, run):
+    with postgres_server(synchronous_commit="on") as server:
+        at = ("--address", address, "--tenant", "crashed")
+        with closing(PermifyStore(server.uri())) as permify:
+            permify.create_tables()
+            permify.write_schema("crashed", **DEFINITIONS)
+            permify.write("crashed", "document:1#owner@user:ann", "document:2#owner@user:ann")
+        asyncio.run(crash_backend(server, meanwhile=partial(asyncio.to_thread, run, "import", server.uri(), *at)))
+        assert len(run("data", "read", *at).output.splitlines()) == 2
+        with closing(PermifyStore(server.uri())) as permify:
+            permify.delete("crashed", "document:1#owner@user:ann")
+        assert run("import", server.uri(), *at).exit_code == 0
+        assert run("data", "read", *at).output == "document:2#owner@user:ann\n"

@@ -2,7 +2,8 @@
 
 Every row tells the transaction that created it and the one that expired it. A moment is PostgreSQL's own snapshot: the
 transactions that had ended by then. So what a transaction writes that is still open, and commits later than others with
-higher ids, belongs to the changes since that moment.
+higher ids, belongs to the changes since that moment. The snapshot is cut off behind Permify's newest transaction, since
+a crash of the server can give higher ids out again.
 """
 # ruff: noqa: S608 - statements are put together of constants
 
@@ -22,6 +23,7 @@ from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, translated
 from ringward.storage.postgres.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
+from ringward.storage.postgres.snapshots import parse_snapshot, text_of, trimmed
 from ringward.text.documents import UnusableFile
 
 _ROWS_AT_ONCE = 5000
@@ -117,11 +119,14 @@ class PermifySnapshot:
         self._connection = connection
         self._cursors = 0
         self._fetch("SET LOCAL cursor_tuple_fraction = 1")  # all rows are read, so the first need not come soon
-        ((self.moment,),) = self._fetch(
+        ((text, newest),) = self._fetch(
             # a replica does not list the transactions that are open, so none behind the first of them counts as seen
             "SELECT CASE WHEN pg_is_in_recovery() THEN format('%1$s:%1$s:', pg_snapshot_xmin(pg_current_snapshot()))"
-            " ELSE pg_current_snapshot()::text END"
+            " ELSE pg_current_snapshot()::text END, (SELECT id::text FROM transactions ORDER BY transactions.id DESC"
+            " LIMIT 1)"
         )
+        view = parse_snapshot(text)
+        self.moment = text_of(trimmed(view, min(int(newest or 0), view.xmax - 1)))
 
     def identity(self) -> str:
         """What tells this database from others, and from one that takes its name later: replicas have the same."""
