@@ -5,23 +5,32 @@ writes what an earlier member writes, so a store can test all preconditions firs
 
     the transaction                          its members
     commits                                  get their results, except those whose preconditions failed
-    finds that a member has left             are queued again, after a rollback
+    finds a ``not_after`` passed             are queued again, after a rollback
     fails before any statement of a member   all get the error
     fails later                              are queued again in smaller groups, until one fails alone
     has an unknown outcome                   all get OutcomeUnknown
 
-A member leaves when it is cancelled, or its deadline or ``not_after`` passes. Once the commit has begun, ``not_after``
-no longer counts: the caller waits for the outcome.
+A member *leaves* when it is cancelled, or its deadline passes. It is dropped if the attempt does not hold its locks
+yet. After that it is committed with the others: its caller must treat the outcome as unknown anyway, and a revocation
+that follows waits for those locks. Locks are released between attempts, so every retry drops it. A group that all
+members have left is cancelled.
+
+``not_after`` promises more, so it forces a rollback until the commit has begun. From then on the caller waits for the
+outcome.
+
+After a stall the oldest writes are always about to run out of time. Taken in order of arrival they would all fail, for
+as long as others keep arriving. So ``_TenantQueue`` takes them last, and keeps those that may force a rollback apart.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextvars import Context
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import islice
 from math import inf
 from typing import NamedTuple
 
@@ -55,7 +64,7 @@ class QueueLimits(NamedTuple):
 
 
 class Regroup(Exception):
-    """Rolls back a group that has lost a member, or has none left. Never leaves a store."""
+    """Rolls back a group that must lose a member, or has none left. Never leaves a store."""
 
 
 @dataclass(eq=False, slots=True)
@@ -87,7 +96,7 @@ class QueuedWrite:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether a commit of it may begin now. The clocks decide, since timers are late after a pause of the node."""
+        """Whether it may be applied now. The clocks decide, since timers are late after a pause of the node."""
         return self.is_awaited and time.time() < self.not_after and time.monotonic() < self.deadline_s
 
     def end(self, outcome: AppliedChange | BaseException) -> None:
@@ -104,7 +113,7 @@ class WriteGroup:
     """Writes of one tenant for one transaction. Those that require a schema require the same.
 
     In each attempt a store calls ``begin`` once it holds its locks, and ``seal`` right before COMMIT, on any thread.
-    committing: the members that were sealed.
+    committing: the members that were sealed. started_s, sealed_s: by ``time.monotonic``.
     """
 
     def __init__(self, tenant: str, writes: Sequence[QueuedWrite]) -> None:
@@ -112,6 +121,8 @@ class WriteGroup:
         self.writes = writes
         self.has_begun = False
         self.committing: Sequence[QueuedWrite] = ()
+        self.started_s = time.monotonic()
+        self.sealed_s: float | None = None
 
     def begin(self) -> Sequence[QueuedWrite]:
         """Return the members that are still wanted and not refused. Raises Regroup if there are none."""
@@ -121,9 +132,10 @@ class WriteGroup:
         return members
 
     def seal(self, members: Sequence[QueuedWrite]) -> None:
-        """Begin the commit of these members. Raises Regroup if there are none, or one is no longer wanted."""
+        """Begin the commit of these members. Raises Regroup if none is wanted, or a ``not_after`` has passed."""
         self.committing = members  # before the test, so that either this or ``_expire`` sees the other
-        if not (members and all(write.is_wanted for write in members)):
+        self.sealed_s, now = time.monotonic(), time.time()
+        if any(write.not_after <= now for write in members) or not any(write.is_wanted for write in members):
             raise Regroup
 
 
@@ -133,8 +145,46 @@ CommitGroup = Callable[[WriteGroup], Coroutine[object, None, Sequence[AppliedCha
 
 @dataclass(slots=True)
 class _TenantQueue:
+    """The writes of a tenant, while it has any.
+
+    needed_s: how long the last group took to reach its commit. hung_up_s: how long the last caller waited that left
+    without having sent a deadline.
+    """
+
     waiting: list[QueuedWrite] = field(default_factory=list)
     running: dict[WriteGroup, asyncio.Task[Sequence[AppliedChange]]] = field(default_factory=dict)
+    needed_s: float = 0.0
+    hung_up_s: float = inf
+
+    def candidates(self) -> Iterator[QueuedWrite]:
+        """Yield the write that is next, followed by those that may join it.
+
+        A write is *late* if it has used half of its time, and the rest is less than two transactions need. Late writes
+        come last, those with the most time left first. A write with ``not_after`` risks a rollback if it is late, or
+        has less time than one transaction needs. It then shares a group only with writes that have the same risk.
+        """
+        now_s, now = time.monotonic(), time.time()
+
+        def rank(write: QueuedWrite) -> tuple[bool, float]:
+            waited_s, left_s = now_s - write.arrived_s, min(write.deadline_s - now_s, write.not_after - now)
+            if left_s == inf and waited_s < self.hung_up_s:
+                left_s = self.hung_up_s - waited_s
+            return (True, -left_s) if left_s < min(waited_s, 2 * self.needed_s) else (False, 0.0)
+
+        def risk(write: QueuedWrite) -> tuple[bool, bool]:
+            return write.not_after < inf and rank(write)[0], write.not_after - now < self.needed_s
+
+        ordered = sorted(self.waiting, key=rank)
+        of_first = risk(ordered[0])
+        return (write for write in ordered if risk(write) == of_first)
+
+    def note_end(self, group: WriteGroup) -> None:
+        """Forget a group that has ended. One that did not reach its commit would have needed at least its time."""
+        del self.running[group]
+        if group.sealed_s is None:
+            self.needed_s = max(self.needed_s, time.monotonic() - group.started_s)
+        else:
+            self.needed_s = group.sealed_s - group.started_s
 
 
 class WriteQueue:
@@ -188,6 +238,10 @@ class WriteQueue:
         try:
             with waiting_for("queue"):
                 return await write.outcome
+        except asyncio.CancelledError:
+            if left_s is None:
+                queue.hung_up_s = time.monotonic() - now_s
+            raise
         finally:
             for timer in timers:
                 timer.cancel()
@@ -221,7 +275,7 @@ class WriteQueue:
         if (queue := self._queues.get(tenant)) is None:
             return
         while queue.waiting and self._has_room(queue):
-            group, context = WriteGroup(tenant, _next_group(queue.waiting)), Context()
+            group, context = WriteGroup(tenant, _next_group(queue.candidates())), Context()
             for write in group.writes:
                 write.group = group
             queue.waiting = [write for write in queue.waiting if write.group is None]
@@ -246,7 +300,7 @@ class WriteQueue:
     def _finish(self, group: WriteGroup, task: asyncio.Task[Sequence[AppliedChange]]) -> None:
         """End the members of a group, or queue them again, as the table at the top says."""
         queue = self._queues[group.tenant]
-        del queue.running[group]
+        queue.note_end(group)
         error = OutcomeUnknown("the write was interrupted") if task.cancelled() else task.exception()
         if error is None:
             self.writes, self.commits = self.writes + len(group.committing), self.commits + 1
@@ -292,16 +346,11 @@ class _GroupCall(CurrentCall):
         return before
 
 
-def _next_group(waiting: Sequence[QueuedWrite]) -> Sequence[QueuedWrite]:
-    """Return the oldest write, and those that can share its transaction.
-
-    Writes that have used four fifths of their time come last. Otherwise each group of an overloaded tenant would lose a
-    member before its commit, and none would succeed.
-    """
-    now_s = time.monotonic()
-    first, *others = sorted(waiting, key=lambda write: now_s - write.arrived_s > 4 * (write.deadline_s - now_s))
+def _next_group(candidates: Iterator[QueuedWrite]) -> Sequence[QueuedWrite]:
+    """Return the first write, and those that can share its transaction."""
+    first = next(candidates)
     members, rows, schema, written = [first], first.rows, first.schema, None
-    for write in others[: first.max_members - 1]:
+    for write in islice(candidates, first.max_members - 1):
         if (rows := rows + write.rows) > MAX_GROUP_ROWS:  # skipped writes count too, which bounds the work here
             break
         if write.max_members < first.max_members or (schema and write.schema and schema != write.schema):

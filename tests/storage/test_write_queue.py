@@ -1,7 +1,10 @@
 """The queue forms groups and ends their members, over a store whose commits the test controls."""
 
 import asyncio
+from contextlib import suppress
 from itertools import product
+from math import inf
+from random import Random
 from types import SimpleNamespace
 
 import pytest
@@ -17,21 +20,26 @@ from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.reads import TupleFilter
 from ringward.storage.write_queue import QueueLimits, WriteQueue
 from ringward.storage.write_set import WriteSet
+from tests.support.leaping_loop import leaping
 from tests.support.store_model import State
 
 
+def change_of(name, rows=1):
+    return AtomicChange(writes=[Changeset([RelationTuple("doc", name, "r", "user", str(n)) for n in range(rows)])])
+
+
 class Store:
-    """Each transaction waits three times for ``step``: for its locks, its statements and its commit."""
+    """Each transaction waits three times for ``step``: for its locks, its statements and its commit.
+
+    It begins again after a ConnectionError.
+    """
 
     def __init__(self, **limits):
         self.queue = WriteQueue(self._commit, QueueLimits(**{"max_waiting": 100, **limits}))
-        self.committed, self._gates = [], []
+        self.committed, self._gates, self.attempts = [], [], 0
 
     def write(self, name, *, rows=1, tenant="t1", **options):
-        change = AtomicChange(
-            writes=[Changeset([RelationTuple("doc", name, "r", "user", str(n)) for n in range(rows)])]
-        )
-        return asyncio.create_task(self.queue.apply(tenant, change, **options))
+        return asyncio.create_task(self.queue.apply(tenant, change_of(name, rows), **options))
 
     async def step(self, times=1, *, error=None):
         for turn in range(times + 1):
@@ -42,9 +50,13 @@ class Store:
                     gate.set_exception(error) if error else gate.set_result(None)
 
     async def _commit(self, group):
+        self.attempts += 1
         await self._gate()
         members = group.begin()
-        await self._gate()
+        try:
+            await self._gate()
+        except ConnectionError:
+            return await self._commit(group)
         group.seal(members)
         await self._gate()
         self.committed.append("".join(write.change.tuples_written[0].entity_id for write in members))
@@ -85,21 +97,53 @@ async def test_only_small_groups_run_side_by_side(rows, at_once):
     await store.step(3)
 
 
-@pytest.mark.parametrize(("steps", "committed"), [(0, "b"), (1, "b"), (2, "ab")])
-@pytest.mark.parametrize("how", ["cancelled", "not_after", "deadline"])
-async def test_a_member_that_leaves_before_the_commit_is_not_written(clock, how, steps, committed):
-    store = Store()
+def leaving_write(store, how):
     with time_limited(1000 if how == "deadline" else None):
-        leaving = store.write("a", **({"not_after": 1000} if how == "not_after" else {}))
-    staying = store.write("b")
-    await store.step(steps)
+        return store.write("a", **({"not_after": 1000} if how == "not_after" else {}))
+
+
+def leave(write, how, clock):
     clock.now = 1001
     if how == "cancelled":
-        leaving.cancel()
+        write.cancel()
+
+
+@pytest.mark.parametrize("steps", [0, 1, 2])
+@pytest.mark.parametrize("how", ["cancelled", "not_after", "deadline"])
+async def test_a_member_that_leaves_is_written_only_if_it_had_its_locks(clock, how, steps):
+    store = Store()
+    leaving, staying = leaving_write(store, how), store.write("b")
+    await store.step(steps)
+    leave(leaving, how, clock)
     await store.step(6)
+    committed = "ab" if steps >= (2 if how == "not_after" else 1) else "b"
     assert (store.committed, await staying) == ([committed], committed)
+    assert store.attempts == 1 + (how == "not_after" and steps == 1)
     if how != "cancelled":
         assert isinstance(leaving.exception(), DeadlineExceeded) is (committed == "b")
+
+
+@pytest.mark.parametrize("how", ["cancelled", "deadline"])
+async def test_a_retry_drops_a_member_that_has_left(clock, how):
+    store = Store()
+    leaving, staying = leaving_write(store, how), store.write("b")
+    await store.step()
+    leave(leaving, how, clock)
+    await store.step(error=ConnectionError())
+    await store.step(3)
+    assert (store.committed, await staying) == (["b"], "b")
+    await asyncio.gather(leaving, return_exceptions=True)
+
+
+@pytest.mark.parametrize("how", ["cancelled", "deadline"])
+async def test_a_group_that_all_members_have_left_is_not_committed(clock, how):
+    store = Store()
+    leaving = leaving_write(store, how)
+    await store.step()
+    leave(leaving, how, clock)
+    await store.step(3)
+    assert store.committed == []
+    await asyncio.gather(leaving, return_exceptions=True)
 
 
 @pytest.mark.parametrize("steps", [0, 1, 2])
@@ -157,6 +201,65 @@ async def test_writes_close_to_their_deadlines_come_last(clock):
     clock.now = 900
     await store.step(9)
     assert store.committed == ["a", "cd", "b"]
+
+
+async def successes(monkeypatch, limits_of, *, rate, timeout_s, limits, stall_s=0):
+    """Write steadily to a database that is 100 ms away and stalls after 1 s. Returns the outcomes of seconds 7 to 10.
+
+    limits_of: for the number of a write, how its time is limited, and to how many seconds if not ``timeout_s``.
+    """
+    now, chance = asyncio.get_running_loop().time, Random(1)
+    monkeypatch.setattr(write_queue, "time", SimpleNamespace(time=now, monotonic=now))
+
+    async def commit(group):
+        await asyncio.sleep(0.1)
+        members = group.begin()
+        await asyncio.sleep(max(chance.uniform(0.13, 0.17), 1 + stall_s - now() if now() > 1 else 0))
+        group.seal(members)
+        await asyncio.sleep(0.1)
+        return members
+
+    async def write(number):
+        await asyncio.sleep(number / rate)
+        how, limit_s = (*limits_of(number), timeout_s)[:2]
+        with suppress(TimeoutError, DeadlineExceeded), time_limited(limit_s if how == "deadline" else None):
+            async with asyncio.timeout(None if how == "not_after" else limit_s):
+                await queue.apply(
+                    "t1", change_of(str(number)), not_after=now() + limit_s if how == "not_after" else inf
+                )
+            return True
+        return False
+
+    queue = WriteQueue(commit, QueueLimits(1000, parallel_rows=32, **limits))
+    outcomes = await asyncio.gather(*map(write, range(10 * rate)))
+    await queue.close()
+    return outcomes[7 * rate :]
+
+
+_LIMITS = ["deadline", "hang-up", "not_after"]
+
+
+@pytest.mark.parametrize("how", _LIMITS)
+@pytest.mark.parametrize("timeout_s", [0.9, 3])
+@pytest.mark.parametrize("limits", [{}, {"max_running": 2}, {"max_members": 1, "max_running": 10}], ids=str)
+def test_all_writes_succeed_again_after_a_stall(monkeypatch, how, timeout_s, limits):
+    story = successes(monkeypatch, lambda _: [how], rate=20, timeout_s=timeout_s, limits=limits, stall_s=4)
+    assert all(leaping(story))
+
+
+@pytest.mark.parametrize("how", _LIMITS)
+def test_impatient_callers_cost_the_others_nothing(monkeypatch, how):
+    def limits_of(number):
+        return [how, number % 10 / 20] if number % 2 else ["deadline"]
+
+    assert all(leaping(successes(monkeypatch, limits_of, rate=20, timeout_s=1.2, limits={}))[::2])
+
+
+@pytest.mark.parametrize("how", _LIMITS)
+def test_an_overloaded_queue_does_not_waste_its_transactions(monkeypatch, how):
+    limits = {"max_members": 1, "max_running": 7}  # 20 a second
+    outcomes = leaping(successes(monkeypatch, lambda _: [how], rate=40, timeout_s=2, limits=limits))
+    assert sum(outcomes[:40]) >= 18
 
 
 async def test_close_finishes_the_queued_writes():
