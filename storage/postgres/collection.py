@@ -6,6 +6,9 @@ rejected before it is as old as the window. The time at which a transaction bega
 within the window, and snapshots taken before that do not see it. As a consequence, the first pass after a long pause
 only stores a moment.
 
+Ids belong to the server, so a write's snapshot may list another database's transaction as in progress. A moment keeps
+those of the newest write in its own list. Otherwise that write's snapshot would expire although it shows the same data.
+
 The last moment of each hour is kept for ever: by it ``times.py`` knows about when a transaction of long ago committed.
 
 Moments are compared by number, not by clock: one that follows a younger one counts as equally young. So after a clock
@@ -35,8 +38,9 @@ _TRY_LOCK = "SELECT pg_try_advisory_xact_lock(x'72776764'::int, 1)"  # two numbe
 
 _LOOK = f"""
 SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizon,
-    (SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS newest,
-    (SELECT snapshot FROM ringward.moments ORDER BY number DESC LIMIT 1) AS noted
+    (SELECT snapshot FROM ringward.moments ORDER BY number DESC LIMIT 1) AS noted, recorded.id AS newest,
+    ARRAY(({CONCURRENT}) EXCEPT SELECT id FROM ringward.transactions WHERE id = ANY (ARRAY({CONCURRENT}))) AS unrecorded
+FROM (VALUES (1)) AS one LEFT JOIN (SELECT * FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS recorded ON true
 """  # noqa: S608 - a constant
 _NOTE = "INSERT INTO ringward.moments (snapshot) VALUES ($1)"
 _NEWEST_OLD_MOMENT = """
@@ -113,8 +117,10 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
     horizon = snapshot_of(now["horizon"])
     if not is_ours:
         return horizon
-    moment = trimmed(snapshot_of(now["view"]), now["newest"] or 0)
-    if now["noted"] is None or snapshot_of(now["noted"]) != moment:  # an idle database needs no writes
+    view, noted = snapshot_of(now["view"]), snapshot_of(now["noted"]) if now["noted"] else None
+    hidden = (xid for xid in now["unrecorded"] if not (noted or horizon).sees(xid))  # moments must cover earlier ones
+    moment = trimmed(view._replace(in_progress=view.in_progress.union(hidden)), now["newest"] or 0)
+    if noted != moment:  # an idle database needs no writes
         await connection.execute(_NOTE, wire_of(moment))
     for number, wire in await connection.fetch(_NEWEST_OLD_MOMENT, window_s):
         await connection.execute(_FORGET_MOMENTS, number)

@@ -58,6 +58,20 @@ async def is_answered(store: PostgresStorage, snapshot: Snapshot) -> bool:
     return True
 
 
+async def test_the_last_writes_snapshot_stays_valid_although_it_lists_a_foreign_transaction(store, databases):
+    foreign = await asyncpg.connect(databases.server.uri())
+    await foreign.execute("BEGIN; SELECT pg_current_xact_id()")
+    old, last = await flip(store), await flip(store)
+    await foreign.close()
+    assert last.in_progress
+    for _ in range(2):
+        await store.collect_garbage(0)
+        assert (await is_answered(store, old), await is_answered(store, last)) == (False, True)
+    await flip(store)
+    await store.collect_garbage(0)
+    assert not await is_answered(store, last)
+
+
 # --- where the horizon moves to ---
 
 
