@@ -1,13 +1,16 @@
 """A pytest plugin that fails the test that leaves a network socket open.
 
-Python warns of such a socket only when it collects it, which would fail whichever test runs then.
+Python warns of such a socket only when it collects it, which would fail whichever test runs then. For the same reason,
+whatever a failed test has left open is collected before the next one begins.
 """
 
 from __future__ import annotations
 
 import gc
 import socket
+import sys
 import threading
+import warnings
 from collections.abc import Generator
 from weakref import WeakSet
 
@@ -47,8 +50,19 @@ def pytest_fixture_setup(fixturedef: pytest.FixtureDef) -> Generator[None, objec
 
 
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo) -> None:
-    if call.excinfo:
+    if call.excinfo and not call.excinfo.errisinstance(pytest.skip.Exception):
         item.stash[_FAILED] = True
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    result = yield
+    if _FAILED in item.stash:
+        with warnings.catch_warnings(action="ignore", category=ResourceWarning):
+            for name in ("last_exc", "last_type", "last_value", "last_traceback"):  # pytest keeps the frames there
+                vars(sys).pop(name, None)
+            gc.collect()
+    return result
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,4 +1,4 @@
-"""A leaked socket fails the test that leaked it, and no other."""
+"""A leak fails the test that caused it, and no other."""
 
 import subprocess
 import sys
@@ -21,6 +21,10 @@ def test_closes(shared):
 def test_leaks():
     cycle = [socket.socket()]
     cycle.append(cycle)
+
+def test_fails_with_an_open_file():
+    opened = open(__file__)
+    assert opened.closed
 
 def test_next(shared):
     import gc; gc.collect()
@@ -45,4 +49,4 @@ def test_only_the_leaking_test_fails(tmp_path):
         command, cwd=tmp_path, env={"PYTHONPATH": str(ROOT)}, capture_output=True, text=True, check=False
     )
     assert "ERROR test_it.py::test_leaks - Failed: the test left sockets open" in done.stdout
-    assert "3 passed, 1 error" in done.stdout
+    assert "1 failed, 3 passed, 1 error" in done.stdout
