@@ -52,7 +52,11 @@ class DatabaseProxy:
                 writer.close()
                 return
             await asyncio.sleep(self.connect_delay_s)
-        server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self.server_port)
+        try:
+            server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self.server_port)
+        except OSError:  # no server there
+            writer.close()
+            return
         self._ends.append(server_writer)
         server_writer.write(first)
         await asyncio.gather(

@@ -1,88 +1,240 @@
-"""Nodes that die, stand still, are cut off, under a load that knows every right answer: none is ever wrong.
+"""Each fault of one table hits a ring under steady load. No answer is wrong, no write is lost, and it recovers.
 
-Nobody but the clients of the node in question may notice, and they only while it is away.
+A fault is a function that causes it and ends it. To cover another, add a function and a row to ``FAULTS``.
 """
 
-from __future__ import annotations
-
 import asyncio
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
 
+import asyncpg
+import grpc
 import pytest
+from grpc import StatusCode
 
-from tests.support.cluster_load import ensure_soon, load_on
-from tests.support.fleet import Fleet, addresses
+from ringward.proto.base.v1.service_pb2 import BundleReadRequest
+from tests.integration.cluster.steady_load import TIMEOUT_S, SteadyLoad, steady_load
+from tests.support.database_proxy import DatabaseProxy, database_proxy
+from tests.support.fleet import ClusterNode, Fleet, addresses, fleet_of
+from tests.support.patience import PATIENCE_S
+from tests.support.pgbouncer import pooled
+from tests.support.postgres import PostgresServer, crash_backend, migrate, postgres_server, replica_of, switch_over
 
-
-async def test_killed_node_fails_only_its_own_calls(fleet: Fleet) -> None:
-    async with load_on(addresses(fleet)) as load:
-        await load.goes_on("a", "b", "c")
-        fleet["c"].stop()
-        await ensure_soon(load, "a", "b")
-        for name in "ab":
-            await fleet[name].serves(members=2)
-        await ensure_soon(load, "a", "b")
-        fleet["c"].start()
-        await fleet["c"].serves(members=3)
-        for name in "ab":
-            await fleet[name].serves(members=3)
-        await ensure_soon(load, "a", "b", "c")
-    load.ensure_exact(may_fail="c")
+STALL_S = TIMEOUT_S + 1
+POOL = 20
+_SESSIONS = "FROM pg_stat_activity WHERE application_name = 'ringward'"
 
 
-@pytest.mark.slow
-async def test_paused_node_is_bypassed_and_is_exact_when_it_resumes(fleet: Fleet) -> None:
-    async with load_on(addresses(fleet)) as load:
-        await load.goes_on("a", "b", "c")
-        with fleet["c"].frozen():  # perhaps inside a transaction, whose locks then hold up the writes of the others
-            await ensure_soon(load, "a", "b", untimed="a write")
-            for name in "ab":
-                await fleet[name].serves(members=2)
-            await ensure_soon(load, "a", "b", untimed="a write")
-        for name in "abc":
-            await fleet[name].serves(members=3)
-        await ensure_soon(load, "a", "b", "c", untimed="a write")
-    load.ensure_exact(may_fail="c")
+@dataclass
+class Scene:
+    """All nodes reach the server through the proxy."""
+
+    server: PostgresServer
+    proxy: DatabaseProxy
+    fleet: Fleet
+    load: SteadyLoad
+    stack: AsyncExitStack
+
+    async def execute(self, statement):
+        await asyncio.to_thread(self.server.execute, statement)
+
+    @asynccontextmanager
+    async def locked(self, table, mode):
+        admin = await asyncpg.connect(self.server.uri())
+        try:
+            await admin.execute(f"BEGIN; LOCK ringward.{table} IN {mode} MODE")
+            yield
+        finally:
+            admin.terminate()
+
+    async def ring_is(self, names):
+        for name in names:
+            await self.fleet[name].serves(members=len(names))
+
+    def others(self, name):
+        return [node.name for node in self.fleet.nodes if node.name != name]
 
 
-async def test_both_sides_of_a_partition_keep_serving(fleet: Fleet) -> None:
-    async with load_on(addresses(fleet)) as load:
-        await load.goes_on("a", "b", "c")
-        fleet.cables.separate("ab", "c")
-        await ensure_soon(load, "a", "b", "c")
-        for name in "ab":
-            await fleet[name].serves(members=2)
-        await ensure_soon(load, "a", "b", "c")
-        fleet.cables.mend()
-        for name in "abc":
-            await fleet[name].serves(members=3)
-        await ensure_soon(load, "a", "b", "c")
-    load.ensure_exact()
+# --- the database ---
 
 
-@pytest.mark.slow  # a variant of the test above
-async def test_isolated_nodes_keep_serving(fleet: Fleet) -> None:
-    async with load_on(addresses(fleet)) as load:
-        await load.goes_on("a", "b", "c")
-        fleet.cables.separate("a", "b", "c")
-        await ensure_soon(load, "a", "b", "c")
-        await asyncio.sleep(2)
-        await ensure_soon(load, "a", "b", "c")
-        fleet.cables.mend()
-        await ensure_soon(load, "a", "b", "c")
-    load.ensure_exact()
+async def killed_backend(scene):
+    """Two nodes read no head between the crash and the writes that get the unflushed ids. One of them is an owner."""
+    with ExitStack() as frozen:
+
+        async def read_heads_and_freeze():
+            for name in "bc":
+                await scene.load.clients[name].within(PATIENCE_S).can("doc:0#view@user:u0")
+            for name in "bc":
+                frozen.enter_context(scene.fleet[name].frozen())
+
+        async with scene.locked("transactions", "SHARE"):  # a commit would flush the ids
+            await crash_backend(scene.server, meanwhile=read_heads_and_freeze)
+        await scene.load.goes_on(1)
+    await scene.load.check_all()  # before later writes replace those that a node may have missed
 
 
-@pytest.mark.extended  # may wait for over a minute
-async def test_partial_partition_gives_different_rings_and_equal_answers(fleet: Fleet) -> None:
-    async with load_on(addresses(fleet)) as load:
-        await load.goes_on("a", "b", "c")
-        fleet.cables.separate("a", "b")
-        for name in "ab":
-            await fleet[name].serves(members=2)
-        assert fleet["c"].members == 3
-        await ensure_soon(load, "a", "b", "c")
-        fleet.cables.mend()
-        for name in "ab":
-            await fleet[name].serves(members=3)
-        await ensure_soon(load, "a", "b", "c")
-    load.ensure_exact()
+async def held_lock(scene, *, limit="deadline", distance_s=0.1):
+    scene.load.limit, scene.proxy.delay_s = limit, distance_s
+    await scene.load.goes_on(1)
+    async with scene.locked("transactions", "SHARE"):
+        await scene.load.goes_on(STALL_S)
+    assert scene.load.failures
+
+
+async def paused_database(scene):
+    with scene.server.frozen():
+        await scene.load.goes_on(STALL_S)
+
+
+async def restarted_database(scene):
+    for mode in ("fast", "immediate"):
+        await asyncio.to_thread(scene.server.stop, mode)
+        await scene.load.goes_on(0.5)
+        await asyncio.to_thread(scene.server.start)
+        await scene.load.goes_on(1)
+
+
+async def ended_sessions(scene):
+    for _ in range(10):
+        await scene.execute(f"SELECT pg_cancel_backend(pid) {_SESSIONS}")
+        await scene.execute(f"SELECT pg_terminate_backend(pid) {_SESSIONS}")
+        await scene.load.goes_on(0.1)
+
+
+async def full_pool(scene):
+    """Reads without a deadline wait for a lock, and take all connections of each node."""
+
+    async def read(client):
+        with suppress(grpc.aio.AioRpcError):
+            await client.within(None).call("Bundle.Read", BundleReadRequest(tenant_id="t1", name="any"))
+
+    async with asyncio.TaskGroup() as reads, scene.locked("bundles", "ACCESS EXCLUSIVE"):
+        for client in [*scene.load.clients.values()] * 2 * POOL:
+            reads.create_task(read(client))
+        await scene.load.goes_on(STALL_S)
+    assert scene.load.failures
+
+
+async def full_server(scene):
+    await scene.execute("ALTER ROLE app CONNECTION LIMIT 0")
+    await scene.execute(f"SELECT pg_terminate_backend(pid) {_SESSIONS}")
+    await scene.load.goes_on(STALL_S)
+    await scene.execute("ALTER ROLE app CONNECTION LIMIT -1")
+    assert any("no connection left" in failure.text for failure in scene.load.failures)
+
+
+async def promotion(scene):
+    """The old primary stays up and keeps its connections. Its name moves a moment later."""
+    standby = await asyncio.to_thread(scene.stack.enter_context, replica_of(scene.server))
+    await asyncio.to_thread(switch_over, scene.server, standby)
+    await scene.load.goes_on(1)
+    scene.proxy.server_port = standby.port
+
+
+# --- nodes and the network ---
+
+
+async def killed_node(scene):
+    scene.fleet["c"].stop()
+    await scene.load.recovers(*scene.others("c"))
+    await scene.ring_is(scene.others("c"))
+    scene.fleet["c"].start()
+    await scene.ring_is(scene.others(""))
+
+
+async def paused_node(scene, *, name):
+    """It may be inside a transaction, whose locks then hold up the others until they end its sessions."""
+    with scene.fleet[name].frozen():
+        await scene.load.goes_on(STALL_S)
+        await scene.ring_is(scene.others(name))
+        await scene.load.recovers(*scene.others(name))
+    await scene.ring_is(scene.others(""))
+
+
+async def killed_and_paused_nodes(scene):
+    """A node that forwards nothing to them takes a minute to notice, so this does not wait for the rings."""
+    scene.fleet["c"].stop()
+    await scene.load.recovers(*scene.others("c"))
+    scene.fleet["c"].start()
+    await scene.fleet["c"].serves()
+    with scene.fleet["b"].frozen():
+        await scene.load.goes_on(STALL_S)
+        await scene.load.recovers(*scene.others("b"))
+
+
+async def partition(scene, *, sides, rings):
+    """rings: how many members some nodes come to see."""
+    scene.fleet.cables.separate(*sides)
+    for name, members in rings.items():
+        await scene.fleet[name].serves(members=members)
+    await scene.load.recovers()
+    scene.fleet.cables.mend()
+    await scene.ring_is("abc")
+
+
+# --- the callers ---
+
+
+async def burst(scene):
+    scene.load.factor, scene.proxy.delay_s = 5, 0.02
+    await scene.load.goes_on(STALL_S)
+    scene.load.factor = 1
+
+
+def row(name, fault, tier="", *, hits=None, ring="abc", options=(), has_pooler=False):
+    """hits: the nodes that may become unreachable; calls of the others may only be late, on a busy machine.
+
+    By default it hits the database, and any node may give errors that say so.
+    """
+    marks = [getattr(pytest.mark, tier)] if tier else []
+    return pytest.param(fault, hits, ring, options, has_pooler, id=name, marks=marks)
+
+
+_NO_GROUPS, _COSTLY = ["--database-group-commit=false"], ["--distributed-forward=costly"]
+FAULTS = [
+    row("killed backend", killed_backend),
+    row("killed backend behind a pooler", killed_backend, "extended", has_pooler=True),
+    row("held lock", held_lock),
+    row("held lock and not_after", partial(held_lock, limit="not_after"), "slow"),
+    row("held lock and hang-ups", partial(held_lock, limit="hang-up"), "extended"),
+    row("held lock without groups", partial(held_lock, distance_s=0.05), "slow", options=_NO_GROUPS),
+    row("paused database", paused_database, "slow"),
+    row("restarted database", restarted_database, "slow"),
+    row("ended sessions", ended_sessions, "slow"),
+    row("full pool", full_pool, "slow"),
+    row("full server", full_server, "extended"),
+    row("promotion", promotion, "slow"),
+    row("killed node", killed_node, hits="c"),
+    row("paused node", partial(paused_node, name="a"), "slow", hits="a"),
+    row("two nodes and costly forwarding", killed_and_paused_nodes, "extended", hits="bc", options=_COSTLY),
+    row("two of six nodes", killed_and_paused_nodes, "extended", hits="bc", ring="abcdef"),
+    row("partition", partial(partition, sides=("ab", "c"), rings={"a": 2, "b": 2}), "slow", hits=""),
+    row("isolated nodes", partial(partition, sides="abc", rings={}), "extended", hits=""),
+    row("partial partition", partial(partition, sides="ab", rings={"a": 2, "b": 2, "c": 3}), "extended", hits=""),
+    row("burst", burst, "slow"),
+]
+
+
+@pytest.mark.parametrize(("fault", "hits", "ring", "options", "has_pooler"), FAULTS)
+async def test_answers_stay_exact_and_the_service_recovers(tmp_path, fault, hits, ring, options, has_pooler):
+    async with AsyncExitStack() as stack:
+        server = stack.enter_context(postgres_server(synchronous_commit="on"))
+        server.execute("CREATE ROLE app LOGIN; ALTER DATABASE postgres OWNER TO app")
+        migrate(server.uri().replace("postgres@", "app@"))
+        front = stack.enter_context(pooled(server, connections=POOL)) if has_pooler else server
+        proxy = await stack.enter_async_context(database_proxy(front.uri().replace("postgres@", "app@")))
+        options = (f"--database-uri={proxy.uri}", "--service-watch-enabled", *options)
+        fleet = stack.enter_context(fleet_of([ClusterNode(name, tmp_path, *options) for name in ring]))
+        await fleet.begins_anew(ring)
+        async with steady_load(addresses(fleet, ring)) as load:
+            await load.goes_on(1)
+            await fault(Scene(server, proxy, fleet, load, stack))
+            await load.recovers()
+        routing = [(await node.report()).counts.routing for node in fleet.nodes]
+        assert any(each.passed_on > each.unanswered or each.near for each in routing)
+        assert not fleet.troubles()
+    errors = [failure for failure in load.failures if failure.code is not StatusCode.DEADLINE_EXCEEDED]
+    assert not [failure for failure in errors if (not failure.text if hits is None else failure.node not in hits)]
+    assert {failure.code for failure in errors} <= {StatusCode.UNAVAILABLE, StatusCode.RESOURCE_EXHAUSTED}

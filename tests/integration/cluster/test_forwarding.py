@@ -1,4 +1,4 @@
-"""Rings of three and six processes forward checks and reads, and stay exact when nodes die, pause and join."""
+"""Rings of processes forward checks and reads."""
 
 import asyncio
 import json
@@ -15,39 +15,14 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.lookup_pb2 import FilterRequest
 from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
 from ringward_client.errors import failure_of
-from tests.support.cluster_load import SCHEMA, client_of, load_on
+from tests.support.cluster_load import SCHEMA, client_of
 from tests.support.eventually import wait_until
-from tests.support.extended import if_extended, if_slow
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.processes import free_port
 
 
 def fleet_named(names, folder, database_uri, *options):
     return fleet_of([ClusterNode(name, folder, f"--database-uri={database_uri}", *options) for name in names])
-
-
-@pytest.mark.parametrize("forward", ["all", *if_slow("costly")])
-@pytest.mark.parametrize("names", ["abc", *if_extended("abcdef")])
-async def test_answers_stay_exact_while_nodes_are_killed_paused_and_join(databases, tmp_path, names, forward):
-    database = databases.new()
-    options = (f"--distributed-forward={forward}", "--database-max-connections=6")
-    with fleet_named(names, tmp_path, databases.server.uri(database), *options) as fleet:
-        await fleet.begins_anew(names)
-        async with load_on({name: fleet[name].client_address for name in names}) as load:
-            await load.goes_on(*names)
-            fleet["c"].stop()
-            await load.goes_on("a", "b")
-            fleet["c"].start()
-            await fleet["c"].serves()
-            await load.goes_on(*names)
-            with fleet["b"].frozen():
-                await load.goes_on("a", "c")
-            await load.goes_on(*names)
-        load.ensure_exact(may_fail="bc")
-        routing = [(await fleet[name].report()).counts.routing for name in names]
-        assert sum(each.passed_on - each.unanswered if forward == "all" else each.near for each in routing) > 20
-        assert not fleet.troubles()
-    databases.remove(database)
 
 
 async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
