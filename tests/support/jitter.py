@@ -1,23 +1,26 @@
 """A pytest plugin that finds flaky tests: with ``--jitter SEED`` it adds the delays that a busy machine would.
 
 While a test runs, its database calls, pool threads and event loop are delayed at random, and its child processes are
-paused. Delays within the process become rarer as a test goes on, so long tests take little longer.
+paused. Delays within the process become rarer as a test goes on, so long tests take little longer. On the shared
+PostgreSQL server, transactions of another database overlap the test's own: ids belong to the server.
 """
 
 import asyncio
 import os
 import random
 import signal
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from itertools import count
 from pathlib import Path
 
 import asyncpg
 import pytest
 
+from ringward.bench.postgres_server import programs_folder
 from tests.support.leaping_loop import LeapingLoop
 
 _LONGEST_CHILD_PAUSE_S = 0.5
@@ -31,7 +34,8 @@ def pytest_addoption(parser):
 def pytest_runtest_call(item):
     if (seed := item.config.getoption("jitter")) is None:
         return (yield)
-    with jitter(seed + item.nodeid):
+    databases = getattr(item, "funcargs", {}).get("databases")
+    with jitter(seed + item.nodeid), _foreign_transactions(databases.server) if databases else nullcontext():
         return (yield)
 
 
@@ -116,6 +120,18 @@ def _children_paused(patch, chance):
     finally:
         is_over.set()
         thread.join()
+
+
+@contextmanager
+def _foreign_transactions(server):
+    psql = [programs_folder() / "psql", "-X", server.uri()]
+    with subprocess.Popen(psql, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True) as session:
+        session.stdin.write("SELECT pg_current_xact_id(), pg_sleep(random() / 20) \\watch 0.001\n")
+        session.stdin.flush()
+        try:
+            yield
+        finally:
+            session.kill()
 
 
 def _running_children():
