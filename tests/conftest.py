@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import fcntl
 import gc
 import os
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -40,6 +42,7 @@ sys.dont_write_bytecode = False
 for _name in [name for name in os.environ if name.startswith("OTEL_")]:
     del os.environ[_name]
 os.environ["NO_GCE_CHECK"] = "true"
+os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # its threads also log between tests, when nothing is captured
 
 _BENCH = Path(__file__).with_name("bench")  # the benchmark is no part of a node
 _ONLY_EXTENDED = (_BENCH, _BENCH.with_name("kubernetes"), _BENCH.parent / "api" / "rest" / "test_fuzz.py")
@@ -51,16 +54,32 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_collection() -> Iterator[None]:
+def pytest_collection(session: pytest.Session) -> Iterator[None]:
     """Keep the garbage collector off the modules and collected tests: they live to the end, and are slow to visit."""
     gc.disable()
     try:
-        return (yield)
+        with _compiled_once(session.config):
+            return (yield)
     finally:
         gc.collect()
         gc.freeze()
         gc.set_threshold(20_000)
         gc.enable()
+
+
+@contextmanager
+def _compiled_once(config: pytest.Config) -> Iterator[None]:
+    """In a new checkout one worker collects first, so that the others find bytecode instead of compiling it too."""
+    done = Path(__file__).with_name("__pycache__") / "collected"
+    if hasattr(config, "workerinput") and not done.exists():
+        with Path(__file__).open("rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not done.exists():
+                yield
+                with suppress(OSError):  # a read-only checkout
+                    done.touch()
+                return
+    yield
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:

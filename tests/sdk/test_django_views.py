@@ -9,6 +9,7 @@ import pytest
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import SCHEMA, settings, stored
 from tests.sdk.drive.fixtures import app, outage
+from tests.support.extended import if_slow
 
 __all__ = ("app", "outage", "ringward_django")
 
@@ -86,7 +87,7 @@ def is_admitted(cases, case, user):
     return True
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
+@pytest.mark.parametrize("is_strict", [False, *if_slow(True)])
 def test_each_view_admits_the_right_users(cases, is_strict):
     from django.test import override_settings
 

@@ -30,6 +30,7 @@ _PRELOADED = (
     "ringward.cli.serve",
     "ringward.storage.postgres.migrating",
     "ringward.storage.postgres.store",
+    "uvloop",
 )
 _PRELOADED_IF_CURRENT = (
     "ringward.cli.shadow",
@@ -137,9 +138,12 @@ def _main() -> None:
         sys.path.insert(0, source)
     for name in _PRELOADED if source else (*_PRELOADED, *_PRELOADED_IF_CURRENT):
         import_module(name)
+    import_module("ringward.schema.parser").parse_schema("")  # builds the parser's tables
     set_by_imports = {name: value for name, value in os.environ.items() if name not in before}
     assert len(os.listdir("/proc/self/task")) == 1, "an import started a thread, which a fork would lose"
+    gc.collect()
     gc.freeze()
+    gc.unfreeze = lambda: None  # a starting node would visit, and so copy, all pages that it shares with this process
     with socket.socket(fileno=int(sys.argv[1])) as connection:
         request, streams = _serve(connection)
 

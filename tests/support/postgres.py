@@ -56,6 +56,7 @@ __all__ = (
 UNFLUSHED_IDS = 100
 _NEW_WAL_WRITER = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walwriter' AND pid <> $1)"
 
+_SMALL = {"shared_buffers": "24MB", "max_connections": "200"}  # starts and checkpoints visit all shared memory
 _TEMPLATE = "template_of_tests"
 _MEMORY, _MIN_FREE_BYTES = "/dev/shm", 6 << 30
 
@@ -113,7 +114,7 @@ def postgres_server(
             server.initialize(log_at)
         else:
             subprocess.run(["cp", "-a", _new_data_directory(), folder], check=True)
-        with server.running(**settings):
+        with server.running(**_SMALL | settings):
             yield server
 
 

@@ -13,6 +13,7 @@ import grpc
 import pytest
 
 from tests.support.client import Client
+from tests.support.extended import if_slow
 from tests.support.forking import ROOT
 from tests.support.programs import FORKED, read_until, started
 
@@ -21,8 +22,9 @@ PREVIOUS_RELEASE = "920f6341d13e778da374cb5522840f4fe60001e4"
 LAST_RELEASE = "e3069bca17104cd503d969a3d44fbec46b5d8658"
 RELEASE_0_2 = "2f9b74c1886292b9879dcf062b56ed64bd8394e8"
 RELEASE_0_3 = "acbe86e771d57bb1228edd3c2d6f00fe73376e7d"
+RELEASE_0_4 = "dc1b24797cd4d40c4c32914099db2d4b2ca406ed"
 
-since_0_2 = pytest.mark.parametrize("release", [RELEASE_0_2, RELEASE_0_3], ids=["0.2.0", "0.3.0"])
+since_0_2 = pytest.mark.parametrize("release", [*if_slow(RELEASE_0_2), RELEASE_0_3], ids=["0.2.0", "0.3.0"])
 """Runs a test with the commit of each of these releases."""
 
 

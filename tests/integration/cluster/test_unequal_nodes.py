@@ -195,7 +195,10 @@ async def reconnected(client):
 
 @pytest.mark.parametrize(
     ("calls", "outages"),
-    [(100, ["c"]), pytest.param(600, ["c", "a", "bd", "abcd"], marks=pytest.mark.extended)],
+    [
+        pytest.param(100, ["c"], marks=pytest.mark.slow),
+        pytest.param(600, ["c", "a", "bd", "abcd"], marks=pytest.mark.extended),
+    ],
     ids=["short", "long"],
 )
 async def test_each_answer_is_one_that_the_called_node_could_give_alone(tmp_path, calls, outages):

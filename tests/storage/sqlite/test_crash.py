@@ -20,7 +20,6 @@ from tests.storage.sqlite.crash_writer import GROUP
 from tests.support.store_examples import ALL, tuples_at
 
 _ROOT = Path(__file__).parents[3]
-_ROUNDS = 30
 
 
 def acknowledged_before_kill(path: Path, first: int, *, lines: int, delay_s: float) -> dict[int, str]:
@@ -37,11 +36,11 @@ def acknowledged_before_kill(path: Path, first: int, *, lines: int, delay_s: flo
     return {int(number): token for number, token in whole}
 
 
-async def test_acknowledged_writes_survive_kill_9_whole(path: Path) -> None:
+async def test_acknowledged_writes_survive_kill_9_whole(path: Path, rounds) -> None:
     moments = random.Random()
     tokens: dict[int, str] = {}
     first = 0
-    for _ in range(_ROUNDS):
+    for _ in (kills := rounds(100)):
         tokens |= acknowledged_before_kill(
             path, first, lines=moments.randrange(1, 20), delay_s=moments.uniform(0, 0.01)
         )
@@ -60,4 +59,4 @@ async def test_acknowledged_writes_survive_kill_9_whole(path: Path) -> None:
         assert len(await tuples_at(store, old)) == GROUP * len([n for n in sizes if int(n) <= newest])
         await store.close()
         first = last + 1
-    assert len(tokens) > _ROUNDS
+    assert len(tokens) > len(kills)
