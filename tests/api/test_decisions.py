@@ -20,6 +20,7 @@ from ringward.api.settings import (
     PresharedSettings,
     RestSettings,
 )
+from ringward.model.snapshot import decode_snap_token
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, GrpcTransport, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
@@ -33,6 +34,7 @@ from tests.support.client import Client, check_request, context, explanation
 from tests.support.collector import Collector, values_of
 from tests.support.extended import if_extended
 from tests.support.postgres import Databases
+from tests.support.store_examples import is_same_state
 
 NODE = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1)
 ALLOWED, DENIED = base.CHECK_RESULT_ALLOWED, base.CHECK_RESULT_DENIED
@@ -90,7 +92,7 @@ async def test_checks_of_every_kind_are_recorded_with_their_evidence(channel: gr
         ["doc:2#owner@user:ann"],
     ]
     assert [one.cached for one in found] == [False, True, False, False, False, False]
-    assert found[0].snap_token == token
+    assert is_same_state(*map(decode_snap_token, (found[0].snap_token, token)))
     assert all(one.caller.address and one.caller.agent.startswith("grpc-python") for one in found)
     assert (dict(found[5].context.data), found[5].masked) == ({"limit": 5.0}, True)
 

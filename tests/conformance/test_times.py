@@ -9,7 +9,7 @@ import pytest
 from ringward.model.errors import SnapshotExpired
 from ringward.storage.base import Changeset, Storage, StoredSince
 from ringward.storage.reads import TupleFilter
-from tests.support.store_examples import attributes, head_of, tuples, tuples_at
+from tests.support.store_examples import attributes, head_of, is_same_state, tuples, tuples_at
 from tests.support.writes import delete_from, write_to
 
 
@@ -28,7 +28,7 @@ async def test_the_state_at_a_time_is_what_was_written_until_then(store: Storage
     for time, state in zip(times, states, strict=True):
         assert await tuples_at(store, await store.times.snapshot_at(time)) == state
     for time in (now(), now() + timedelta(days=1)):
-        assert await store.times.snapshot_at(time) == await head_of(store)
+        assert is_same_state(await store.times.snapshot_at(time), await head_of(store))
 
 
 async def test_a_snapshot_has_the_time_of_its_newest_commit(store: Storage) -> None:

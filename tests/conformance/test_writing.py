@@ -12,7 +12,7 @@ from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFoun
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, RequiredSchema, Storage
 from ringward.storage.reads import AttributeFilter, TupleFilter
-from tests.support.store_examples import ALL, attributes, attributes_at, head_of, tuples, tuples_at
+from tests.support.store_examples import ALL, attributes, attributes_at, head_of, is_same_state, tuples, tuples_at
 from tests.support.writes import delete_from, write_to
 
 
@@ -130,7 +130,7 @@ async def test_a_write_that_fails_leaves_nothing_behind(store: Storage) -> None:
     with pytest.raises(AuthzError):
         await write_to(store, "t1", [Changeset(tuples("doc:2#viewer@user:2")), unwritable])
     head = await head_of(store)
-    assert before.covers(head)
+    assert is_same_state(before, head)
     assert await tuples_at(store, head) == ["doc:1#viewer@user:1"]
     assert await tuples_at(store, await write_to(store, "t1", [])) == ["doc:1#viewer@user:1"]
 
@@ -191,6 +191,6 @@ async def test_a_write_is_applied_only_if_the_tenant_has_the_required_schema(sto
         with pytest.raises(NotFound) as refusal:
             await write_to(store, "t1", changes, schema=schema)
         assert refusal.value.code is ErrorCode.SCHEMA_NOT_FOUND
-    assert await head_of(store) == before
+    assert is_same_state(await head_of(store), before)
     for schema in (RequiredSchema(older), RequiredSchema(latest), RequiredSchema(latest, must_be_latest=True)):
         assert await tuples_at(store, await write_to(store, "t1", changes, schema=schema)) == ["doc:1#viewer@user:1"]

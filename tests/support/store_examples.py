@@ -49,6 +49,11 @@ async def attributes_at(
     return [str(item) for item in (await store.read_attributes(tenant, snapshot, where, ALL)).items]
 
 
+def is_same_state(one: Snapshot, other: Snapshot) -> bool:
+    """Whether they end at the same write. They may differ in other transactions of the server that were in progress."""
+    return (one.xmax, one.epoch, one.late) == (other.xmax, other.epoch, other.late)
+
+
 async def head_of(store: Storage, tenant: str = "t1") -> Snapshot:
     return (await store.head(tenant)).snapshot
 

@@ -18,7 +18,7 @@ from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.support.store_examples import tuples
+from tests.support.store_examples import head_of, is_same_state, tuples
 from tests.support.writes import write_to
 
 
@@ -277,8 +277,9 @@ async def test_a_tenant_with_nul_has_no_schema_and_fails_no_other_call(store: Po
 async def test_two_stores_agree_on_the_head_when_nothing_is_written(store: PostgresStorage) -> None:
     written = await write_to(store, "t1", [Changeset(tuples("doc:1#viewer@user:1"))])
     second = await PostgresStorage.open(PostgresSettings(_uri(store)))
-    assert (await store.head("t1")).snapshot == (await second.head("t1")).snapshot == written
+    heads = [await head_of(each) for each in (store, second)]
     await second.close()
+    assert all(is_same_state(head, written) for head in heads)
 
 
 def _uri(store: PostgresStorage) -> str:

@@ -234,11 +234,18 @@ async def test_transactions_and_rows_are_found_by_index(
                 assert "(id >= " in node["Index Cond"] or "(id = " in node["Index Cond"]
 
 
-async def test_head_reads_stay_cheap_during_a_long_transaction(
-    store: PostgresStorage, connection: asyncpg.Connection, database: str
-) -> None:
-    """Its id stays in progress in every head, far below the newest."""
-    slow = await SlowWriter.begin(database, "other", "slow")
+async def test_head_reads_stay_cheap_during_a_long_transaction(own_server: PostgresServer) -> None:
+    """Its id stays in progress in every head, far below the newest. Other ids in progress would cost blocks too."""
+    async with opened(own_server.uri()) as store:
+        connection = await asyncpg.connect(own_server.uri(), server_settings={"jit": "off"})
+        slow = await SlowWriter.begin(own_server.uri(), "other", "slow")
+        blocks = await blocks_of_head_read(store, connection)
+        await slow.end("COMMIT")
+        await connection.close()
+    assert blocks < 30
+
+
+async def blocks_of_head_read(store: PostgresStorage, connection: asyncpg.Connection) -> int:
     await connection.execute(_empty_writes(5000))
     head = (await store.read_head(None, {})).head
     since = head.snapshot
@@ -250,8 +257,7 @@ async def test_head_reads_stay_cheap_during_a_long_transaction(
     await connection.execute(f"SET plan_cache_mode = 'force_generic_plan'; PREPARE watched AS {statement}")
     values = ", ".join(map(_literal, arguments))
     text = await connection.fetchval(f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) EXECUTE watched ({values})")
-    assert json.loads(text)[0]["Plan"]["Shared Hit Blocks"] < 30
-    await slow.end("COMMIT")
+    return json.loads(text)[0]["Plan"]["Shared Hit Blocks"]
 
 
 # --- timeline ---
