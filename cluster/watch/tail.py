@@ -24,6 +24,7 @@ from ringward.storage.base import Commit, Storage
 T = TypeVar("T")
 
 _COMMITS_AT_ONCE = 10
+_CHANGES_READ_AHEAD = 200  # about so many, by each cursor that is behind the tail
 _NOT_IN_TAIL = -1  # the number of a cursor that reads from the store
 _WOKEN_PER_TURN = 25
 """Each sends its message right away, which takes some 90 µs. Were 1000 woken at once, another call right after a write
@@ -162,6 +163,8 @@ class ChangeCursor(Generic[T]):
         self._storage = storage
         self._make = make
         self._number = _NOT_IN_TAIL  # of the tail's entry to return next
+        self._read_ahead: deque[Commit] = deque()  # from the store
+        self._at_once = 1
 
     def __repr__(self) -> str:
         return f"<ChangeCursor at {self.at} of {self._tail}>"
@@ -174,7 +177,7 @@ class ChangeCursor(Generic[T]):
         """
         while True:
             self._tail.ensure_running()
-            if self._is_in_tail():
+            if not self._read_ahead and self._is_in_tail():
                 item = self._take_from_tail()
                 if item is None and not await self._has_news(patience_s):
                     return None
@@ -210,14 +213,21 @@ class ChangeCursor(Generic[T]):
         return True
 
     async def _read_from_store(self) -> T | None:
-        """Read one commit from the store, so that slow readers hold little; at the head there is none."""
-        ahead = (await self._storage.head(self._tail.tenant)).snapshot
-        commits = await self._storage.feed.commits_since(self._tail.tenant, self.at, 1)
-        if not commits:
-            self.at = ahead
-            return None
-        item = await self._make(commits[0])
-        self.at = commits[0].snapshot
+        """Return the next commit; at the head there is none.
+
+        A read takes several round trips, so one commit at a time would never catch up with steady writes. The number
+        doubles while commits are small, and slow readers still hold little.
+        """
+        if not self._read_ahead:
+            ahead = (await self._storage.head(self._tail.tenant)).snapshot
+            if not (commits := await self._storage.feed.commits_since(self._tail.tenant, self.at, self._at_once)):
+                self.at = ahead
+                return None
+            changes = sum(1 + len(commit.with_times or commit.changes) for commit in commits)
+            self._at_once = max(1, min(2 * len(commits), _CHANGES_READ_AHEAD * len(commits) // changes))
+            self._read_ahead.extend(commits)
+        item = await self._make(self._read_ahead[0])
+        self.at = self._read_ahead.popleft().snapshot
         return item
 
 

@@ -20,6 +20,7 @@ from ringward.storage.sqlite import SqliteStorage
 from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.seeds import seeded
+from tests.support.store_examples import tuples
 from tests.support.writes import write_to
 
 KEPT = 5
@@ -31,6 +32,7 @@ class CountingStorage(SqliteStorage):
     def __init__(self, *arguments: object, **named: object) -> None:
         super().__init__(*arguments, **named)  # type: ignore[arg-type]  # handed on as they are
         self.commits_read: list[int] = []
+        self.sizes_read: list[int] = []
         self.failure: Exception | None = None
         self._commits_since, self.feed.commits_since = self.feed.commits_since, self._commits_counted
 
@@ -39,6 +41,7 @@ class CountingStorage(SqliteStorage):
             raise self.failure
         commits = await self._commits_since(tenant, since, most)
         self.commits_read += [commit.snapshot.xmax - 1 for commit in commits]
+        self.sizes_read.append(len(commits))
         return commits
 
 
@@ -127,6 +130,16 @@ async def test_old_token_catches_up_from_the_store_then_follows_the_tail(
         await write(storage)
         assert await reading == 11
         assert storage.commits_read.count(11) == 1
+
+
+@pytest.mark.parametrize(("rows", "most_at_once"), [(1, 32), (19, 10), (300, 1)])
+async def test_a_follower_catches_up_with_many_small_commits_in_each_read(storage, tails, rows, most_at_once):
+    count = 2 * most_at_once + 10
+    for number in range(count):
+        await write_to(storage, "t1", [Changeset(tuples(*(f"doc:{number}#viewer@user:{n}" for n in range(rows))))])
+    async with tails.following("t1", Snapshot.at_commit(0)) as cursor:
+        assert await take(cursor, count) == [*range(1, count + 1)]
+    assert max(storage.sizes_read) == most_at_once
 
 
 async def test_follower_behind_the_tail_misses_nothing(storage: CountingStorage, tails: Tails[int]) -> None:
