@@ -30,6 +30,7 @@ from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitEx
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Head
 from ringward.storage.postgres.epochs import EpochReader
+from ringward.storage.postgres.errors import cause_of
 from ringward.storage.postgres.head_query import CLOCK, WRITABLE_TIMELINE, HeadRows, head_query
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.position import POSITION, POSITION_BY_SESSION
@@ -213,6 +214,7 @@ class HeadReader:
             # Services refuse with different codes. If the position was not the cause, this fails too.
             rows = await self._writer.fetch(statement.replace(POSITION, POSITION_BY_SESSION), *arguments)
             if self._position == POSITION:
-                log.info("head reads are slower, since the database hides its last recovery", reason=str(error))
+                reason = cause_of(error.__cause__ or error)
+                log.info("head reads are slower, since the database hides its last recovery", reason=reason)
             self._position = POSITION_BY_SESSION
             return rows

@@ -253,6 +253,15 @@ async def test_a_half_closed_connection_counts_as_lost_after_a_while(monkeypatch
         await peer.until(lambda: peer.seen and peer.seen[0].is_disconnected)
 
 
+@on_both_loops
+async def test_a_client_that_hangs_up_is_not_taken_for_a_half_closed_one() -> None:
+    async with connected() as peer:
+        peer.writer.write(request("/wait"))
+        await peer.until(lambda: peer.seen)
+        peer.writer.close()
+        await peer.until(lambda: peer.seen[0].is_disconnected)
+
+
 # --- idle connections ---
 
 

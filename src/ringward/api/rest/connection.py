@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import math
 import random
+import socket
 from collections.abc import Callable
 from typing import NamedTuple, cast
 
@@ -32,6 +33,7 @@ MAX_LINGER_S = 30.0
 """How long a client may go on sending after the last response."""
 
 _MOST_UNREAD_BYTES = 64 * 1024  # of a body, before reading pauses
+_MIN_POLL_S = 0.001
 
 
 class KeepAlive(NamedTuple):
@@ -117,14 +119,17 @@ class HttpConnection(asyncio.Protocol):
     def eof_received(self) -> bool:
         """Keep the connection for the response to a complete request; asyncio cannot do that with TLS.
 
-        A client that has left looks the same as one that only sends no more, and its call must end. So the response
-        has little time.
+        A client that has left looks the same as one that only sends no more. Its call must end at once, or a grant that
+        it has given up could land after its revocation. So it is sent a byte, which a closed socket answers with a
+        reset. In case that is lost, the response has little time.
         """
         request = self._answering
         if request is None or not request.is_complete or not self.transport.can_write_eof():
             return False
         request.keep_alive = self._may_linger = False
         self._close_at(self._active_at_s + CLOSING_TIMEOUT_S)
+        request.send_first_byte()
+        self._poll_for_reset(0.0)
         return True
 
     def pause_writing(self) -> None:
@@ -184,6 +189,16 @@ class HttpConnection(asyncio.Protocol):
             self._close()
         else:
             self._answering.keep_alive = False
+
+    def _poll_for_reset(self, waited_s: float) -> None:
+        """The event loop no longer watches a socket after the end of its input."""
+        if self._answering is None or self.transport.is_closing():
+            return
+        if self.transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self.transport.abort()
+        else:
+            pause_s = max(_MIN_POLL_S, waited_s / 4)
+            self._loop.call_later(pause_s, self._poll_for_reset, waited_s + pause_s)
 
     def _advance(self) -> None:
         if self._answering is None and self.writable.is_set() and not self.transport.is_closing():

@@ -63,6 +63,7 @@ class HttpRequest:
         self.on_disconnect: Callable[[], None] | None = None
         self._connection = connection
         self._changed: asyncio.Event | None = None
+        self._bytes_sent_early = 0
 
     def __repr__(self) -> str:
         return f"<HttpRequest {self.method} {self.path}>"
@@ -111,6 +112,12 @@ class HttpRequest:
         self._connection.update_reading()
         return piece
 
+    def send_first_byte(self) -> None:
+        """Send the byte that every response begins with, unless the response has begun."""
+        if not self.has_response:
+            self._write(b"H")
+            self._bytes_sent_early = 1
+
     def respond(self, status: int, headers: bytes, body: bytes, *, has_length: bool = False) -> None:
         """Send a whole response. has_length: the headers include Content-Length."""
         if not has_length and status not in (204, 304):
@@ -157,7 +164,7 @@ class HttpRequest:
         if not self.is_complete and not self._can_skip_body():
             self.keep_alive = False
         end = b"\r\n" if self.keep_alive else b"connection: close\r\n\r\n"
-        return _status_and_date(status, int(time.time())) + headers + end
+        return _status_and_date(status, int(time.time()))[self._bytes_sent_early :] + headers + end
 
     def _write(self, data: bytes) -> None:
         transport = self._connection.transport
