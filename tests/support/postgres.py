@@ -37,7 +37,6 @@ __all__ = (
     "HOLD_COMMITS",
     "PROGRAMS",
     "SUPERUSER",
-    "UNFLUSHED_IDS",
     "Databases",
     "PostgresMissing",
     "PostgresServer",
@@ -53,7 +52,7 @@ __all__ = (
     "switch_over",
 )
 
-UNFLUSHED_IDS = 100
+_UNFLUSHED_IDS = 100
 _NEW_WAL_WRITER = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'walwriter' AND pid <> $1)"
 
 _SMALL = {"shared_buffers": "24MB", "max_connections": "200"}  # starts and checkpoints visit all shared memory
@@ -176,7 +175,7 @@ async def crash_backend(server: PostgresServer, *, meanwhile: Callable[[], Await
     wal_writer = await admin.fetchval("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'")
     os.kill(wal_writer, signal.SIGSTOP)
     try:
-        for _ in range(UNFLUSHED_IDS):
+        for _ in range(_UNFLUSHED_IDS):
             await admin.execute("SELECT pg_current_xact_id()")
         await meanwhile()
     finally:
