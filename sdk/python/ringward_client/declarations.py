@@ -5,10 +5,8 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field
 from enum import Enum
-from importlib import import_module
 from typing import Any, NamedTuple
 from uuid import UUID
 
@@ -54,9 +52,8 @@ class Entity:
         relations: Mapping[str, str | Related | Sequence[str | Related]] | Sequence[str] = (),
         attributes: Mapping[str, str] | Sequence[str] = (),
     ) -> None:
-        if "sqlalchemy.orm" in sys.modules:  # which adds the outbox to the metadata when the class is mapped
-            with suppress(ImportError):  # a Django application may use an old release for something else
-                import_module(".sqlalchemy", __package__)
+        if "sqlalchemy.orm" in sys.modules:
+            from . import metadata  # noqa: F401, PLC0415 - it adds the outbox when the class is mapped
         self.type = type
         self.attributes: Mapping[str, str] = _by_name(attributes)
         self.relations: Sequence[tuple[str, Related]] = [

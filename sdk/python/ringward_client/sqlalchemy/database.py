@@ -23,33 +23,6 @@ _PLACES = {"qmark": "?", "format": "%s", "pyformat": "%s", "numeric_dollar": "${
 _OWN_TABLE = re.compile(r"\b(FROM|INTO|UPDATE) (ringward_outbox|ringward_leases)\b")
 
 
-def add_tables(metadata: sa.MetaData) -> None:
-    """Add the tables of ``outbox/tables.py``, so that ``create_all`` and Alembic create them. Idempotent."""
-    if "ringward_outbox" in metadata.tables:
-        return
-    sa.Table(
-        "ringward_outbox",
-        metadata,
-        sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True),
-        sa.Column("entity", sa.Text, nullable=False),
-        sa.Column("changed_at", sa.Double),
-        sa.Column("is_deleted", sa.Boolean, nullable=False),
-        sa.Column("due_at", sa.Double, nullable=False),
-        sa.Column("error", sa.Text, nullable=False),
-        sa.Index("ringward_outbox_entity", "entity"),
-        schema=sa.BLANK_SCHEMA,
-        sqlite_autoincrement=True,
-    )
-    sa.Table(
-        "ringward_leases",
-        metadata,
-        sa.Column("entity", sa.Text, primary_key=True),
-        sa.Column("holder", sa.Text, nullable=False),
-        sa.Column("ends_at", sa.Double, nullable=False),
-        schema=sa.BLANK_SCHEMA,
-    )
-
-
 def schemas_of(bind: sa.Engine | sa.Connection) -> Mapping[str | None, str | None]:
     """Return the ``schema_translate_map``."""
     return bind.get_execution_options().get("schema_translate_map") or {}

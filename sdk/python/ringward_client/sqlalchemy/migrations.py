@@ -1,4 +1,4 @@
-"""Installs the triggers with ``create_all`` and with Alembic, and adds the outbox to the metadata of models."""
+"""Installs the triggers with ``create_all`` and with Alembic."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from contextlib import contextmanager
 from typing import Any
 
 from sqlalchemy import Connection, event
-from sqlalchemy.orm import Mapper
 
+from ..metadata import add_tables
 from ..outbox.tables import DIALECTS
 from ..outbox.triggers.installation import MigrationRun, audit, install, uninstall
-from .database import SqlalchemyDatabase, SqlalchemyTransaction, add_tables, schemas_of
+from .database import SqlalchemyDatabase, SqlalchemyTransaction, schemas_of
 
 log = logging.getLogger("ringward_client")
 
@@ -75,10 +75,3 @@ def _is_supported(connection: Any) -> bool:
 
 def _database(connection: Connection, base: Any) -> SqlalchemyDatabase:
     return SqlalchemyDatabase(connection.engine, base, schemas=schemas_of(connection))
-
-
-@event.listens_for(Mapper, "instrument_class")
-def _add_tables(mapper: Any, model: type) -> None:
-    """Otherwise Alembic would propose to drop them, if ``env.py`` imports only the models."""
-    if hasattr(model, "__ringward__") and hasattr(mapper.local_table, "metadata"):
-        add_tables(mapper.local_table.metadata)

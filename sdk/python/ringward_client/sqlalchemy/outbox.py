@@ -11,6 +11,7 @@ from sqlalchemy import Engine
 from sqlalchemy.util import await_only, greenlet_spawn
 
 from ..clients import AsyncClient, Client, stored_rows
+from ..metadata import add_tables
 from ..outbox.committed import deliver_committed
 from ..outbox.delivery import Delivery
 from ..outbox.receipts import Receipt
@@ -18,7 +19,7 @@ from ..outbox.reconciliation import MAX_DELETIONS, Reconciliation, reconcile
 from ..outbox.tables import OutboxStatus
 from ..outbox.triggers.installation import verify_triggers
 from ..outbox.worker import deliver_due
-from .database import SqlalchemyDatabase, add_tables, schemas_of
+from .database import SqlalchemyDatabase, schemas_of
 from .tracking import EngineTracker
 
 T = TypeVar("T")

@@ -1,0 +1,46 @@
+"""The tables of the outbox for SQLAlchemy, which join the metadata of each declared model.
+
+``Entity`` imports this module, so it lies outside the package ``sqlalchemy``, which imports ``Entity``.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy import event
+from sqlalchemy.orm import Mapper
+
+
+def add_tables(metadata: sa.MetaData) -> None:
+    """Add the tables of ``outbox/tables.py``, so that ``create_all`` and Alembic create them. Idempotent."""
+    if "ringward_outbox" in metadata.tables:
+        return
+    sa.Table(
+        "ringward_outbox",
+        metadata,
+        sa.Column("id", sa.BigInteger().with_variant(sa.Integer(), "sqlite"), primary_key=True),
+        sa.Column("entity", sa.Text, nullable=False),
+        sa.Column("changed_at", sa.Double),
+        sa.Column("is_deleted", sa.Boolean, nullable=False),
+        sa.Column("due_at", sa.Double, nullable=False),
+        sa.Column("error", sa.Text, nullable=False),
+        sa.Index("ringward_outbox_entity", "entity"),
+        schema=sa.BLANK_SCHEMA,
+        sqlite_autoincrement=True,
+    )
+    sa.Table(
+        "ringward_leases",
+        metadata,
+        sa.Column("entity", sa.Text, primary_key=True),
+        sa.Column("holder", sa.Text, nullable=False),
+        sa.Column("ends_at", sa.Double, nullable=False),
+        schema=sa.BLANK_SCHEMA,
+    )
+
+
+@event.listens_for(Mapper, "instrument_class")
+def _add_tables(mapper: Any, model: type) -> None:
+    """Otherwise Alembic would propose to drop them, if ``env.py`` imports only the models."""
+    if hasattr(model, "__ringward__") and hasattr(mapper.local_table, "metadata"):
+        add_tables(mapper.local_table.metadata)
