@@ -114,6 +114,13 @@ def site(app):
     return site
 
 
+@pytest.fixture(params=["RingwardGuard", "RingwardPermission"])
+def either_guard(request, site, configure):
+    from ringward_client.django import rest_framework
+
+    configure(site.Guarded, permission_classes=[getattr(rest_framework, request.param)])
+
+
 @pytest.fixture
 def ben(app, plan, ringward_client):
     """Ben's browser. He owns the folder "own", may view "shown", and owns document 2 in Ann's folder "hidden"."""
@@ -196,7 +203,7 @@ def test_each_way_to_get_the_object_is_checked(app, plan, route, viewer):
     assert [browser(each).patch(f"/{route}/1/", {}, JSON).status_code for each in app.users] == [200, viewer, 404]
 
 
-def test_a_request_for_a_row_costs_one_check(app, ben, monkeypatch):
+def test_a_request_for_a_row_costs_one_check(app, ben, monkeypatch, either_guard):
     from unittest.mock import Mock
 
     from ringward_client.django import backend
@@ -221,13 +228,13 @@ def test_a_mapped_create_is_denied_unless_the_view_checks_an_object(ben, site, c
 
 
 @pytest.mark.parametrize("route", ["documents", "detail"])
-def test_options_offers_what_the_mapped_action_permits(ben, site, configure, route):
+def test_options_offers_what_the_mapped_action_permits(ben, site, configure, route, either_guard):
     configure(site.Guarded, ringward_permissions={"change": "view", "update": "edit"})
     assert ["actions" in ben.options(f"/{route}/{each}/").json() for each in (1, 2, 3)] == [False, True, False]
 
 
 @pytest.mark.parametrize("requires", ["", "edit"])
-def test_the_browsable_api_offers_no_foreign_rows(ben, declare, requires):
+def test_the_browsable_api_offers_no_foreign_rows(ben, declare, requires, either_guard):
     from django.test import modify_settings
 
     declare(Related("folder", requires=requires))
@@ -254,7 +261,7 @@ def test_an_invalid_requirement_is_named(app, declare, related, message):
 
 
 @pytest.mark.parametrize(("field", "status"), [("folder", 400), ("place", 400), ("folder_id", 403)])
-def test_a_serializer_sets_a_key_only_with_its_permission(app, ben, required, field, status):
+def test_a_serializer_sets_a_key_only_with_its_permission(app, ben, required, field, status, either_guard):
     for folder in ("shown", "secret", "absent"):
         assert ben.post("/keys/", {field: folder}, JSON).status_code == status
         assert ben.post("/keys/", [{field: "own"}, {field: folder}], JSON).status_code == status
@@ -274,14 +281,14 @@ def test_a_handler_sets_a_key_only_with_its_permission(app, ben, required):
     assert used_folders(app) == {"hidden", "own", "secret", None}
 
 
-def test_nested_rows_go_into_a_new_folder_but_no_foreign_one(app, ben, required):
+def test_nested_rows_go_into_a_new_folder_but_no_foreign_one(app, ben, required, either_guard):
     new = {"id": "new", "owner": 2}
     assert ben.post("/folders/", {**new, "new": [{"folder": "shown"}]}, JSON).status_code == 400
     assert ben.post("/folders/", {**new, "new": [{"folder": "own"}]}, JSON).status_code == 201
     assert used_folders(app) == {"hidden", "own", "new"}
 
 
-def test_a_key_is_not_set_from_its_other_side(ben, required):
+def test_a_key_is_not_set_from_its_other_side(ben, required, either_guard):
     assert [ben.patch("/folders/own/", {"document_set": each}, JSON).status_code for each in ([1], [])] == [403, 200]
 
 
@@ -375,8 +382,8 @@ def test_a_refused_deletion_names_no_foreign_row(app, ben, site, configure, ring
     assert ("protected related" in text, "Document object" in text) == (True, False)
 
 
-def test_permission_classes_may_depend_on_the_object(app, plan, site, configure):
-    configure(site.BareLookup, get_permissions=lambda self: self.get_object() and [site.RingwardPermission()])
+def test_permission_classes_may_depend_on_the_object(app, plan, site, configure, either_guard):
+    configure(site.BareLookup, get_permissions=lambda self: self.get_object() and [self.permission_classes[0]()])
     assert [browser(each).get("/barelookup/1/").status_code for each in app.users] == [200, 200, 404]
 
 
@@ -421,7 +428,7 @@ def test_a_view_of_the_own_user_needs_no_permission(ben, site, configure):
     assert ben.get("/byhand/").json() == 2
 
 
-def test_a_changed_primary_key_does_not_overwrite_another_row(app, ben, site, configure):
+def test_a_changed_primary_key_does_not_overwrite_another_row(app, ben, site, configure, either_guard):
     class Serializer(site.DocumentSerializer):
         id = site.serializers.IntegerField()
 

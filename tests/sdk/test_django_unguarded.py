@@ -246,8 +246,15 @@ def test_a_row_without_permissions_is_reported_on_a_hidden_parent(app, ben, site
         assert ben.post("/documents/", {"document": 1}, JSON).status_code == 201
 
 
+@pytest.fixture(params=["RingwardGuard", "RingwardPermission"])
+def either_guard(request, site, monkeypatch):
+    guard = getattr(import_module("ringward_client.django.rest_framework"), request.param)
+    monkeypatch.setattr(site.Guarded, "permission_classes", [guard])
+    return guard
+
+
 @pytest.mark.parametrize("key", ["id", "pk", "document_ptr_id"])
-def test_creating_a_child_model_does_not_overwrite_a_foreign_parent(app, ben, site, serve, key):
+def test_creating_a_child_model_does_not_overwrite_a_foreign_parent(app, ben, site, serve, key, either_guard):
     serve(app.Contract, "title", **{key: site.serializers.IntegerField()})
     app.Document.objects.get(pk=2).viewers.add(2)
     statuses = [ben.post("/documents/", {key: pk, "title": "mine"}, JSON).status_code for pk in (2, 1, 9)]
@@ -276,7 +283,7 @@ def test_a_nested_declared_model_is_reported(app, ben, site, serve, monkeypatch,
 
 
 def test_further_rows_of_an_action_are_reported_or_filtered(act, caplog):
-    from ringward_client.django import guard
+    from ringward_client.django.legacy import guard
 
     guard._warn_once.cache_clear()
     counts = []
@@ -288,7 +295,7 @@ def test_further_rows_of_an_action_are_reported_or_filtered(act, caplog):
     assert (counts, "Documents.publish takes unchecked rows" in caplog.text) == ([1, 2], True)
 
 
-def test_the_form_of_django_filter_offers_only_viewable_rows(ben, site, monkeypatch):
+def test_the_form_of_django_filter_offers_only_viewable_rows(ben, site, monkeypatch, either_guard):
     from django.test import modify_settings
 
     backend = import_module("django_filters.rest_framework").DjangoFilterBackend
@@ -322,7 +329,7 @@ def test_the_system_check_names_admins_and_inlines_without_the_mixin(app, site):
     assert warned("W004", "'other'") == ["MembershipAdmin"]
 
 
-def test_the_system_check_names_a_class_that_admits_everyone_before_the_guard(site, monkeypatch):
+def test_the_system_check_names_a_class_that_admits_everyone_before_the_guard(site, monkeypatch, either_guard):
     class IsOwner(site.permissions.BasePermission):
         def has_object_permission(self, request, _view, row):
             return row.owner == request.user
@@ -331,7 +338,7 @@ def test_the_system_check_names_a_class_that_admits_everyone_before_the_guard(si
         monkeypatch.setattr(site.Detail, "permission_classes", classes)
         return warned("W005")
 
-    guard, staff, user = site.RingwardPermission, site.permissions.IsAdminUser, site.permissions.IsAuthenticated
+    guard, staff, user = either_guard, site.permissions.IsAdminUser, site.permissions.IsAuthenticated
     for each in (IsOwner | guard, user | guard, staff | IsOwner | guard, user & (IsOwner | guard)):
         assert check(each) == ["Detail.permission_classes"]
     for each in (guard | IsOwner, staff | guard, (staff & IsOwner) | guard, user & guard, IsOwner | staff):

@@ -7,11 +7,11 @@ from inspect import isawaitable
 import pytest
 
 from ringward_client.pytest_plugin import ringward_django
-from tests.sdk.drive import SCHEMA, settings, stored
-from tests.sdk.drive.fixtures import app, outage
+from tests.sdk.drive import SCHEMA, stored
+from tests.sdk.drive.fixtures import app, outage, views_installed
 from tests.support.extended import if_slow
 
-__all__ = ("app", "outage", "ringward_django")
+__all__ = ("app", "outage", "ringward_django", "views_installed")
 
 MIGRATES_ONCE = True  # see the fixture app
 USERS = {"stranger": 3, "viewer": 2, "owner": 1}
@@ -22,18 +22,9 @@ def ringward_schema():
     return SCHEMA.replace("permission edit = owner", "permission change = owner  permission manage = owner")
 
 
-@pytest.fixture(scope="module", autouse=True)
-def installed():
-    settings.configure()
-    from django.test import modify_settings
-
-    with modify_settings(INSTALLED_APPS={"append": "tests.sdk.drive.views"}):
-        yield
-
-
 @pytest.fixture
 def cases(app):
-    from ringward_client.django import guard
+    from ringward_client.django.legacy import guard
     from tests.sdk.drive.views import cases
 
     guard._warn_once.cache_clear()

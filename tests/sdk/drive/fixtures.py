@@ -22,6 +22,17 @@ def configured():
     settings.configure()
 
 
+@pytest.fixture(scope="module", autouse=True)
+def views_installed():
+    settings.configure()
+    from django.apps import apps
+    from django.test import modify_settings
+
+    with modify_settings(INSTALLED_APPS={"append": ["tests.sdk.drive.views", "rest_framework"]}):
+        apps.clear_cache()  # otherwise a document doesn't know of its comments, if they were installed once before
+        yield
+
+
 _prepared = {}  # the SQLite file of each test module that sets MIGRATES_ONCE: migrating takes longer than most tests
 
 

@@ -20,7 +20,8 @@ from django.utils.decorators import decorator_from_middleware
 
 from .admin_choices import Choices, restricted_filter, restricted_form
 from .backend import Middleware, _is_superuser, allows, permitted
-from .foreign_keys import pin_key, saving_as
+from .bulk_writes import BulkRules, ReportOnlyRules
+from .foreign_keys import pin_key
 from .queries import permits_of
 from .unguarded import report
 
@@ -102,12 +103,12 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
 
     def changeform_view(self, request: Any, *args: Any, **kwargs: Any) -> Any:
         """Check the foreign keys of each row that is saved."""
-        with saving_as(request.user, type(self).__name__):
+        with BulkRules(request.user, type(self).__name__).enforced():
             return super().changeform_view(request, *args, **kwargs)
 
     def changelist_view(self, request: Any, *args: Any, **kwargs: Any) -> Any:
         """Check the foreign keys of each row that is saved."""
-        with saving_as(request.user, type(self).__name__):
+        with BulkRules(request.user, type(self).__name__).enforced():
             return super().changelist_view(request, *args, **kwargs)
 
     def get_actions(self, request: Any, action_location: Any = None) -> dict[str, Any]:
@@ -172,7 +173,7 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
     def _reporting_keys(self, view: Callable[..., Any]) -> Callable[..., Any]:
         @wraps(view)
         def reporting(request: Any, *args: Any, **kwargs: Any) -> Any:
-            with saving_as(request.user, type(self).__name__, only_reports=True):
+            with ReportOnlyRules(request.user, type(self).__name__).enforced():
                 return view(request, *args, **kwargs)
 
         return reporting

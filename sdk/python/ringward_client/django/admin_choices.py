@@ -14,24 +14,24 @@ from django.db.models import Q, QuerySet
 from django.forms import ModelChoiceField
 
 from .backend import _is_superuser
-from .foreign_keys import required_key, settable
+from .foreign_keys import KeyRules
 
 
 class Choices:
     """The choices of one request. visible: returns a model's rows that the user may view; None if it is not guarded."""
 
     def __init__(self, user: Any, visible: Callable[[Any], Any]) -> None:
-        self._user = user
-        self._visible, self._settable = cache(visible), cache(partial(settable, user))
+        self._rules = KeyRules(user)
+        self._visible, self._settable = cache(visible), cache(self._rules.settable)
 
     def restrict(self, form: Any) -> None:
         """Restrict the fields of a form instance. Those of its class may be shared between requests."""
-        if _is_superuser(self._user):
+        if _is_superuser(self._rules.user):
             return
         for name, field in form.fields.items():
             if not isinstance(field, ModelChoiceField) or field.queryset is None:
                 continue
-            key = required_key(type(form.instance), name)
+            key = self._rules.key(type(form.instance), name)
             limits = (self._visible(field.queryset.model), key and self._settable(key))
             if allowed := Q(*(Q(pk__in=rows.values("pk")) for rows in limits if rows is not None)):
                 field.queryset = field.queryset.filter(allowed | _present(form, name))

@@ -1,368 +1,266 @@
-"""Guards one request to a REST framework view.
+"""Defines ``RingwardGuard``, the permission class that decides a REST framework request before its handler runs.
 
-The framework checks a row only if the handler asks. So the guard wraps methods of the view, which is one instance for
-each request. Before the handler, it loads and checks the URL's row, or filters the view's queryset. If that doesn't
-decide the request, the handler runs in a transaction, which commits as soon as its checks cover the request
-(``RequestChecks``), and rolls back if they never do.
+The framework checks a row only if the handler asks, and gives a permission class no say in a list. So the guard wraps
+methods of the view, which is one instance for each request. It decides in the wrapper of the handler, because by then
+the throttles, the other permission classes and the view's own ``initial()`` have run.
 """
 
 from __future__ import annotations
 
-import asyncio
 import logging
-import re
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
-from functools import cache, wraps
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import cache
 from inspect import iscoroutinefunction
 from typing import Any, NoReturn
 
-from asgiref.sync import sync_to_async
-from django.core import exceptions
-from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, router, transaction
-from django.db.models import Manager, QuerySet
-from django.db.models.sql import Query
-from django.http import Http404
-from rest_framework.exceptions import APIException, PermissionDenied
-from rest_framework.permissions import SAFE_METHODS
+from asgiref.sync import async_to_sync, sync_to_async
+from django.db import NotSupportedError, router, transaction
+from django.db.models import Manager, Q, QuerySet
+from django.utils.functional import SimpleLazyObject
+from rest_framework.exceptions import PermissionDenied
+from rest_framework.permissions import BasePermission
 
-from ..errors import CallFailed, Unavailable
-from ..listeners import listen, listeners, muted
-from .backend import OUTAGE, _is_superuser, client
-from .declared import declarations, has_own_permissions
-from .foreign_keys import saving_as
-from .objects import ABSENT, DENIED, ObjectLoader, wrap
-from .queries import permits_of
-from .querysets import QuerysetFilter
-from .request_checks import NamedRow, RequestChecks
-from .routes import OBJECT_ACTIONS, Route, is_stock
-from .serializers import protect_parent_rows, report_fields, restrict_serializer, restricted_backend
+from ..errors import CallFailed, is_outside_schema
+from .backend import _is_superuser, _subject_of, permit_of, verdict
+from .endpoints import Endpoint, Target
+from .entity_types import type_of
+from .foreign_keys import KeyRules, pin_key
+from .parents import Parent, ParentRules
+from .responses import HiddenRow, responding_to_outages
+from .serializers import restrict_forms
+from .views import is_stock, object_getter, wrap
 
 log = logging.getLogger("ringward_client")
 
-_REMEDY = "Check the row in the handler, map the action in ringward_permissions, or mark it @checks_itself or @public"
-_is_write = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE|REPLACE)\b", re.IGNORECASE).match
-_is_plain_read = re.compile(r"\s*SELECT\b(?!.*(\bFOR\b|lock\w*\())", re.IGNORECASE | re.DOTALL).match
+_loading: ContextVar[GuardedView | None] = ContextVar("ringward_loading", default=None)  # set during get_object()
 
 
-class AuthorizationUnavailable(APIException):  # type: ignore[misc]  # the framework has no types
-    """The response to an outage."""
+class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has no types
+    """Checks the row of a request, or filters its list, before the handler runs.
 
-    status_code = 503
-    default_detail = OUTAGE
-    default_code = "authorization_unavailable"
+    1. A standard action on a row needs ``view``, ``change`` or ``delete`` on it. The view's ``ringward_permissions``
+       maps these names, or the names of actions, to other permissions. A row that the user may not view gets 404.
+    2. A list has only the rows that the user may view.
+    3. ``create`` needs a signed-in user. ``Related.requires`` holds whenever a row is saved.
+    4. Any other handler gets 403, unless it is marked ``@checks_itself`` or ``@public``.
+    5. What a handler's own code does, and which fields are writable, is up to the application.
+    """
+
+    is_ringward_permission = is_ringward_guard = True
+
+    def has_permission(self, request: Any, view: Any) -> bool:
+        """Raise to refuse: in ``RingwardGuard | Other``, returning False would run the handler unguarded."""
+        if not request.user or not _subject_of(request.user):
+            view.permission_denied(request)
+        endpoint = _guarded(request, view).endpoint(request.method)
+        if not request.user.is_authenticated and endpoint.target not in (Target.ROW, Target.LIST, Target.METADATA):
+            view.permission_denied(request)
+        if endpoint.target is Target.UNKNOWN:
+            _refuse(endpoint.refusal())
+        return True
+
+    def has_object_permission(self, request: Any, view: Any, obj: Any) -> bool:
+        """Return whether the user has the request's permission. Raises Http404 if the user may not view the row."""
+        with responding_to_outages():
+            return _guarded(request, view).permits(request, obj)
 
 
-@contextmanager
-def responding_to_outages() -> Iterator[None]:
-    """Turn ``Unavailable`` into a response."""
-    try:
-        yield
-    except Unavailable as error:
-        log.warning("authorization is unavailable: %s", error)
-        raise AuthorizationUnavailable from error
+class GuardedView:
+    """Wraps the methods of a view for one request."""
 
+    def __init__(self, request: Any, view: Any) -> None:
+        self.user = request.user
+        self.endpoint: Callable[[str], Endpoint] = cache(lambda method: Endpoint(view, method))
+        self._view, self._own = view, self.endpoint(request.method)
+        self._parent: Parent | None = getattr(view, "ringward_parent", None)
+        self._url_id: Any = None
+        self._allowed: set[tuple[str, Any, Any]] = set()
+        self._condition = cache(self._new_condition)
+        self._rules = KeyRules(self.user)
+        if self._parent and self._own.mark != "public":
+            self._rules = ParentRules(self.user, self._parent.key, self._own.named("create", "acreate", "change"))
 
-def unfiltered_list(view: Any) -> Exception:
-    """Return the error for a list without ``RingwardFilter`` and without a check."""
-    return exceptions.ImproperlyConfigured(  # type: ignore[no-any-return]  # Django has no types
-        f"{type(view).__name__} would list all rows; add RingwardFilter to filter_backends,"
-        " or mark the view @checks_itself or @public"
-    )
+    def install(self) -> None:
+        """Wrap the handler, and restrict the view's serializers and forms."""
+        view, own = self._view, self._own
+        wrap(view, own.method, self._handle_async if _is_async(view, own.method) else self._handle)
+        restrict_forms(view, self._rules, to_change=own.named("update", "change"), is_public=own.mark == "public")
 
-
-class Guard:
-    """Wraps a view's handler and ``get_queryset()``, and listens to the request's checks and queries."""
-
-    def __init__(self, route: Route) -> None:
-        self.route, self.view, self.checks = route, route.view, RequestChecks(route)
-        self.loader = ObjectLoader(self.checks, self._commit_if_covered)
-        self._filter = QuerysetFilter(self.checks, self._deny)
-        self._is_trusted = bool(route.exemption) or _is_superuser(route.user)
-        self._is_running = self._is_denied = self._filters = False
-        self._refusal: Exception | None = None  # of get_object(), if the handler runs all the same
-        self._refused_row: NamedRow | None = None
-        self._queries: list[Any] = []  # of get_queryset()
-        self._blocks: list[Any] = []  # the open transactions
-        self._exits = ExitStack()
-        self._exits.callback(listen(self))
-        wrap(self.view, "get_serializer", self._get_serializer)
-        wrap(self.view, "finalize_response", self._finalize_response)
-        if route.method != "options" and route.method.upper() in self.view.allowed_methods:
-            is_async = iscoroutinefunction(getattr(self.view, route.method))
-            wrap(self.view, route.method, self._handle_async if is_async else self._handle)
-            wrap(self.view, "get_queryset", self._get_queryset)
-            is_for_one = route.action == "create" or (route.names_object and route.action)  # else pk may be a parent
-            self._filters = not self._is_trusted and (route.is_strict or not is_for_one)
-            if route.is_list and route.has_filter:
-                self.checks.arguments.clear()
-
-    def on_verdict(self, tenant: str, subject: object, permission: str, entity: str, *, is_allowed: bool) -> None:
-        """See Listener."""
-        if tenant == client()._scope.tenant:
-            self.checks.asked.add(entity)
-            if is_allowed and subject == self.checks.subject:
-                self.checks.allowed[entity].add(permission)
-                self._commit_if_covered()
-            elif (subject, permission) == (self.checks.subject, self.route.permission):
-                self.checks.denied.add(entity)
-
-    def on_query(self, query: Any, using: str | None) -> None:
-        """Record a query that is about to run."""
-        if not self._is_trusted and (self._is_running or self.loader.permits is not None):
-            with muted():
-                self.checks.record_query(query, using)
-                if self.loader.permits is not None:
-                    self.loader.permits += permits_of(query)
-                elif hasattr(query, "ringward_unfiltered") and not self.checks.selects_by_url(query):
-                    _warn_once(self.route.name, "takes unchecked rows from get_queryset(), without filter_queryset()")
-
-    def _commit_if_covered(self) -> None:
-        """End the guard's transactions, except those that have a block of the handler inside."""
-        if self._blocks and not asyncio._get_running_loop():
-            blocks = [each for each in self._blocks if connections[each.using].atomic_blocks[-1:] == [each]]
-            if blocks and not any(connections[each.using].needs_rollback for each in blocks) and self._is_covered():
-                self._end(blocks, commits=True)
+    def permits(self, request: Any, row: Any) -> bool:
+        """See ``has_object_permission``."""
+        endpoint, model, key = self.endpoint(request.method), row.__class__, getattr(row, "pk", None)
+        pin_key(row)
+        if self._parent and isinstance(row, self._parent.key.model):
+            model, key = self._parent.key.related_model, getattr(row, self._parent.key.attname)
+        if endpoint.mark == "public" or self._allows(endpoint.permission, model, key):
+            return True
+        if endpoint.permission == endpoint.named("view") or not self._allows(endpoint.named("view"), model, key):
+            raise HiddenRow(row.__class__)
+        return False
 
     def _handle(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
-        with responding_to_outages(), saving_as(self.route.user, self.route.name):
-            try:
-                self._before()
-                outcome = handler(*args, **kwargs)
-            except BaseException as error:
-                outcome = error
-            return self._after(outcome)
+        with responding_to_outages(), self._rules.enforced():
+            self._decide()
+            return handler(*args, **kwargs)
 
     async def _handle_async(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
-        with responding_to_outages(), saving_as(self.route.user, self.route.name):
-            try:
-                await sync_to_async(self._before)()
-                outcome = await handler(*args, **kwargs)
-            except BaseException as error:
-                outcome = error
-            return await sync_to_async(self._after)(outcome)
+        with responding_to_outages(), self._rules.enforced():
+            await sync_to_async(self._decide)()
+            return await handler(*args, **kwargs)
 
-    def _before(self) -> None:
-        route = self.route
-        if route.exemption:
+    def _decide(self) -> None:
+        """Raise unless the handler may run."""
+        view, own = self._view, self._own
+        self._wrap_queryset()
+        for name in ("get_object", "aget_object"):
+            if not own.mark or is_stock(getattr(view, name, None)):
+                wrap(view, name, self._get_object_async if _is_async(view, name) else self._get_object)
+        if self._parent and self._parent.url_kwarg:
+            self._check_url(self._parent)
+        if own.target is Target.LIST:
+            view.get_queryset()  # asks Ringward now, and outside the event loop
+        elif own.target is Target.ROW:
+            self._check_row(getattr(view, object_getter(view, own.method)))
+
+    def _check_row(self, get: Any) -> None:
+        """The handler loads the row again, since it may want to lock it first."""
+        load = async_to_sync(get) if iscoroutinefunction(get) else get
+        try:
+            load()
+        except transaction.TransactionManagementError:  # select_for_update() counts on the handler's transaction
+            model = getattr(getattr(self._view, "queryset", None), "model", None)
+            with transaction.atomic(model and router.db_for_write(model)):
+                load()
+
+    def _check_url(self, parent: Parent) -> None:
+        own, model = self._own, parent.key.related_model
+        self._url_id = parent.id_in_url(self._view)
+        if self._url_id is None:
+            raise HiddenRow(model)
+        if isinstance(self._rules, ParentRules):
+            self._rules.url_id = self._url_id
+        if own.mark or self._allows(own.permission, model, self._url_id):
             return
-        if self._filters:
-            self._filter.filter_attribute()
-        has_row = route.names_object or (route.is_strict and route.action in OBJECT_ACTIONS)
-        if has_row and not self.loader.has_loaded and (getter := route.object_getter()):
-            self._load(getter)
-        if route.is_strict and not (self._is_trusted or self.loader.has_loaded):
-            is_filtered = route.has_queryset() and not has_row and (route.has_filter or not route.is_list)
-            if route.is_mapped if route.action == "create" else not is_filtered:
-                self._deny("with RINGWARD_STRICT, it needs a row or a queryset that can be checked before it runs")
-        if (route.names_object or not route.is_safe) and not self._is_covered():
-            self._begin()
-        for connection in connections.all():
-            connection.execute_wrappers.append(self._execute)
-            self._exits.callback(connection.execute_wrappers.remove, self._execute)
-        self._is_running = True
+        if not self._allows(own.named("view"), model, self._url_id):
+            raise HiddenRow(model)
+        if own.target is not Target.ROW:  # on a row, another permission class may still allow
+            raise PermissionDenied
 
-    def _load(self, getter: str) -> None:
-        """If the row is refused, go on only where the handler may have a lookup or a permission of its own."""
-        route, checks = self.route, self.checks
+    def _get_object(self, get: Any, /, *args: Any, **kwargs: Any) -> Any:
+        with self._loading_row() as is_outermost:
+            row = get(*args, **kwargs)
+            if is_outermost and not is_stock(get):
+                self._view.check_object_permissions(self._view.request, row)
+        return row
+
+    async def _get_object_async(self, get: Any, /, *args: Any, **kwargs: Any) -> Any:
+        with self._loading_row() as is_outermost:
+            row = await get(*args, **kwargs)
+            if is_outermost and not is_stock(get):
+                await sync_to_async(self._view.check_object_permissions)(self._view.request, row)
+        return row
+
+    @contextmanager
+    def _loading_row(self) -> Iterator[bool]:
+        """Turn the filter off: one check costs less, and tells 403 from 404."""
+        token = _loading.set(self)
         try:
-            self.loader.preload(getter)
-        except AttributeError as error:  # a handler may set an attribute for get_queryset(); else it fails again
-            if route.is_stock or error.obj is not self.view:
-                raise
-        except (*ABSENT, *DENIED) as refusal:
-            if route.is_stock:
-                raise
-            with muted():
-                row = self.loader.refused or self._stored_row()
-                if row and checks.is_in_schema(row):
-                    is_viewer = route.is_custom and checks.may_view(row)
-                    goes_on = isinstance(refusal, ABSENT) if checks.may_act(row) else is_viewer
-                else:
-                    goes_on = isinstance(refusal, ABSENT) and (route.is_safe or is_stock(getattr(self.view, getter)))
-            may_name_parent = route.is_safe and not route.action and isinstance(refusal, ABSENT)
-            if route.is_strict or not (goes_on or may_name_parent):
-                if route.is_custom and row:
-                    _warn_once(route.name, "was denied before it ran, by a check of its row")
-                raise
-            self._refusal, checks.is_refused = refusal, True
-            checks.rows.clear()
-            if row and not may_name_parent and checks.is_in_schema(row):
-                self._refused_row = checks.add(row)
-                checks.allowed.clear()  # those checks were made for all actions of the view
+            yield token.old_value is not self
         finally:
-            self._queries.clear()
+            _loading.reset(token)
 
-    def _stored_row(self) -> NamedRow | None:
-        """Return the URL's row, also if the view's queryset or its filters hide it."""
-        with suppress(TypeError, ValueError, *ABSENT, exceptions.FieldError, exceptions.ValidationError):
-            if self.route.has_queryset() and isinstance(rows := self._filter.unfiltered(), QuerySet | Manager):
-                name = getattr(self.view, "lookup_field", "pk")
-                if name in ("pk", *(each.name for each in rows.model._meta.fields if each.unique)):
-                    rows = QuerySet(rows.model, using=rows._db)
-                for key in rows.filter(**{name: self.route.lookup}).values_list("pk", flat=True)[:1]:
-                    return NamedRow(rows.model, key, rows._db, is_main=True)
-        return next((each for each in self.checks.rows.values() if each.is_main and each.lineage), None)
+    def _wrap_queryset(self) -> None:
+        """Restrict ``get_queryset()`` and the attribute ``queryset``. The former starts from the original attribute."""
+        attributes, original = vars(self._view), getattr(self._view, "queryset", None)
+        restricted = SimpleLazyObject(lambda: self._restricted(original))
 
-    def _execute(self, execute: Callable[..., Any], statement: Any, *args: Any) -> Any:
-        """Stop a write that could not be undone, or that a later check for another purpose would seem to cover."""
-        text = str(statement)
-        if self.loader.kept and not _is_plain_read(text):
-            self.loader.kept = None
-        if _is_write(text) and self in listeners() and not self._is_trusted:
-            self._commit_if_covered()
-            with muted():
-                for row in self._foreign_rows():
-                    is_changed = row is self._refused_row or (row.is_written and self.checks.is_in_schema(row))
-                    if not self._blocks or (is_changed and not self.checks.may_act(row)):
-                        self._deny(f"it writes before a check has allowed {self.route.permission!r} on {row.entity}")
-        result = execute(statement, *args)
-        if text.startswith("RELEASE SAVEPOINT"):  # a block of the handler has ended, and counts on its commit
-            self._commit_if_covered()
-        return result
+        def get_queryset(get: Any, /, *args: Any, **kwargs: Any) -> Any:
+            if is_swapped := attributes.get("queryset") is restricted:
+                attributes["queryset"] = original
+            try:
+                rows = get(*args, **kwargs)
+            finally:
+                if is_swapped:
+                    attributes["queryset"] = restricted
+            return self._restricted(rows, checks=_loading.get() is not self)
 
-    def _after(self, outcome: Any) -> Any:
-        """Return the handler's response or raise its exception, unless the request is denied."""
-        is_covered = False
-        try:
-            is_broken = any(each.needs_rollback for each in connections.all(initialized_only=True))
-            if self._is_running and not isinstance(outcome, BaseException):
-                is_covered = self._verify(outcome)
-            elif self._blocks and isinstance(outcome, APIException | Http404) and not is_broken:
-                is_covered = self._is_covered()
-            elif self._blocks and isinstance(outcome, DatabaseError) and not self._refusal:
-                _warn_once(self.route.name, "has failed in the transaction that lasts until its check")
-            elif self._refusal and not isinstance(outcome, (CallFailed, APIException, *DENIED)):
-                is_about_row = isinstance(outcome, Exception if self._blocks else ABSENT)
-                outcome = self._refusal if is_about_row else outcome  # the handler counted on its row
-        finally:
-            self._is_running = False
-            self._exits.close()
-            self._end([*self._blocks], commits=is_covered)
-        if isinstance(outcome, BaseException):
-            raise outcome
-        return outcome
+        wrap(self._view, "get_queryset", get_queryset)
+        if isinstance(original, QuerySet | Manager):
+            attributes["queryset"] = restricted
 
-    def _verify(self, response: Any) -> bool:
-        """Return whether the request is covered. Raises if it is not, unless the response is a harmless error."""
-        route, status, data = self.route, getattr(response, "status_code", 200), getattr(response, "data", None)
-        for each in data.values() if isinstance(data, dict) else [data]:
-            if isinstance(each, QuerySet):  # it runs when the response is rendered
-                self.on_query(each.query, each._db)
-        if self._queries and not self.checks.allowed:
-            self.on_query(self._queries[-1], None)
-        if self._is_covered():
-            if route.is_custom and self._filter.has_run and not route.names_object:
-                _warn_once(route.name, f"gets only the rows with {route.permission!r} from its queryset")
-            elif status < 400 and not (self._is_trusted or route.action == "create" or self._has_check()):
-                _warn_once(route.name, "has served a request that no check allowed; RINGWARD_STRICT denies these")
-            elif getattr(response, "streaming", False) and not self._is_trusted and self.checks.unexplained():
-                _warn_once(route.name, "streams its response, so the rows that it reads by its URL are not verified")
-            return True
-        with muted():
-            if status in (401, 403, 404) or (status >= 400 and not any(self._foreign_rows())):
-                return False
-        if route.is_list and not (route.has_filter or self.checks.asked):
-            raise unfiltered_list(self.view)
-        return self._deny("no check has allowed its user and row")
-
-    def _is_covered(self) -> bool:
-        route, checks = self.route, self.checks
-        if self._is_trusted or self._is_denied:
-            return self._is_trusted
-        with muted():
-            if any(self._foreign_rows()):
-                return False
-            if route.names_object and self.loader.has_loaded:
-                return True
-            if route.names_object or (route.is_list and not route.has_filter):
-                is_asked = route.names_object or bool(checks.allowed)
-                return is_asked and checks.covers_lookup() and all(map(checks.selects_by_url, self._queries))
-        if route.action == "create":
-            return not route.is_mapped or any(checks.is_allowed(each) for each in checks.allowed if ":" in each)
-        return self._has_check() or not (route.is_strict or (route.is_mapped and route.action != "list"))
-
-    def _has_check(self) -> bool:
-        is_for_row = self.route.names_object or self.loader.has_loaded
-        return is_for_row or self._filter.has_run or any(map(self.checks.is_allowed, self.checks.allowed))
-
-    def _foreign_rows(self) -> Iterator[NamedRow]:
-        """Earlier releases left a handler alone that has no ``pk`` and asks nothing, such as one to join a team."""
-        route, checks = self.route, self.checks
-        if self._refused_row and not checks.covers(self._refused_row):
-            yield self._refused_row
-        if checks.rows and (route.names_object or route.is_mapped or route.is_list or checks.asked_about_url()):
-            yield from checks.foreign_rows()
-
-    def _begin(self) -> None:
-        for alias in sorted({DEFAULT_DB_ALIAS, *(router.db_for_write(each.table) for each in declarations().values())}):
-            if connections[alias].vendor != "unknown":  # an empty default
-                block = transaction.atomic(alias)
-                block._from_testcase = True  # the only kind of block that atomic(durable=True) may be nested in
-                block.__enter__()
-                self._blocks.append(block)
-
-    def _end(self, blocks: list[Any], *, commits: bool) -> None:
-        self._blocks = [each for each in self._blocks if each not in blocks]
-        with muted(), ExitStack() as stack:
-            for block in blocks:
-                stack.push(block)
-                if not commits:
-                    transaction.set_rollback(True, block.using)
-
-    def _deny(self, reason: str) -> NoReturn:
-        self._is_denied = True  # also if the handler catches the exception
-        log.warning("%s is denied: %s. %s", self.route.name, reason, _REMEDY)
-        raise self._refusal or PermissionDenied
-
-    def _get_queryset(self, _get: Any, /, *args: Any, **kwargs: Any) -> Any:
-        if self._refused_row:  # checks that all actions share don't let this one choose its permission
-            with muted():
-                rows = self._filter.unfiltered(*args, **kwargs)
-            if isinstance(rows, QuerySet):
-                rows.query.ringward_permit = None
+    def _restricted(self, rows: Any, *, checks: bool = True) -> Any:
+        """Return the rows under the URL's parent on which the user has the request's permission."""
+        checks = checks and self._own.mark != "public"
+        if isinstance(rows, QuerySet | Manager):
+            rows, condition = rows.all(), self._condition(rows.model) if checks else Q()
+            if self._parent and self._parent.url_kwarg and issubclass(rows.model, self._parent.key.model):
+                condition &= Q((f"{self._parent.key.name}__in", [self._url_id]))
+            try:
+                return rows.filter(condition) if condition else rows
+            except (TypeError, NotSupportedError):  # a slice or a union
+                pass
+        elif not checks:
             return rows
-        rows = self._filter.unfiltered(*args, **kwargs)
-        if self._filters and self.loader.permits is None and isinstance(rows := self._filter.filtered(rows), QuerySet):
-            self._queries.append(rows.query)
-        elif self._is_running and isinstance(rows, QuerySet) and has_own_permissions(rows.model):
-            rows = rows.all()
-            rows.query.ringward_unfiltered = True
-        return rows
+        return _refuse(
+            f"{self._own.name} responds with 403, because RingwardGuard cannot filter a slice, a union or a list."
+            " Return a queryset from get_queryset(), or select the rows with permitted() and mark the view @public"
+        )
 
-    def _finalize_response(self, finalize: Any, /, *args: Any, **kwargs: Any) -> Any:
-        """From here on, the filter backends only serve to render the browsable API's form."""
-        response = finalize(*args, **kwargs)
-        if (
-            hasattr(getattr(response, "accepted_renderer", None), "get_filter_form")
-            and self.route.exemption != "public"
-        ):
-            with suppress(AttributeError):  # the view has no backends, or computes them
-                self.view.filter_backends = [*map(restricted_backend, self.view.filter_backends)]
-        return response
+    def _new_condition(self, model: Any) -> Any:
+        parent, permission = self._parent, self._own.permission
+        if _is_superuser(self.user):
+            return Q()
+        if parent and issubclass(model, parent.key.model):
+            if parent.url_kwarg:
+                return Q() if self._allows(permission, parent.key.related_model, self._url_id) else Q(pk__in=())
+            parents = QuerySet(parent.key.related_model).filter(self._permitted(parent.key.related_model))
+            return Q((f"{parent.key.name}__in", parents.values("pk")))
+        return self._permitted(model)
 
-    def _get_serializer(self, get_serializer: Any, /, *args: Any, **kwargs: Any) -> Any:
-        serializer = get_serializer(*args, **kwargs)
-        if self.view.request.method not in SAFE_METHODS:  # the browsable API builds a form under the form's method
-            restrict_serializer(serializer, self.route.user)
-        if not self._is_trusted:
-            protect_parent_rows(serializer, self.route)
-            report_fields(serializer, self.route)
-        return serializer
+    def _permitted(self, model: Any) -> Any:
+        try:
+            return Q(permit_of(self.user, self._own.permission, model).condition)
+        except CallFailed as error:
+            if is_outside_schema(error):
+                _refuse(self._outside_schema(self._own.permission, model))
+            raise
+
+    def _allows(self, permission: str, model: Any, key: Any) -> bool:
+        if (permission, model, key) in self._allowed:
+            return True
+        is_allowed = verdict(self.user, permission, model, key)
+        if is_allowed:
+            self._allowed.add((permission, model, key))
+        elif is_allowed is None:
+            _log_once(self._outside_schema(permission, model))
+        return bool(is_allowed)
+
+    def _outside_schema(self, permission: str, model: Any) -> str:
+        return (
+            f"{type(self._view).__name__} denies requests, because the schema has no permission {permission!r} on the"
+            f" type {type_of(model)!r}. Add it, map another in ringward_permissions, or set ringward_parent"
+        )
+
+
+def _guarded(request: Any, view: Any) -> GuardedView:
+    if "_ringward_view" not in vars(view):
+        view._ringward_view = GuardedView(request, view)
+        view._ringward_view.install()
+    guarded: GuardedView = view._ringward_view
+    return guarded if guarded.user is request.user else GuardedView(request, view)
+
+
+def _is_async(view: Any, name: str) -> bool:
+    return iscoroutinefunction(getattr(view, name, None))
+
+
+def _refuse(reason: str) -> NoReturn:
+    _log_once(reason)
+    raise PermissionDenied
 
 
 @cache
-def _warn_once(handler: str, text: str) -> None:
-    log.warning("%s %s. If that is not intended: %s", handler, text, _REMEDY)
-
-
-@wraps(_get_compiler := Query.get_compiler)
-def _observed(query: Any, using: str | None = None, connection: Any = None, *args: Any, **kwargs: Any) -> Any:
-    """Django has no signal for a query, and its execute wrappers get only the SQL."""
-    for each in listeners():
-        if isinstance(each, Guard) and query.model:
-            each.on_query(query, using or getattr(connection, "alias", None))
-    return _get_compiler(query, using, connection, *args, **kwargs)
-
-
-Query.get_compiler = _observed
+def _log_once(text: str) -> None:
+    log.warning("%s", text)

@@ -1,14 +1,11 @@
-"""Restricts Django's queries lazily, and reads from a query which rows it selects and through which permissions."""
+"""Restricts a queryset to permitted rows, and reads from a query through which permissions it selects them."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from django.core.exceptions import FullResultSet
-from django.db.models import BooleanField, Func, Q, QuerySet, Value
-from django.db.models.expressions import Col
-from django.db.models.lookups import Exact, IExact, In
+from django.db.models import QuerySet
 
 
 class Permit(NamedTuple):
@@ -22,42 +19,6 @@ class Permit(NamedTuple):
     def keys(self, using: str | None = None) -> Any:
         """Return a queryset of the rows' primary keys."""
         return QuerySet(self.model, using=using).filter(self.condition).order_by().values_list("pk", flat=True)
-
-
-class LazyFilter(Func):  # type: ignore[misc]  # Django has no types
-    """A condition that asks Ringward only if its query runs.
-
-    permit: returns None for all rows. yields_to: whether a ``permitted()`` on the same queryset replaces this filter.
-    """
-
-    def __init__(self, permit: Callable[[], Permit | None], yields_to: Callable[[Permit], bool]) -> None:
-        super().__init__("pk", output_field=BooleanField())
-        self.permit, self.yields_to = permit, yields_to
-
-    def as_sql(self, compiler: Any, connection: Any, **_: object) -> tuple[str, list[object]]:
-        """MySQL needs the derived table to update the same table."""
-        if not (permit := self.permit()):
-            raise FullResultSet
-        key, parameters = compiler.compile(self.source_expressions[0])
-        keys, more = permit.keys().query.get_compiler(connection=connection).as_sql()
-        return f"{key} IN (SELECT * FROM ({keys}) permitted)", [*parameters, *more]  # noqa: S608
-
-    def __copy__(self) -> LazyFilter:
-        other = object.__new__(LazyFilter)
-        other.__dict__.update(vars(self))
-        return other
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        """A queryset in a cache outlives its request."""
-        permit = self.permit()
-        return (In, (self.source_expressions[0], permit.keys().query)) if permit else (Value, (True,))
-
-
-def add_filter(query: Any, filter_of: Callable[[Any], LazyFilter]) -> None:
-    """Restrict a query by its model's filter. Unlike ``filter()``, this takes slices and unions."""
-    for each in query.combined_queries:
-        add_filter(each, filter_of)
-    query.add_q(Q(filter_of(query.model)))
 
 
 def restricted(rows: Any, permit: Permit) -> Any:
@@ -81,12 +42,6 @@ def permits_of(query: Any) -> Iterator[Permit]:
                 yield from permits_of(inner)
 
 
-def comparisons_of(query: Any) -> Iterator[tuple[Any, list[Any]]]:
-    """Yield each field that a query tests for equality, with the values."""
-    for leaf in query.where.leaves():
-        if isinstance(leaf, Exact | IExact | In) and isinstance(leaf.lhs, Col) and leaf.rhs_is_direct_value():
-            yield leaf.lhs.target, [*leaf.rhs] if isinstance(leaf, In) else [leaf.rhs]
-
-
 def _is_lazy(node: Any) -> bool:
-    return isinstance(getattr(node, "lhs", None), LazyFilter)
+    """Whether a condition is a ``LazyFilter`` of the frozen package, which is not imported here."""
+    return hasattr(getattr(node, "lhs", None), "yields_to")

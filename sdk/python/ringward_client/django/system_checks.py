@@ -1,8 +1,8 @@
-"""System checks for admins, views and managers that allow more than a declaration suggests."""
+"""System checks for admins, views and managers that allow more, or less, than a declaration suggests."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from importlib import import_module
 from typing import Any
@@ -15,6 +15,7 @@ from django.urls import get_resolver
 
 from ..declarations import InvalidDeclaration
 from .declared import declarations, has_own_permissions, link_columns
+from .endpoints import Endpoint, Target
 from .managers import restriction_of
 from .unguarded import is_intended, message_of
 
@@ -26,7 +27,7 @@ def check_unguarded(**_: object) -> list[Any]:
     found = {}
     with suppress(InvalidDeclaration, ImproperlyConfigured):  # the other checks report them
         declarations()
-        urls = get_resolver().url_patterns if getattr(settings, "ROOT_URLCONF", None) else ()  # may register admins
+        urls = _urls()  # may register admins
         found["W004"] = {*_admins()} if apps.is_installed("django.contrib.admin") else set()
         found["W005"] = {*_views(urls)}
         found["W006"] = {*_managers()}
@@ -36,6 +37,15 @@ def check_unguarded(**_: object) -> list[Any]:
         for name, problem in sorted(findings)
         if not is_intended(name)
     ]
+
+
+def check_handlers(**_: object) -> list[Any]:
+    """Return the warning W007 for each handler that ``RingwardGuard`` refuses to run."""
+    return [checks.Warning(text, id="ringward_client.W007") for text in sorted({*_refusals(_urls())})]
+
+
+def _urls() -> Sequence[Any]:
+    return get_resolver().url_patterns if getattr(settings, "ROOT_URLCONF", None) else ()
 
 
 def _admins() -> Iterator[_Finding]:
@@ -55,17 +65,40 @@ def _admins() -> Iterator[_Finding]:
                     yield f"{name}.{inline.__name__}", f"on the site {site.name!r} does not check its rows; {remedy}"
 
 
+def _routed_views(patterns: Iterable[Any], arguments: tuple[str, ...] = ()) -> Iterator[tuple[Any, tuple[str, ...]]]:
+    """Yield the function of each REST framework view, with the names of its URL's arguments."""
+    for each in patterns:
+        given: Any = getattr(each, "default_args", None) or getattr(each, "default_kwargs", ())
+        names = (*arguments, *each.pattern.regex.groupindex, *given)
+        yield from _routed_views(getattr(each, "url_patterns", ()), names)
+        if hasattr(getattr(each, "callback", None), "cls"):
+            yield each.callback, names
+
+
+def _classes_of(function: Any) -> Sequence[Any]:
+    default = getattr(function.cls, "permission_classes", ())
+    classes = getattr(function, "initkwargs", {}).get("permission_classes", default)
+    return classes if isinstance(classes, list | tuple) else ()
+
+
+def _refusals(patterns: Iterable[Any]) -> Iterator[str]:
+    for function, arguments in _routed_views(patterns):
+        if any(_has_guard(each, "is_ringward_guard") for each in _classes_of(function)):
+            view = function.cls(**getattr(function, "view_initkwargs", function.initkwargs))
+            view.kwargs, view.action_map = dict.fromkeys(arguments, ""), getattr(function, "actions", None)
+            for method, action in (view.action_map or {}).items():
+                setattr(view, method, getattr(view, action))
+            endpoints = (Endpoint(view, method) for method in view.http_method_names)
+            yield from (each.refusal() for each in endpoints if each.target is Target.UNKNOWN)
+
+
 def _views(patterns: Iterable[Any]) -> Iterator[_Finding]:
-    for pattern in patterns:
-        yield from _views(getattr(pattern, "url_patterns", ()))
-        if view := getattr(getattr(pattern, "callback", None), "cls", None):
-            options = getattr(pattern.callback, "initkwargs", {})
-            classes = options.get("permission_classes", getattr(view, "permission_classes", ()))
-            if isinstance(classes, list | tuple) and _skips_guard(classes):
-                yield (
-                    f"{view.__name__}.permission_classes",
-                    "admits every signed-in user before RingwardPermission is asked; put RingwardPermission first in |",
-                )
+    for function, _ in _routed_views(patterns):
+        if _skips_guard(classes := _classes_of(function)):
+            is_new = any(_has_guard(each, "is_ringward_guard") for each in classes)
+            guard = "RingwardGuard" if is_new else "RingwardPermission"
+            problem = f"admits every signed-in user before {guard} is asked; put {guard} first in |"
+            yield f"{function.cls.__name__}.permission_classes", problem
 
 
 def _skips_guard(classes: Iterable[Any]) -> bool:
@@ -77,8 +110,8 @@ def _operands(permission: Any) -> list[Any]:
     return [permission.op1_class, permission.op2_class] if hasattr(permission, "op2_class") else []
 
 
-def _has_guard(permission: Any) -> bool:
-    return hasattr(permission, "is_ringward_permission") or any(map(_has_guard, _operands(permission)))
+def _has_guard(permission: Any, attribute: str = "is_ringward_permission") -> bool:
+    return hasattr(permission, attribute) or any(_has_guard(each, attribute) for each in _operands(permission))
 
 
 def _admits_all(permission: Any) -> bool:
@@ -121,3 +154,4 @@ def _hides_rows(model: Any, *, except_by: Iterable[str]) -> bool:
 
 
 checks.register(check_unguarded, checks.Tags.urls)
+checks.register(check_handlers, checks.Tags.urls)

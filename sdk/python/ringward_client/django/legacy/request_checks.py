@@ -17,14 +17,17 @@ from typing import Any
 from django.conf import settings
 from django.core.exceptions import ObjectDoesNotExist, ValidationError
 from django.db.models import QuerySet
+from django.db.models.expressions import Col
+from django.db.models.lookups import Exact, IExact, In
 from django.db.models.query import MAX_GET_RESULTS
 from django.db.models.sql import DeleteQuery, InsertQuery, Query, UpdateQuery
 
-from .backend import _subject_of, entity_of, verdict
-from .entity_types import key_owner, type_of
-from .expressions import target_of
-from .queries import Permit, comparisons_of, permits_of
-from .routes import OBJECT_ACTIONS, Route
+from ..backend import _subject_of, entity_of, verdict
+from ..entity_types import key_owner, type_of
+from ..expressions import target_of
+from ..queries import Permit, permits_of
+from ..views import OBJECT_ACTIONS
+from .routes import Route
 
 
 @dataclass
@@ -75,7 +78,7 @@ class RequestChecks:
         if isinstance(query, InsertQuery):
             self._record_insert(query, using)
         permits = [each for each in permits_of(query) if each.subject == self.subject]
-        for field, values in comparisons_of(query):
+        for field, values in _comparisons_of(query):
             target = target_of(field)
             if _is_user(target.model) and target.primary_key and values == [self.route.user.pk]:
                 self._own_models.add(key_owner(query.model))
@@ -194,7 +197,7 @@ class RequestChecks:
     def selects_by_url(self, query: Any) -> bool:
         """Whether a list is limited by ``permitted()``, by a value of the URL, or to the children of a named row."""
         ids = {*self.arguments.values(), *map(_id_of, self.rows)}
-        return any(permits_of(query)) or any(ids & {*map(str, values)} for _, values in comparisons_of(query))
+        return any(permits_of(query)) or any(ids & {*map(str, values)} for _, values in _comparisons_of(query))
 
     def foreign_rows(self) -> Iterator[NamedRow]:
         """Yield the named rows that need a check and have none. Parents of covered rows and of the user need none."""
@@ -241,6 +244,13 @@ def lineage_of(rows: Iterable[Any]) -> dict[str, Any]:
             found[entity] = row
             pending += () if _is_user(row) and len(found) > 1 else _parents_of(row)
     return found
+
+
+def _comparisons_of(query: Any) -> Iterator[tuple[Any, list[Any]]]:
+    """Yield each field that a query tests for equality, with the values."""
+    for leaf in query.where.leaves():
+        if isinstance(leaf, Exact | IExact | In) and isinstance(leaf.lhs, Col) and leaf.rhs_is_direct_value():
+            yield leaf.lhs.target, [*leaf.rhs] if isinstance(leaf, In) else [leaf.rhs]
 
 
 def _parents_of(row: Any) -> Iterator[Any]:

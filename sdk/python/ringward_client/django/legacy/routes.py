@@ -2,20 +2,12 @@
 
 from __future__ import annotations
 
-import inspect
 from typing import Any
 
 from rest_framework.permissions import SAFE_METHODS
 
-from .unguarded import is_strict
-
-OBJECT_ACTIONS = ("retrieve", "update", "partial_update", "destroy")
-
-_GENERIC_ACTIONS = {"post": "create", "put": "update", "patch": "partial_update", "delete": "destroy"}
-_ASYNC_NAMES = {each: f"a{each}" for each in ("list", "create", *OBJECT_ACTIONS)} | {
-    "partial_update": "partial_aupdate"
-}
-_SYNC_NAMES = {name: action for action, name in _ASYNC_NAMES.items()}
+from ..unguarded import is_strict
+from ..views import ASYNC_NAMES, GENERIC_ACTIONS, SYNC_NAMES, is_stock, lookup_name
 
 
 class Route:
@@ -29,13 +21,13 @@ class Route:
         self.is_safe = request.method in SAFE_METHODS
         self.replaces = self.method in ("put", "patch", "delete")
         self.is_strict = is_strict()
-        self.lookup_name = getattr(view, "lookup_url_kwarg", None) or getattr(view, "lookup_field", "pk")
+        self.lookup_name = lookup_name(view)
         self.lookup = view.kwargs.get(self.lookup_name)
         self.has_filter = any(hasattr(each, "is_ringward_filter") for each in getattr(view, "filter_backends", ()))
 
         handler, action = self._handler_and_action()
-        self.name, self.action = f"{type(view).__name__}.{handler}", _SYNC_NAMES.get(action, action)
-        names = (action, self.action, _ASYNC_NAMES.get(action, action))
+        self.name, self.action = f"{type(view).__name__}.{handler}", SYNC_NAMES.get(action, action)
+        names = (action, self.action, ASYNC_NAMES.get(action, action))
         methods = [getattr(view, each) for each in (handler, *names) if hasattr(view, each)]
         self.is_stock = all(map(is_stock, methods))
         self.exemption = next(filter(None, (getattr(each, "ringward_exemption", "") for each in (*methods, view))), "")
@@ -51,41 +43,15 @@ class Route:
         self.permission: str = next(filter(None, map(mapping.get, (*names, verb))), verb)
         self.to_view: str = mapping.get("view", "view")
         self.to_change: str = mapping.get("update", mapping.get("change", "change"))
-        self.is_custom = not self.is_mapped and self.action not in _ASYNC_NAMES  # it may choose its own permission
-
-    def has_queryset(self) -> bool:
-        """Return whether the view's ``get_queryset()`` can be called."""
-        get = getattr(self.view, "get_queryset", None)
-        return get is not None and _needs_no_arguments(get) and (not is_stock(get) or self.view.queryset is not None)
-
-    def object_getter(self) -> str:
-        """Return the name of the method that can load the row before the handler; empty if there is none."""
-        is_async = inspect.iscoroutinefunction(getattr(self.view, self.method))
-        names = ("aget_object", "get_object") if is_async else ("get_object", "aget_object")
-        getters = {name: getattr(self.view, name) for name in names if hasattr(self.view, name)}
-        for name, get in getters.items():
-            if not is_stock(get):
-                return name if _needs_no_arguments(get) else ""
-        return next(iter(getters), "") if self.lookup is not None and self.has_queryset() else ""
+        self.is_custom = not self.is_mapped and self.action not in ASYNC_NAMES  # it may choose its own permission
 
     def _handler_and_action(self) -> tuple[str, str]:
         if actions := getattr(self.view, "action_map", None):  # view.action is "metadata" while OPTIONS tries a method
             action = actions.get(self.method, "metadata")
             return action, action
         handler = "get" if self.method == "head" and not hasattr(type(self.view), "head") else self.method
-        action = _GENERIC_ACTIONS.get(handler, "")
+        action = GENERIC_ACTIONS.get(handler, "")
         if handler == "get":
             retrieves = hasattr(self.view, "retrieve") and (self.lookup is not None or not hasattr(self.view, "list"))
             action = "retrieve" if retrieves else "list"
         return handler, getattr(self.view, "action", None) or (action if hasattr(self.view, action) else "")
-
-
-def is_stock(method: Any) -> bool:
-    """Whether the framework defines a method. Its modules import the permission classes, so they can't be imported."""
-    package, _, module = getattr(method, "__module__", "").partition(".")
-    return package in ("rest_framework", "adrf") and module in ("generics", "mixins", "views")
-
-
-def _needs_no_arguments(method: Any) -> bool:
-    parameters = inspect.signature(method).parameters.values()
-    return all(each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD) or each.name == "queryset" for each in parameters)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial, wraps
+from functools import partial
 from inspect import iscoroutinefunction
 from typing import Any
 
@@ -15,21 +15,15 @@ from django.db.models import Model, QuerySet
 from django.http import Http404
 from rest_framework.exceptions import NotFound, PermissionDenied
 
-from ..errors import CallFailed, is_outside_schema
-from ..listeners import muted
-from .foreign_keys import pin_key
-from .queries import Permit
+from ...errors import CallFailed, is_outside_schema
+from ...listeners import muted
+from ..foreign_keys import pin_key
+from ..queries import Permit
+from ..views import OBJECT_ACTIONS, has_queryset, is_stock, wrap
 from .request_checks import NamedRow, RequestChecks, lineage_of
-from .routes import OBJECT_ACTIONS, is_stock
 
 ABSENT = (Http404, NotFound, exceptions.ObjectDoesNotExist)
 DENIED = (PermissionDenied, exceptions.PermissionDenied)
-
-
-def wrap(view: Any, name: str, wrapper: Callable[..., Any]) -> None:
-    """Replace a method of one view, if it has it. The wrapper gets the method as its first argument."""
-    if method := getattr(view, name, None):
-        setattr(view, name, wraps(method)(partial(wrapper, method)))
 
 
 class ObjectLoader:
@@ -106,7 +100,7 @@ class ObjectLoader:
         try:
             row.model._meta.pk.to_python(self._route.lookup)
         except exceptions.ValidationError:
-            return len(self._checks.arguments) == 1 and not (self._route.is_strict or self._route.has_queryset())
+            return len(self._checks.arguments) == 1 and not (self._route.is_strict or has_queryset(self._view))
         return False
 
     async def _get_async(self, get: Any, /, *args: Any, **kwargs: Any) -> Any:

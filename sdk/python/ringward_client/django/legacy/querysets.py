@@ -7,13 +7,51 @@ from contextlib import ExitStack
 from functools import cache, partial
 from typing import Any, NoReturn
 
-from django.db.models import Manager, Model, QuerySet
+from django.core.exceptions import FullResultSet
+from django.db.models import BooleanField, Func, Manager, Model, Q, QuerySet, Value
+from django.db.models.lookups import In
 
-from ..errors import CallFailed, is_outside_schema
-from ..listeners import muted
-from .backend import permit_of
-from .queries import LazyFilter, Permit, add_filter
+from ...errors import CallFailed, is_outside_schema
+from ...listeners import muted
+from ..backend import permit_of
+from ..queries import Permit
 from .request_checks import RequestChecks
+
+
+class LazyFilter(Func):  # type: ignore[misc]  # Django has no types
+    """A condition that asks Ringward only if its query runs.
+
+    permit: returns None for all rows. yields_to: whether a ``permitted()`` on the same queryset replaces this filter.
+    """
+
+    def __init__(self, permit: Callable[[], Permit | None], yields_to: Callable[[Permit], bool]) -> None:
+        super().__init__("pk", output_field=BooleanField())
+        self.permit, self.yields_to = permit, yields_to
+
+    def as_sql(self, compiler: Any, connection: Any, **_: object) -> tuple[str, list[object]]:
+        """MySQL needs the derived table to update the same table."""
+        if not (permit := self.permit()):
+            raise FullResultSet
+        key, parameters = compiler.compile(self.source_expressions[0])
+        keys, more = permit.keys().query.get_compiler(connection=connection).as_sql()
+        return f"{key} IN (SELECT * FROM ({keys}) permitted)", [*parameters, *more]  # noqa: S608
+
+    def __copy__(self) -> LazyFilter:
+        other = object.__new__(LazyFilter)
+        other.__dict__.update(vars(self))
+        return other
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """A queryset in a cache outlives its request."""
+        permit = self.permit()
+        return (In, (self.source_expressions[0], permit.keys().query)) if permit else (Value, (True,))
+
+
+def add_filter(query: Any, filter_of: Callable[[Any], LazyFilter]) -> None:
+    """Restrict a query by its model's filter. Unlike ``filter()``, this takes slices and unions."""
+    for each in query.combined_queries:
+        add_filter(each, filter_of)
+    query.add_q(Q(filter_of(query.model)))
 
 
 class QuerysetFilter:

@@ -1,0 +1,104 @@
+"""Reports bulk writes that violate ``Related.requires``, in the admin and under ``RingwardPermission``.
+
+Applications may rely on bulk writes being unchecked, so they go through ``report``. Django has no signals for them, so
+importing this module wraps ``QuerySet.update`` and ``QuerySet.bulk_create``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial, wraps
+from typing import Any
+
+from django.core.exceptions import PermissionDenied
+from django.db.models import ExpressionWrapper, Model, QuerySet, Value
+
+from .backend import _is_superuser
+from .foreign_keys import KeyRules, enforced_rules, stored_value
+from .unguarded import report
+from .wrappers import _database_of
+
+
+class BulkRules(KeyRules):
+    """Also reports bulk writes. place: names the view in reports."""
+
+    def __init__(self, user: Any, place: str) -> None:
+        super().__init__(user)
+        self._place = place
+
+    def report(self, key: Any, new_values: Callable[[], set[Any]], *, new_rows: Iterable[Any] = ()) -> None:
+        """Report values that the user may not set. new_rows: those that the same statement creates."""
+
+        def is_forbidden() -> bool:
+            created = [*self.created_ids(key), *(row.pk for row in new_rows if isinstance(row, key.related_model))]
+            try:
+                for value in new_values() - {*created}:
+                    self.ensure_settable(key, value=value, exempt=created)
+            except PermissionDenied:
+                return True
+            return False
+
+        if not _is_superuser(self.user):
+            needed = " and ".join(map(repr, self.permissions[key]))
+            problem = f"is set to a row on which the user lacks {needed}, which {key} requires; check that first"
+            report(f"{self._place}.{key.name}", problem, applies=is_forbidden)
+
+
+class ReportOnlyRules(BulkRules):
+    """Treats ``save()`` like a bulk write."""
+
+    def check_same_row(self, row: Any, using: str) -> None:
+        """Allow any primary key."""
+
+    def check_key(self, row: Any, key: Any, using: str) -> None:
+        """Report a key that the user may not set."""
+        self.report(key, partial(_assigned, [row], key, using=using, may_exist=True))
+
+
+def _assigned(rows: list[Any], key: Any, *, using: str, may_exist: bool) -> set[Any]:
+    """Return the values that saving these instances gives a key, except where it stays the same."""
+    values = set()
+    for row in rows:
+        row._prepare_related_fields_for_save("bulk_create", fields=[key])  # copies the id of a row saved meanwhile
+        value = getattr(row, key.attname)
+        if value not in values and not (may_exist and value in stored_value(row, key, using)):
+            values.add(value)
+    return values
+
+
+def _updated(rows: Any, key: Any, value: Any) -> set[Any]:
+    """As ``_assigned``, for ``update()``. The database evaluates the value, since it may be an expression."""
+    if not hasattr(value, "resolve_expression"):
+        value = Value(value.pk if isinstance(value, Model) else value, key.target_field)
+    rows = rows.using(_database_of(rows)).order_by().annotate(ringward_new=ExpressionWrapper(value, key.target_field))
+    rows.query.select_for_update = False
+    return {new for old, new in rows.values_list(key.attname, "ringward_new").distinct() if new != old}
+
+
+@wraps(_unchecked_update := QuerySet.update)
+def _update(rows: Any, /, **values: Any) -> Any:
+    """``bulk_update()`` and a related manager's ``add()`` and ``set()`` call this too."""
+    rules = enforced_rules.get()
+    if isinstance(rules, BulkRules) and not (rows.query.is_sliced or rows.query.combinator):  # which Django refuses
+        for name, value in values.items():
+            if value is not None and (key := rules.key(rows.model, name)):
+                rules.report(key, partial(_updated, rows, key, value))
+    return _unchecked_update(rows, **values)
+
+
+@wraps(_unchecked_bulk_create := QuerySet.bulk_create)
+def _bulk_create(rows: Any, objs: Iterable[Any], *args: Any, **options: Any) -> Any:
+    rules = enforced_rules.get()
+    if not (isinstance(rules, BulkRules) and rules.permissions):
+        return _unchecked_bulk_create(rows, objs, *args, **options)
+    objs, may_exist = [*objs], any((*args[1:3], options.get("ignore_conflicts"), options.get("update_conflicts")))
+    created = objs if rules.is_target(rows.model) and not may_exist else []
+    for key in (each for each in rules.permissions if issubclass(rows.model, each.model)):
+        values = partial(_assigned, objs, key, using=_database_of(rows), may_exist=may_exist)
+        rules.report(key, values, new_rows=created)
+    result = _unchecked_bulk_create(rows, objs, *args, **options)
+    rules.created.extend(created)  # only now is it certain that they are new
+    return result
+
+
+QuerySet.update, QuerySet.bulk_create = _update, _bulk_create

@@ -1,0 +1,137 @@
+"""Tells what ``RingwardGuard`` checks before a handler runs, from the view's attributes and its URL's arguments.
+
+The system check uses this module too, so it does not import the REST framework.
+"""
+
+from __future__ import annotations
+
+import inspect
+from enum import Enum, auto
+from typing import Any, TypeVar
+
+from .views import (
+    ASYNC_NAMES,
+    GENERIC_ACTIONS,
+    OBJECT_ACTIONS,
+    SYNC_NAMES,
+    has_queryset,
+    is_stock,
+    lookup_name,
+    module_of,
+    object_getter,
+)
+
+V = TypeVar("V")
+
+_METHODS = {"list": "get", "retrieve": "get"} | {action: method for method, action in GENERIC_ACTIONS.items()}
+_VERBS = {"get": "view", "head": "view", "options": "view", "delete": "delete"}
+
+
+class Target(Enum):
+    """What a request is for."""
+
+    ROW = auto()
+    LIST = auto()
+    NEW_ROW = auto()
+    METADATA = auto()  # OPTIONS, a router's root page, or a method that gets 405
+    MARKED = auto()
+    UNKNOWN = auto()
+
+
+class Endpoint:
+    """One HTTP method of a view.
+
+    action: as a viewset names it, or else the handler's name. mark: ``public``, ``checks_itself`` or empty.
+    permission: what the request needs on a row, as the schema names it.
+    """
+
+    def __init__(self, view: Any, method: str) -> None:
+        self.view, self.method = view, method.lower()
+        self._mapping = getattr(view, "ringward_permissions", {})
+        self._handler, self.action = self._handler_and_action()
+        self.name = f"{type(view).__name__}.{self._handler}"
+
+        names = [self.action, ASYNC_NAMES.get(self.action, self.action), self._handler]
+        marks = (getattr(each, "ringward_exemption", "") for each in (*(getattr(view, n, None) for n in names), view))
+        self.mark: str = next(filter(None, marks), "")
+
+        names += ("update", "aupdate") if self.action == "partial_update" else ()
+        self._mapped: str = next(filter(None, map(self._mapping.get, names)), "")
+        self.permission = self._mapped or self.named(_VERBS.get(_METHODS.get(self.action, self.method), "change"))
+        self.target = self._target()
+
+    def named(self, *names: str) -> str:
+        """Return the permission of the first name that is mapped, or else the last name."""
+        return next(filter(None, map(self._mapping.get, names)), names[-1])
+
+    def refusal(self) -> str:
+        """Return why a handler with the target ``UNKNOWN`` doesn't run, and what to do."""
+        remedy = "It has no row to check and no list to filter, so mark it"
+        if self.action not in _METHODS and self._target_if_mapped() is not Target.UNKNOWN:
+            remedy = f"Name its permission, as in ringward_permissions = {{{self.action!r}: …}}, or mark it"
+        return (
+            f"{self.name} responds with 403, because RingwardGuard cannot decide it before it runs. {remedy}:"
+            " with @checks_itself, every signed-in user can run it, and only get_object() and get_queryset() check;"
+            " with @public, every signed-in user can run it, and no row is checked"
+        )
+
+    def _handler_and_action(self) -> tuple[str, str]:
+        """``view.action`` is of no use: it stays "metadata" while OPTIONS tries other methods."""
+        view, method = self.view, self.method
+        if actions := getattr(view, "action_map", None):
+            handler = actions.get(method, method)
+            return handler, SYNC_NAMES.get(handler, handler)
+        handler = "get" if method == "head" and not hasattr(type(view), "head") else method
+        action = GENERIC_ACTIONS.get(handler, handler)
+        if handler == "get":
+            retrieves = hasattr(view, "retrieve") and (lookup_name(view) in view.kwargs or not hasattr(view, "list"))
+            action = "retrieve" if retrieves else "list"
+        return handler, action if hasattr(view, action) else handler
+
+    def _target(self) -> Target:
+        view, handler = self.view, getattr(self.view, self.method, None)
+        if handler is None or self.method not in view.http_method_names:
+            return Target.METADATA
+        if self.mark:
+            return Target.MARKED
+        if (self.method == "options" and is_stock(handler)) or module_of(handler) == "rest_framework.routers":
+            return Target.METADATA
+        if self.action == "create":
+            return Target.UNKNOWN if self._mapped and not getattr(view, "ringward_parent", None) else Target.NEW_ROW
+        if self.action == "list":
+            return Target.LIST if has_queryset(view) else Target.UNKNOWN
+        if self.action in OBJECT_ACTIONS:
+            return Target.ROW if object_getter(view, self.method) else Target.UNKNOWN
+        return self._target_if_mapped() if self._mapped else Target.UNKNOWN
+
+    def _target_if_mapped(self) -> Target:
+        view, detail = self.view, getattr(self.view, "detail", None)  # routers set it
+        if detail is not False and object_getter(view, self.method):
+            return Target.ROW
+        names_row = lookup_name(view) in view.kwargs if detail is None else detail
+        is_list = self.method in ("get", "head") and not names_row and has_queryset(view)
+        return Target.LIST if is_list else Target.UNKNOWN
+
+
+def checks_itself(view: V) -> V:
+    """Mark a handler, view class or function view as making its own checks, so that every signed-in user can run it.
+
+    ``get_object()`` and ``get_queryset()`` still check when the handler calls them.
+    """
+    _mark(view, "checks_itself")
+    return view
+
+
+def public(view: V) -> V:
+    """Mark a handler, view class or function view as open to all signed-in users, with all rows."""
+    _mark(view, "public")
+    return view
+
+
+def _mark(view: Any, mark: str) -> None:
+    if hasattr(view, "initkwargs"):  # the result of as_view() or api_view(), whose class may serve other URLs too
+        getattr(view, "view_initkwargs", view.initkwargs)["ringward_exemption"] = mark
+    elif inspect.isfunction(view) and is_stock(view):
+        raise TypeError(f"{view.__qualname__} is shared by all views; override it, and mark that method @{mark}")
+    else:
+        view.ringward_exemption = mark
