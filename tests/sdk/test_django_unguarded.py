@@ -222,7 +222,7 @@ def test_unchanged_relations_are_not_reported(app, ben, serve):
             assert ben.patch("/documents/1/", changed, JSON).status_code == 403
 
 
-@pytest.mark.parametrize("data", [{"role": "admin"}, {"user": 3}])
+@pytest.mark.parametrize("data", [{"role": "other"}, {"user": 3}])
 def test_a_change_of_the_users_own_link_is_reported(app, ben, site, serve, monkeypatch, assert_reported, data):
     rows = app.Membership.objects
     rows.create(team_id=1, user_id=2, role="guest")

@@ -28,6 +28,7 @@ def cases(app):
     from tests.sdk.drive.views import cases
 
     guard._warn_once.cache_clear()
+    guard._warn_unprotected.cache_clear()
     app.Folder.objects.bulk_create([app.Folder("top", 1), app.Folder("1", 3)])
     cases.Comment.objects.create(document=app.Document.objects.create())  # so that the sequences are past 1
     reset(cases)
@@ -167,7 +168,9 @@ def test_the_log_names_the_marks_for_views_that_are_unchecked_on_purpose(cases, 
         ask(cases.Set, "post", "viewer", cases.serializes_queryset, pk=None)
         ask(cases.Plain, "get", "stranger", cases.has_no_row, pk=None)
         ask(cases.Set, "post", "stranger", cases.has_no_row)
-    assert ["@public" in each for each in caplog.messages] == [True] * 3
+    hints = [each for each in caplog.messages if "is not protected" not in each]
+    assert ["@public" in each for each in hints] == [True] * 2
+    assert len(caplog.messages) == 4
 
 
 def test_a_public_view_still_needs_a_user_and_marks_no_other_view(cases, ask):

@@ -1,8 +1,8 @@
-"""Reports the verdicts of all clients to the guards of the current request."""
+"""Reports the verdicts and writes of all clients to ``RingwardPermission``, while that guards a request."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Protocol
@@ -14,6 +14,9 @@ class Listener(Protocol):
 
     def on_verdict(self, tenant: str, subject: object, permission: str, entity: str, *, is_allowed: bool) -> None:
         """Record a check. entity: only the type for a lookup."""
+
+    def before_write(self, tenant: str, types: Collection[str]) -> None:
+        """Record that relationships or attributes are about to change. types: of the entities that get new ones."""
 
 
 # Weak, since a request that another permission class denies never reaches the end of its guard.

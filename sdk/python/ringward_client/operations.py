@@ -262,6 +262,7 @@ def add(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
     written, attributes = encoding.fact_fields(facts)
     request = message("ringward.v1.AddRequest")(tenant_id=scope.tenant, relationships=written, attributes=attributes)
     call = Call("/ringward.v1.Changes/Add", request, message("ringward.v1.ApplyResponse"), scope.timeout_s, reason)
+    _announce(scope, request)
     token = SnapToken((yield from retried(call, write_policy, scope.write_budget)).snap_token)
     _ensure_complete(scope, bool(token), "a snap token")
     token.deleted = 0
@@ -304,6 +305,7 @@ def apply(
         relationships=written,
         attributes=attributes,
     )
+    _announce(scope, call.request)
     response = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
     token = SnapToken(response.snap_token)
     _ensure_complete(scope, bool(token), "a snap token")
@@ -409,6 +411,13 @@ def _reported(scope: Scope, question: Fields, result: int = _ALLOWED) -> bool:
         entity = question.get("entity_type") or ":".join(question["entity"].values())
         listener.on_verdict(scope.tenant, subject, question["permission"], entity, is_allowed=result == _ALLOWED)
     return result == _ALLOWED
+
+
+def _announce(scope: Scope, request: Any) -> None:
+    """Report a write to the request's guards before it is sent."""
+    for listener in listeners():
+        written = (*(each.tuple for each in request.relationships), *request.attributes)
+        listener.before_write(scope.tenant, {each.entity.type for each in written})
 
 
 def _ensure_complete(scope: Scope, is_complete: bool, part: str) -> None:

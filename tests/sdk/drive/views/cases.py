@@ -193,6 +193,16 @@ def lists_permitted_children(view, request, pk="top"):
     return Response(viewable(view).filter(folder=pk).values("title"))
 
 
+@case(Plain, "get pk=secret", BOTH, NOBODY)
+def lists_permitted_by_column(view, request, pk):
+    return titles(viewable(view).filter(title=pk))
+
+
+@case(Plain, "get pk=secret", NOBODY)
+def lists_all_by_column_too(view, request, pk):
+    return titles([*viewable(view).filter(title=pk), *DOCUMENTS.filter(title=pk)])
+
+
 @case(List, "get pk=1", BOTH, NOBODY, member="get_queryset")
 @case(List, "get document=1", BOTH, NOBODY, member="get_queryset")
 def children_of_checked_parent(view):

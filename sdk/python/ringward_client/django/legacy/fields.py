@@ -2,27 +2,34 @@
 
 from __future__ import annotations
 
+import logging
 from functools import partial
 from typing import Any
 
+from django.core.exceptions import PermissionDenied
 from django.db.models import Model
 from rest_framework.fields import empty
 from rest_framework.serializers import ManyRelatedField
 
+from ...listeners import muted
 from ..backend import verdict
 from ..declared import declarations, has_own_permissions, link_columns
 from ..foreign_keys import requirements
 from ..serializers import model_of, updated_rows, visit_fields
-from ..unguarded import report
-from .routes import Route
+from ..unguarded import is_intended, message_of, report
+from .own_links import escalates
+from .request_checks import RequestChecks
+
+log = logging.getLogger("ringward_client")
 
 
-def report_fields(serializer: Any, route: Route) -> None:
+def report_fields(serializer: Any, checks: RequestChecks) -> None:
     """Report nested declared models, and input that changes a relation without ``requires`` or names a hidden row."""
-    visit_fields(serializer, partial(_report_field, route=route))
+    visit_fields(serializer, partial(_report_field, checks=checks))
 
 
-def _report_field(serializer: Any, name: str, field: Any, *, route: Route) -> None:
+def _report_field(serializer: Any, name: str, field: Any, *, checks: RequestChecks) -> None:
+    route = checks.route
     place, model = f"{type(serializer).__name__}.{name}", model_of(serializer)
     nested, validate = model_of(getattr(field, "child", field)), field.run_validation
 
@@ -32,6 +39,10 @@ def _report_field(serializer: Any, name: str, field: Any, *, route: Route) -> No
         if data is not empty and _sets_relation(model, field.source):
             remedy = "make it read-only, or declare its foreign key with requires="
             report(place, f"lets the user write relationships with any row; {remedy}", applies=is_changed)
+            with muted():
+                if not is_intended(place) and escalates(serializer, field, value, checks):
+                    log.warning("%s", message_of(place, "is denied: it lets users grant themselves more"))
+                    raise PermissionDenied
         elif data is not empty and has_own_permissions(type(value)) and not has_own_permissions(model):
             report(
                 place,
@@ -45,7 +56,7 @@ def _report_field(serializer: Any, name: str, field: Any, *, route: Route) -> No
         report(place, f"nests rows of {nested._meta.label} without checking them; select them with permitted()")
     elif not field.read_only and nested is Model:
         field.run_validation = run_validation
-    report_fields(field, route)
+    report_fields(field, checks)
 
 
 def _is_changed(field: Any, value: Any, *, serializer: Any) -> bool:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, suppress
 from functools import cache, wraps
 from inspect import iscoroutinefunction
@@ -21,7 +21,7 @@ from asgiref.sync import sync_to_async
 from django.core import exceptions
 from django.db import DEFAULT_DB_ALIAS, DatabaseError, connections, router, transaction
 from django.db.models import Manager, QuerySet
-from django.db.models.sql import Query
+from django.db.models.sql import Query, UpdateQuery
 from django.http import Http404
 from rest_framework.exceptions import APIException, PermissionDenied
 
@@ -36,12 +36,14 @@ from ..serializers import restrict_forms
 from ..views import OBJECT_ACTIONS, has_queryset, is_stock, object_getter, wrap
 from .fields import report_fields
 from .objects import ABSENT, DENIED, ObjectLoader
+from .own_links import changed_columns
 from .querysets import QuerysetFilter
 from .request_checks import NamedRow, RequestChecks
 from .routes import Route
 
 log = logging.getLogger("ringward_client")
 
+_PAGE = "docs/guides/moving-to-ringward-guard.md"
 _REMEDY = "Check the row in the handler, map the action in ringward_permissions, or mark it @checks_itself or @public"
 _is_write = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE|REPLACE)\b", re.IGNORECASE).match
 _is_plain_read = re.compile(r"\s*SELECT\b(?!.*(\bFOR\b|lock\w*\())", re.IGNORECASE | re.DOTALL).match
@@ -63,9 +65,10 @@ class Guard:
         self.loader = ObjectLoader(self.checks, self._commit_if_covered)
         self._filter = QuerysetFilter(self.checks, self._deny)
         self._is_trusted = bool(route.exemption) or _is_superuser(route.user)
-        self._is_running = self._is_denied = self._filters = False
+        self._is_running = self._is_denied = self._filters = self._has_written = False
         self._refusal: Exception | None = None  # of get_object(), if the handler runs all the same
         self._refused_row: NamedRow | None = None
+        self._hidden_row: NamedRow | None = None  # has the URL's id, while the handler may mean a parent
         self._queries: list[Any] = []  # of get_queryset()
         self._blocks: list[Any] = []  # the open transactions
         self._exits = ExitStack()
@@ -93,11 +96,25 @@ class Guard:
             elif (subject, permission) == (self.checks.subject, self.route.permission):
                 self.checks.denied.add(entity)
 
+    def before_write(self, tenant: str, types: Collection[str]) -> None:
+        """See Listener."""
+        if self._is_running and not self._is_trusted and tenant == client()._scope.tenant:
+            self._has_written = True
+            if self._blocks:
+                with muted():
+                    self.checks.keep_verdicts(types)
+
     def on_query(self, query: Any, using: str | None) -> None:
         """Record a query that is about to run."""
         if not self._is_trusted and (self._is_running or self.loader.permits is not None):
             with muted():
                 self.checks.record_query(query, using)
+                if self._refusal and self._hidden_row and self._hidden_row.entity in self.checks.rows:
+                    self._is_denied = True
+                    raise self._refusal
+                for column in changed_columns(query, using, self.checks) if isinstance(query, UpdateQuery) else ():
+                    problem = f"it lets users change {column!r} of their own {query.model._meta.label} without a check"
+                    _warn_unprotected(self.route.name, problem)
                 if self.loader.permits is not None:
                     self.loader.permits += permits_of(query)
                 elif hasattr(query, "ringward_unfiltered") and not self.checks.selects_by_url(query):
@@ -141,12 +158,21 @@ class Guard:
             is_filtered = has_queryset(self.view) and not has_row and (route.has_filter or not route.is_list)
             if route.is_mapped if route.action == "create" else not is_filtered:
                 self._deny("with RINGWARD_STRICT, it needs a row or a queryset that can be checked before it runs")
+        if not (self._is_trusted or self._is_decided()):
+            _warn_unprotected(route.name, "RingwardPermission cannot decide it before it runs")
         if (route.names_object or not route.is_safe) and not self._is_covered():
             self._begin()
         for connection in connections.all():
             connection.execute_wrappers.append(self._execute)
             self._exits.callback(connection.execute_wrappers.remove, self._execute)
         self._is_running = True
+
+    def _is_decided(self) -> bool:
+        """Whether the guard has decided this request, and would decide it for other users too."""
+        route = self.route
+        if self.loader.has_loaded:
+            return route.is_strict or route.is_safe or not route.is_custom
+        return not route.is_mapped if route.action == "create" else route.action == "list" and route.has_filter
 
     def _load(self, getter: str) -> None:
         """If the row is refused, go on only where the handler may have a lookup or a permission of its own."""
@@ -166,7 +192,7 @@ class Guard:
                     goes_on = isinstance(refusal, ABSENT) if checks.may_act(row) else is_viewer
                 else:
                     goes_on = isinstance(refusal, ABSENT) and (route.is_safe or is_stock(getattr(self.view, getter)))
-            may_name_parent = route.is_safe and not route.action and isinstance(refusal, ABSENT)
+                may_name_parent = isinstance(refusal, ABSENT) and self._may_name_parent(None if goes_on else row)
             if route.is_strict or not (goes_on or may_name_parent):
                 if route.is_custom and row:
                     _warn_once(route.name, "was denied before it ran, by a check of its row")
@@ -178,6 +204,16 @@ class Guard:
                 checks.allowed.clear()  # those checks were made for all actions of the view
         finally:
             self._queries.clear()
+
+    def _may_name_parent(self, refused: NamedRow | None) -> bool:
+        """Whether a generic view's own ``get`` may mean a parent. If so, it is stopped when it selects the row."""
+        route, checks = self.route, self.checks
+        if not route.is_safe or route.action or route.is_strict:
+            return False
+        if refused and checks.is_in_schema(refused) and not checks.may_act(refused):
+            self._hidden_row = refused
+            return checks.may_name_parent(refused)
+        return True
 
     def _stored_row(self) -> NamedRow | None:
         """Return the URL's row, also if the view's queryset or its filters hide it."""
@@ -224,6 +260,13 @@ class Guard:
         finally:
             self._is_running = False
             self._exits.close()
+            if self._has_written and not is_covered and (self._is_denied or self._refusal):
+                log.warning(
+                    "%s was denied after it wrote to Ringward, and those changes stay. Map its action in"
+                    " ringward_permissions, so that it is checked before it runs; see %s",
+                    self.route.name,
+                    _PAGE,
+                )
             self._end([*self._blocks], commits=is_covered)
         if isinstance(outcome, BaseException):
             raise outcome
@@ -240,8 +283,6 @@ class Guard:
         if self._is_covered():
             if route.is_custom and self._filter.has_run and not route.names_object:
                 _warn_once(route.name, f"gets only the rows with {route.permission!r} from its queryset")
-            elif status < 400 and not (self._is_trusted or route.action == "create" or self._has_check()):
-                _warn_once(route.name, "has served a request that no check allowed; RINGWARD_STRICT denies these")
             elif getattr(response, "streaming", False) and not self._is_trusted and self.checks.unexplained():
                 _warn_once(route.name, "streams its response, so the rows that it reads by its URL are not verified")
             return True
@@ -319,13 +360,18 @@ class Guard:
     def _get_serializer(self, get_serializer: Any, /, *args: Any, **kwargs: Any) -> Any:
         serializer = get_serializer(*args, **kwargs)
         if not self._is_trusted:
-            report_fields(serializer, self.route)
+            report_fields(serializer, self.checks)
         return serializer
 
 
 @cache
 def _warn_once(handler: str, text: str) -> None:
     log.warning("%s %s. If that is not intended: %s", handler, text, _REMEDY)
+
+
+@cache
+def _warn_unprotected(handler: str, problem: str) -> None:
+    log.warning("%s is not protected: %s. Move it to RingwardGuard; see %s", handler, problem, _PAGE)
 
 
 @wraps(_get_compiler := Query.get_compiler)

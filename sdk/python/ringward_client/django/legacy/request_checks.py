@@ -8,26 +8,29 @@ comment's foreign keys lead there.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
+from django.apps import apps
 from django.conf import settings
-from django.core.exceptions import ObjectDoesNotExist, ValidationError
+from django.core.exceptions import FieldError, ImproperlyConfigured, ObjectDoesNotExist, ValidationError
 from django.db.models import QuerySet
 from django.db.models.expressions import Col
 from django.db.models.lookups import Exact, IExact, In
 from django.db.models.query import MAX_GET_RESULTS
 from django.db.models.sql import DeleteQuery, InsertQuery, Query, UpdateQuery
 
-from ..backend import _subject_of, entity_of, verdict
+from ..backend import _subject_of, entity_of, permitted, verdict
 from ..entity_types import key_owner, type_of
 from ..expressions import target_of
 from ..queries import Permit, permits_of
 from ..views import OBJECT_ACTIONS
 from .routes import Route
+
+_MAX_PATH = 3
 
 
 @dataclass
@@ -69,9 +72,11 @@ class RequestChecks:
         self.rows: dict[str, NamedRow] = {}
         self.is_refused = False
         self._verdicts: dict[object, bool | None] = {}
+        self._before_write: dict[str, bool | None] = {}
         self._selected_by: set[str] = set()
         self._lists_children = self._creates_row = False
         self._own_models: set[Any] = set()
+        self._column_filters: list[bool] = []  # for each query that compares pk with a column: whether it is permitted
 
     def record_query(self, query: Any, using: str | None) -> None:
         """Note the rows that a query selects by the URL's values, and those of them that ``permitted()`` allows."""
@@ -87,6 +92,9 @@ class RequestChecks:
             is_direct = issubclass(query.model, field.model) and (field.primary_key or not field.is_relation)
             if names and not is_direct and any(self.counts(each.permission) for each in permits):
                 self._lists_children = True
+            if "pk" in names and is_direct and not field.unique:  # such as a tag's id in a plain column
+                own = (each for each in permits if each.model is query.model)
+                self._column_filters.append(any(self.counts(each.permission) for each in own))
             for name in names if is_direct or not any(each.model is query.model for each in permits) else ():
                 model = query.model if is_direct else field.related_model or field.model
                 if (key := _selected_key(query, target, self.arguments[name], using)) is not None:
@@ -144,7 +152,37 @@ class RequestChecks:
 
     def may_act(self, row: NamedRow) -> bool | None:
         """Check the request's permission; None if the schema lacks it."""
+        if row.entity in self._before_write and not self._creates_row:
+            return self._before_write[row.entity]
         return self.verdict(self.route.permission, row.model, row.key)
+
+    def keep_verdicts(self, types: Collection[str]) -> None:
+        """Check the URL's rows now, so that what the handler writes to Ringward next doesn't admit its own request.
+
+        Until a query names the row, it may be of any declared type, or of one that is written.
+        """
+        rows = [*self.rows.values()]
+        if self.route.lookup is not None and not any(each.is_main for each in rows):
+            for model in apps.get_models():
+                with suppress(ImproperlyConfigured, ValidationError, ValueError, TypeError):
+                    if hasattr(model, "__ringward__") or type_of(model) in types:
+                        rows.append(NamedRow(model, model._meta.pk.to_python(self.route.lookup)))
+        for row in (each for each in rows if each.entity not in self._before_write):
+            with suppress(ValueError):  # no valid id
+                self._before_write[row.entity] = verdict(self.route.user, self.route.permission, row.model, row.key)
+
+    def may_name_parent(self, row: NamedRow) -> bool:
+        """Whether the URL's value is also that of a row above this one, which the user may view or has children in."""
+        route, lookup = self.route, {getattr(self.route.view, "lookup_field", "pk"): self.route.lookup}
+        for path, model in _paths_above(row.model):
+            with suppress(FieldError, ValidationError, ValueError, TypeError):
+                for key in QuerySet(model, using=row.using).filter(**lookup).values_list("pk", flat=True)[:1]:
+                    parent = NamedRow(model, key)
+                    is_hidden = parent.entity != self.subject if _is_user(model) else self.may_view(parent) is False
+                    children = QuerySet(row.model, using=row.using).filter(**{f"{path}__pk": key})
+                    if not is_hidden or permitted(route.user, route.permission, children).exists():
+                        return True
+        return False
 
     def may_view(self, row: NamedRow) -> bool | None:
         """Check ``view``; None if the schema lacks it."""
@@ -185,7 +223,7 @@ class RequestChecks:
             return True
         if lookup is not None and self.route.lookup_name not in self._selected_by:
             return any(_id_of(each) == str(lookup) for each in granted)
-        if granted or self._lists_children:
+        if granted or self._lists_children or (self.route.is_safe and {*self._column_filters} == {True}):
             return True
         main = [each for each in self.rows.values() if each.is_main]
         return bool(main) and not self.is_refused and not any(each.lineage for each in main)
@@ -258,6 +296,16 @@ def _parents_of(row: Any) -> Iterator[Any]:
         with suppress(ObjectDoesNotExist):
             if (field.many_to_one or field.one_to_one) and (parent := getattr(row, field.name)) is not None:
                 yield parent
+
+
+def _paths_above(model: Any) -> list[tuple[str, Any]]:
+    """Return the models that foreign keys and many-to-many fields lead to, with their lookups. Users end a path."""
+    paths = [("", model, frozenset[Any]())]
+    for path, each, seen in paths:
+        if not path or (not _is_user(each) and len(seen) < _MAX_PATH):
+            fields = (field for field in (*each._meta.fields, *each._meta.many_to_many) if field.is_relation)
+            paths += [(f"{path}__{key.name}", key.related_model, seen | {key}) for key in fields if key not in seen]
+    return [(path.removeprefix("__"), each) for path, each, _ in paths[1:]]
 
 
 def _types_above(model: Any) -> set[str]:
