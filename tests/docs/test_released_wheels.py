@@ -34,7 +34,7 @@ def released_programs(released, tmp_path_factory):
     pins = re.findall(r"^([\w-]+)(?:\[.*\])?(==[^\\\n]+)", (ROOT / "requirements-dev.txt").read_text(), re.MULTILINE)
     (folder / "pins.txt").write_text("\n".join(map("".join, pins)))
     [client], [server] = released.glob("ringward_client-*.whl"), released.glob("ringward-*.whl")
-    wanted = {"client": [f"{client}[fastapi]", "sqlmodel", "uvicorn"], "server": [str(server)]}
+    wanted = {"client": [f"{client}[fastapi,rest-framework]", "sqlmodel", "uvicorn"], "server": [str(server)]}
     for name, packages in wanted.items():
         run(sys.executable, "-m", "venv", "--without-pip", str(folder / name))
         pip("--python", str(folder / name), "install", "--no-compile", "-c", str(folder / "pins.txt"), *packages)

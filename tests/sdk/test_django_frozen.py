@@ -11,7 +11,7 @@ from tests.sdk.test_django_views import USERS, ask, call, cases, ringward_schema
 __all__ = ("app", "ask", "cases", "ringward_django", "ringward_schema", "views_installed")
 
 MIGRATES_ONCE = True  # see the fixture app
-PAGE = "docs/guides/moving-to-ringward-guard.md"
+PAGE = "docs/reference/moving-to-ringward-guard.md"
 
 
 def unprotected(caplog):

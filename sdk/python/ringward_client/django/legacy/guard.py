@@ -43,7 +43,7 @@ from .routes import Route
 
 log = logging.getLogger("ringward_client")
 
-_PAGE = "docs/guides/moving-to-ringward-guard.md"
+_PAGE = "docs/reference/moving-to-ringward-guard.md"
 _REMEDY = "Check the row in the handler, map the action in ringward_permissions, or mark it @checks_itself or @public"
 _is_write = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE|REPLACE)\b", re.IGNORECASE).match
 _is_plain_read = re.compile(r"\s*SELECT\b(?!.*(\bFOR\b|lock\w*\())", re.IGNORECASE | re.DOTALL).match
