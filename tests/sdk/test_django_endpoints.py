@@ -110,6 +110,7 @@ REQUESTS = {  # the outcome for the stranger, the viewer, the editor and the own
         "patch /comments/1/ title=new": EDITS,
         "delete /comments/1/": (404, 403, 204, 204),
         "post /comments/ document=1": (400, 201, 201, 201),
+        "post /comment/ document=1": (400, 400, 400, 201),
         "patch /comments/1/ document=2": (404, 403, 400, 400),
         "patch /comments/2/ document=1": (400, 404, 404, 404),
         "get /orphans/1/": (404,) * 4,

@@ -132,6 +132,7 @@ def test_a_plain_field_does_not_promote_or_move_the_users_own_link(seat, caplog,
     assert f"add {name!r} to RINGWARD_UNGUARDED" in caplog.text
     with override_settings(RINGWARD_UNGUARDED=[name]):
         assert seat(data) == 200
+    assert not unprotected(caplog)
 
 
 def test_a_user_may_step_down_and_the_application_may_validate(seat):

@@ -80,7 +80,8 @@ class GuardedView:
         self._condition = cache(self._new_condition)
         self._rules = KeyRules(self.user)
         if self._parent and self._own.mark != "public":
-            self._rules = ParentRules(self.user, self._parent.key, self._own.named("create", "acreate", "change"))
+            to_create = self._own.named("create", "acreate", "post", "change")
+            self._rules = ParentRules(self.user, self._parent.key, to_create)
 
     def install(self) -> None:
         """Wrap the handler, and restrict the view's serializers and forms."""

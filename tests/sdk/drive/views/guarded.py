@@ -228,6 +228,12 @@ class WritableComments(Comments):
     ringward_parent = Parent(Comment.document, url_kwarg="title", lookup_field="title")
 
 
+class NewComment(generics.CreateAPIView, Plain):
+    serializer_class = Comments.serializer_class
+    ringward_parent = Comments.ringward_parent
+    ringward_permissions = {"post": "manage", "change": "edit"}
+
+
 class Orphans(Comments):
     ringward_parent = None
 
@@ -282,6 +288,7 @@ urlpatterns = [
     path("summary/<pk>/mapped/", type("Mapped", (Summary,), {"ringward_permissions": {"get": "edit"}}).as_view()),
     path("folders/<pk>/", InFolder.as_view()),
     path("pages/<int:pk>/", Page.as_view()),
+    path("comment/", NewComment.as_view()),
     path("join/<pk>/", Join.as_view()),
     path("notify/<pk>/", function_view(lambda view: view)),
     path("notify/<pk>/marked/", function_view(checks_itself)),

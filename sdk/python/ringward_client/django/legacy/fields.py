@@ -40,7 +40,9 @@ def _report_field(serializer: Any, name: str, field: Any, *, checks: RequestChec
             remedy = "make it read-only, or declare its foreign key with requires="
             report(place, f"lets the user write relationships with any row; {remedy}", applies=is_changed)
             with muted():
-                if not is_intended(place) and escalates(serializer, field, value, checks):
+                if is_intended(place):
+                    checks.intended_fields.add(field.source)
+                elif escalates(serializer, field, value, checks):
                     log.warning("%s", message_of(place, "is denied: it lets users grant themselves more"))
                     raise PermissionDenied
         elif data is not empty and has_own_permissions(type(value)) and not has_own_permissions(model):

@@ -29,7 +29,9 @@ def changed_columns(query: Any, using: str | None, checks: RequestChecks) -> Ite
         return
     own = Q(*((each.value.attname, checks.route.user.pk) for each in sources), _connector=Q.OR)
     rows = QuerySet(query.model, query.chain(Query), using).filter(own)
-    for column, _, value in (each for each in query.values if each[0] in columns):
+    for column, _, value in (
+        each for each in query.values if each[0] in columns and each[0].name not in checks.intended_fields
+    ):
         if (rows if hasattr(value, "resolve_expression") else rows.exclude(**{column.name: value})).exists():
             yield column.name
 

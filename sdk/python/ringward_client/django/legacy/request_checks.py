@@ -71,6 +71,7 @@ class RequestChecks:
         self.arguments = {name: str(value) for name, value in route.view.kwargs.items() if value is not None}
         self.rows: dict[str, NamedRow] = {}
         self.is_refused = False
+        self.intended_fields: set[str] = set()  # of the request's input, by RINGWARD_UNGUARDED
         self._verdicts: dict[object, bool | None] = {}
         self._before_write: dict[str, bool | None] = {}
         self._selected_by: set[str] = set()
