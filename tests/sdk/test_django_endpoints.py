@@ -62,6 +62,7 @@ REQUESTS = {  # the outcome for the stranger, the viewer, the editor and the own
     "lists": {
         "get /documents/": (OWN, SECRET, SECRET, SECRET),
         "get /ownhandlers/": (OWN, SECRET, SECRET, SECRET),
+        "get /ownrows/": (OWN, SECRET, SECRET, SECRET),
         "get /prepared/": (OWN, SECRET, SECRET, SECRET),
         "get /folders/top/": ([], SECRET, SECRET, SECRET),
         "get /documents/editable/": (OWN, [], SECRET, SECRET),
@@ -86,6 +87,7 @@ REQUESTS = {  # the outcome for the stranger, the viewer, the editor and the own
         "get /bare/": REFUSED,
         "get /bare/1/": REFUSED,
         "get /summary/1/": REFUSED,
+        "get /summary/1/by_id/": REFUSED,
         "post /join/1/": REFUSED,
         "post /notify/1/": REFUSED,
     },
@@ -113,6 +115,8 @@ REQUESTS = {  # the outcome for the stranger, the viewer, the editor and the own
         "post /comment/ document=1": (400, 400, 400, 201),
         "patch /comments/1/ document=2": (404, 403, 400, 400),
         "patch /comments/2/ document=1": (400, 404, 404, 404),
+        "patch /withcomments/2/ comments=1": (403, 404, 404, 404),
+        "patch /withcomments/2/ comments=2": (200, 404, 404, 404),
         "get /orphans/1/": (404,) * 4,
         "post /foldercontents/ title=new": REFUSED,
         "patch /foldercontents/1/ folder=": (404, 404, 403, 403),
@@ -124,16 +128,19 @@ REQUESTS = {  # the outcome for the stranger, the viewer, the editor and the own
         "get /documents/2/comments/": (OWN, 404, 404, 404),
         "get /documents/9/comments/": (404,) * 4,
         "get /documents/nine/comments/": (404,) * 4,
+        "get /titled/1/own/comments/": (404,) * 4,
+        "get /titled/3/%00/comments/": (404,) * 4,
         "options /documents/1/comments/": VIEWS,
         "post /documents/1/comments/ title=new": (404, 201, 201, 201),
         "patch /documents/1/comments/1/ title=new": EDITS,
         "get /documents/2/comments/1/": (404,) * 4,
         "delete /documents/2/comments/1/": (404,) * 4,
-        "post /titled/own/comments/ document=2": (201, 404, 404, 404),
-        "post /titled/own/comments/ document=1": (400, 404, 404, 404),
+        "post /titled/3/own/comments/ document=2": (201, 404, 404, 404),
+        "post /titled/3/own/comments/ document=1": (400, 404, 404, 404),
     },
     "adrf": {
         "get /async/": (OWN, SECRET, SECRET, SECRET),
+        "get /async_rows/": (OWN, SECRET, SECRET, SECRET),
         "post /async/ title=new": (403, 403, 201, 201),
         "get /async/1/": VIEWS,
         "get /async/1/own/": VIEWS,
@@ -238,8 +245,8 @@ def test_a_hidden_row_looks_like_an_absent_one(api):
 def test_a_nested_url_admits_only_its_own_parent(api):
     api.client().write("document:2#editor@user:4")
     assert outcome(api, "get /documents/2/comments/", "editor") == OWN
-    assert outcome(api, "post /titled/own/comments/ document=1", "editor") == 403
-    assert outcome(api, "patch /titled/own/comments/2/ document=1", "editor") == 403
+    assert outcome(api, "post /titled/3/own/comments/ document=1", "editor") == 403
+    assert outcome(api, "patch /titled/3/own/comments/2/ document=1", "editor") == 403
     assert outcome(api, "patch /comments/2/ document=1", "editor") == 200
 
 
@@ -265,6 +272,7 @@ def test_an_outage_is_a_503_and_changes_nothing(api, outage):
     requests = (
         *("get /documents/", "get /async/", "get /comments/", "get /documents/1/comments/", "get /pages/1/"),
         *("delete /ownhandlers/1/", "post /async/1/share/", "post /folders/top/", "post /comments/ document=1"),
+        "get /comments/ format=api",
     )
     before = rows(api)
     with outage:
@@ -276,7 +284,7 @@ def test_the_browsable_api_offers_only_parents_that_take_comments(api):
     for user, offered in (("viewer", [True, False]), ("stranger", [False, True])):
         text = send("get /comments/ format=api", user).text
         assert [f"Document object ({each})" in text for each in (1, 2)] == offered
-    assert "Document object (1)" not in send("get /titled/secret/comments/ format=api", "stranger").text
+    assert "Document object (1)" not in send("get /titled/1/secret/comments/ format=api", "stranger").text
     assert [">secret</textarea>" in send("get /comments/1/ format=api", each).text for each in USERS] == [0, 0, 1, 1]
 
 
@@ -301,11 +309,20 @@ def test_the_system_check_names_exactly_the_handlers_that_are_refused(api, caplo
     subclasses = ("OwnHandlers", "OwnLookup", "Locking", "Prepared", "ForStaff", "OrAuthor", "FolderContents")
     assert {name for name in warned if not name.startswith("Strict.")} == {
         *(f"{view}.{action}" for view in ("Documents", *subclasses) for action in inherited),
-        *("Bare.list", "Bare.retrieve", "Async.unmapped", "Summary.get", "Join.post", "notify.post"),
-        *("OwnSeats.list", "Seats.list", "Orphans.create"),
+        *(
+            "Bare.list",
+            "Bare.retrieve",
+            "Async.unmapped",
+            "Summary.get",
+            "MappedSummary.get",
+            "Join.post",
+            "notify.post",
+        ),
+        *("Join.post", "notify.post", "OwnSeats.list", "Seats.list", "Orphans.create"),
     }
     assert "{'publish': …}" in warned["Documents.publish"]
-    assert "no row to check" in warned["Strict.create"]
+    assert "ringward_parent" in warned["Strict.create"]
+    assert "lookup_url_kwarg" in warned["MappedSummary.get"]
     for _ in range(2):
         send("post /join/1/", "owner")
     assert [each for each in caplog.messages if "Join" in each] == [warned["Join.post"]]
@@ -325,8 +342,41 @@ def test_an_invalid_parent_is_named(api, monkeypatch):
         with pytest.raises(ImproperlyConfigured, match="needs a foreign key"):
             api.Parent(key)
     monkeypatch.setattr(api.NestedComments, "ringward_parent", api.Parent(api.Comment.document, url_kwarg="doc"))
-    with pytest.raises(ImproperlyConfigured, match=r"url_kwarg='doc', but .* \['document'\]"):
+    with pytest.raises(ImproperlyConfigured, match=r"argument 'doc', but .* \['document'\]"):
         send("get /documents/1/comments/", "owner")
+
+
+def test_the_system_check_names_mistakes_in_a_views_attributes(api, monkeypatch):
+    from django.core.checks import run_checks
+
+    def warned():
+        return " ".join(each.msg for each in run_checks() if each.id.endswith(("W005", "W008")))
+
+    assert "ringward_" not in warned()
+    monkeypatch.setattr(api.Strict, "ringward_permissions", {"partial-update": "manage"})
+    monkeypatch.setattr(api.NestedComments, "ringward_parent", api.Parent(api.Comment.document, url_kwarg="doc"))
+    by_title = api.Parent(api.Comment.document, url_kwarg={"title": "title"})
+    monkeypatch.setattr(api.WritableComments, "ringward_parent", by_title)
+    monkeypatch.setattr(api.OwnRows, "permission_classes", [api.RingwardGuard | api.permissions.IsAuthenticated])
+    for text in ("maps 'partial-update'", "argument 'doc'", "Document.title, which is not unique", "OwnRows.perm"):
+        assert text in warned()
+
+
+def test_a_team_cannot_adopt_the_membership_of_another(api):
+    api.Membership.objects.create(pk=9, team_id=2, user_id=3, role="admin")
+    assert outcome(api, "patch /teams/2/ memberships=1", "stranger") == 403
+
+
+def test_a_form_offers_only_the_comments_of_viewable_documents(api, monkeypatch):
+    monkeypatch.setattr(api.Documents, "serializer_class", api.WithComments.serializer_class)
+    text = send("get /documents/2/ format=api", "stranger").text
+    assert [f"Comment object ({each})" in text for each in (1, 2)] == [False, True]
+
+
+def test_a_parent_outside_the_schema_takes_no_rows(api, monkeypatch, caplog):
+    monkeypatch.setattr(api.Comments, "ringward_permissions", {"create": "mistyped"})
+    assert outcome(api, "post /comments/ document=1", "owner") == 400
+    assert "mistyped" in caplog.text
 
 
 def test_importing_the_guard_patches_nothing_and_uses_no_private_names():

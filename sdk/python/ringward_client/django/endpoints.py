@@ -67,8 +67,12 @@ class Endpoint:
     def refusal(self) -> str:
         """Return why a handler with the target ``UNKNOWN`` doesn't run, and what to do."""
         remedy = "It has no row to check and no list to filter, so mark it"
-        if self.action not in _METHODS and self._target_if_mapped() is not Target.UNKNOWN:
+        if self.action == "create":
+            remedy = "A new row cannot be checked. Set ringward_parent, replace its mapping by requires=, or mark it"
+        elif self.action not in _METHODS and self._target_if_mapped() is not Target.UNKNOWN:
             remedy = f"Name its permission, as in ringward_permissions = {{{self.action!r}: …}}, or mark it"
+        elif self.view.kwargs and has_queryset(self.view) and getattr(self.view, "detail", None) is None:
+            remedy = "If an argument of its URL names its row, set lookup_url_kwarg and map it. Otherwise mark it"
         return (
             f"{self.name} responds with 403, because RingwardGuard cannot decide it before it runs. {remedy}:"
             " with @checks_itself, every signed-in user can run it, and only get_object() and get_queryset() check;"
@@ -108,7 +112,8 @@ class Endpoint:
         view, detail = self.view, getattr(self.view, "detail", None)  # routers set it
         if detail is not False and object_getter(view, self.method):
             return Target.ROW
-        names_row = lookup_name(view) in view.kwargs if detail is None else detail
+        of_parent = getattr(getattr(view, "ringward_parent", None), "lookups", {}).values()
+        names_row = bool({*view.kwargs} - {"format", "version", *of_parent}) if detail is None else detail
         is_list = self.method in ("get", "head") and not names_row and has_queryset(view)
         return Target.LIST if is_list else Target.UNKNOWN
 

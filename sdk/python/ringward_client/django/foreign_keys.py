@@ -51,6 +51,10 @@ class KeyRules:
         keys = (key for key in self.permissions if issubclass(model, key.model))
         return next((key for key in keys if name in (key.name, key.attname)), None)
 
+    def is_protected(self, key: Any) -> bool:
+        """Whether a key must not be set from its other side, where no guard checks the rows that move."""
+        return key in self.permissions
+
     def settable(self, key: Any) -> Any:
         """Return the rows to which the user may set a key."""
         rows = QuerySet(key.related_model)

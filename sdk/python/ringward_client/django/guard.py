@@ -26,9 +26,9 @@ from ..errors import CallFailed, is_outside_schema
 from .backend import _is_superuser, _subject_of, permit_of, verdict
 from .endpoints import Endpoint, Target
 from .entity_types import type_of
-from .foreign_keys import KeyRules, pin_key
+from .foreign_keys import pin_key
 from .parents import Parent, ParentRules
-from .responses import HiddenRow, responding_to_outages
+from .responses import AuthorizationUnavailable, HiddenRow, responding_to_outages
 from .serializers import restrict_forms
 from .views import is_stock, object_getter, wrap
 
@@ -54,6 +54,8 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
         """Raise to refuse: in ``RingwardGuard | Other``, returning False would run the handler unguarded."""
         if not request.user or not _subject_of(request.user):
             view.permission_denied(request)
+        if getattr(getattr(view, "response", None), "status_code", 0) == AuthorizationUnavailable.status_code:
+            raise AuthorizationUnavailable  # the browsable API then leaves out its forms, which would fail too
         endpoint = _guarded(request, view).endpoint(request.method)
         if not request.user.is_authenticated and endpoint.target not in (Target.ROW, Target.LIST, Target.METADATA):
             view.permission_denied(request)
@@ -75,13 +77,11 @@ class GuardedView:
         self.endpoint: Callable[[str], Endpoint] = cache(lambda method: Endpoint(view, method))
         self._view, self._own = view, self.endpoint(request.method)
         self._parent: Parent | None = getattr(view, "ringward_parent", None)
-        self._url_id: Any = None
         self._allowed: set[tuple[str, Any, Any]] = set()
         self._condition = cache(self._new_condition)
-        self._rules = KeyRules(self.user)
-        if self._parent and self._own.mark != "public":
-            to_create = self._own.named("create", "acreate", "post", "change")
-            self._rules = ParentRules(self.user, self._parent.key, to_create)
+        key = self._parent.key if self._parent and self._own.mark != "public" else None
+        self._rules = ParentRules(self.user, key, self._own.named("create", "acreate", "post", "change"))
+        self._last_rows: Any = None  # the result of get_queryset(), which need not be restricted again
 
     def install(self) -> None:
         """Wrap the handler, and restrict the view's serializers and forms."""
@@ -118,7 +118,7 @@ class GuardedView:
         for name in ("get_object", "aget_object"):
             if not own.mark or is_stock(getattr(view, name, None)):
                 wrap(view, name, self._get_object_async if _is_async(view, name) else self._get_object)
-        if self._parent and self._parent.url_kwarg:
+        if self._parent and self._parent.lookups:
             self._check_url(self._parent)
         if own.target is Target.LIST:
             view.get_queryset()  # asks Ringward now, and outside the event loop
@@ -137,14 +137,12 @@ class GuardedView:
 
     def _check_url(self, parent: Parent) -> None:
         own, model = self._own, parent.key.related_model
-        self._url_id = parent.id_in_url(self._view)
-        if self._url_id is None:
+        self._rules.url_id = parent.id_in_url(self._view)
+        if self._rules.url_id is None:
             raise HiddenRow(model)
-        if isinstance(self._rules, ParentRules):
-            self._rules.url_id = self._url_id
-        if own.mark or self._allows(own.permission, model, self._url_id):
+        if own.mark or self._allows(own.permission, model, self._rules.url_id):
             return
-        if not self._allows(own.named("view"), model, self._url_id):
+        if not self._allows(own.named("view"), model, self._rules.url_id):
             raise HiddenRow(model)
         if own.target is not Target.ROW:  # on a row, another permission class may still allow
             raise PermissionDenied
@@ -173,7 +171,7 @@ class GuardedView:
             _loading.reset(token)
 
     def _wrap_queryset(self) -> None:
-        """Restrict ``get_queryset()`` and the attribute ``queryset``. The former starts from the original attribute."""
+        """Restrict ``queryset``, ``filter_queryset()`` and ``get_queryset()``, which starts from the original."""
         attributes, original = vars(self._view), getattr(self._view, "queryset", None)
         restricted = SimpleLazyObject(lambda: self._restricted(original))
 
@@ -185,9 +183,20 @@ class GuardedView:
             finally:
                 if is_swapped:
                     attributes["queryset"] = restricted
-            return self._restricted(rows, checks=_loading.get() is not self)
+            if _loading.get() is self:
+                return self._restricted(rows, checks=False)
+            self._last_rows = self._restricted(rows)
+            return self._last_rows
+
+        def restrict(rows: Any) -> Any:
+            return rows if rows is self._last_rows else self._restricted(rows, checks=_loading.get() is not self)
+
+        async def afilter_queryset(apply: Any, /, queryset: Any) -> Any:
+            return await apply(await sync_to_async(restrict)(queryset))
 
         wrap(self._view, "get_queryset", get_queryset)
+        wrap(self._view, "filter_queryset", lambda apply, queryset: apply(restrict(queryset)))
+        wrap(self._view, "afilter_queryset", afilter_queryset)
         if isinstance(original, QuerySet | Manager):
             attributes["queryset"] = restricted
 
@@ -196,8 +205,8 @@ class GuardedView:
         checks = checks and self._own.mark != "public"
         if isinstance(rows, QuerySet | Manager):
             rows, condition = rows.all(), self._condition(rows.model) if checks else Q()
-            if self._parent and self._parent.url_kwarg and issubclass(rows.model, self._parent.key.model):
-                condition &= Q((f"{self._parent.key.name}__in", [self._url_id]))
+            if self._parent and self._parent.lookups and issubclass(rows.model, self._parent.key.model):
+                condition &= Q((f"{self._parent.key.name}__in", [self._rules.url_id]))
             try:
                 return rows.filter(condition) if condition else rows
             except (TypeError, NotSupportedError):  # a slice or a union
@@ -214,8 +223,8 @@ class GuardedView:
         if _is_superuser(self.user):
             return Q()
         if parent and issubclass(model, parent.key.model):
-            if parent.url_kwarg:
-                return Q() if self._allows(permission, parent.key.related_model, self._url_id) else Q(pk__in=())
+            if parent.lookups:
+                return Q() if self._allows(permission, parent.key.related_model, self._rules.url_id) else Q(pk__in=())
             parents = QuerySet(parent.key.related_model).filter(self._permitted(parent.key.related_model))
             return Q((f"{parent.key.name}__in", parents.values("pk")))
         return self._permitted(model)

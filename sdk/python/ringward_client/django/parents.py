@@ -2,46 +2,68 @@
 
 from __future__ import annotations
 
+import logging
+from collections.abc import Mapping
+from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied, ValidationError
-from django.db.models import ForeignKey
+from django.db.models import ForeignKey, QuerySet
 
+from ..errors import CallFailed, is_outside_schema
 from .backend import _is_superuser
+from .declared import link_columns
 from .foreign_keys import KeyRules, id_in, requirements
+
+log = logging.getLogger("ringward_client")
+
+parent_keys: set[Any] = set()
+"""The foreign keys of all ``Parent`` values, by which other views recognize these rows."""
 
 
 class Parent:
     """The value of a view's attribute ``ringward_parent``.
 
-    key: the foreign key to the parent, such as ``Comment.document``. url_kwarg: the argument of a nested URL that
-    names the parent. lookup_field: the parent's unique field that this argument is compared with.
+    key: the foreign key to the parent, such as ``Comment.document``. url_kwarg: the argument of a nested URL that has
+    the parent's primary key; or the arguments that identify it, by field, as in ``{"slug": "project", "org": "org"}``.
     """
 
-    def __init__(self, key: Any, *, url_kwarg: str = "", lookup_field: str = "pk") -> None:
-        self.key, self.url_kwarg, self.lookup_field = getattr(key, "field", key), url_kwarg, lookup_field
+    def __init__(self, key: Any, *, url_kwarg: str | Mapping[str, str] = "") -> None:
+        self.key = getattr(key, "field", key)
+        self.lookups = {"pk": url_kwarg} if url_kwarg and isinstance(url_kwarg, str) else dict(url_kwarg or {})
         if not isinstance(self.key, ForeignKey) or not self.key.target_field.primary_key:
             raise ImproperlyConfigured(
                 f"Parent needs a foreign key to a primary key, such as Comment.document, not {self.key!r}"
             )
+        parent_keys.add(self.key)
+
+    def problem(self, view: Any) -> str:
+        """Return what keeps the URL from naming a parent; empty if nothing does."""
+        if missing := sorted({*self.lookups.values()} - {*view.kwargs}):
+            return f"names the argument {missing[0]!r}, but the URL's arguments are {sorted(view.kwargs)}"
+        fields = [each for each in self.key.related_model._meta.fields if [each.name] == [*self.lookups]]
+        if fields and not fields[0].unique:
+            return f"selects by {fields[0]}, which is not unique; add the fields that make it so to url_kwarg"
+        return ""
 
     def id_in_url(self, view: Any) -> Any:
         """Return the primary key of the parent that the URL names; None if there is no such row."""
-        if self.url_kwarg not in view.kwargs:
-            raise ImproperlyConfigured(
-                f"{type(view).__name__}.ringward_parent has url_kwarg={self.url_kwarg!r},"
-                f" but the URL's arguments are {sorted(view.kwargs)}"
-            )
-        model = self.key.related_model
-        try:
-            return model._default_manager.get(**{self.lookup_field: view.kwargs[self.url_kwarg]}).pk
-        except (model.DoesNotExist, TypeError, ValueError, ValidationError):
-            return None
+        if problem := self.problem(view):
+            raise ImproperlyConfigured(f"{type(view).__name__}.ringward_parent {problem}")
+        model, values = self.key.related_model, {field: view.kwargs[name] for field, name in self.lookups.items()}
+        with suppress(model.DoesNotExist, TypeError, ValueError, ValidationError):
+            if not any("\0" in str(each) for each in values.values()):  # PostgreSQL's driver would raise
+                return model._default_manager.get(**values).pk
+        return None
 
 
 class ParentRules(KeyRules):
-    """Also requires a permission on the parent of a new or moved row. url_id: the only parent that the URL admits."""
+    """Also protects rows that follow a parent.
+
+    key: to the parent of the view's rows, or None. permission: what a new or moved row needs on that parent. url_id:
+    the only parent that the URL admits.
+    """
 
     def __init__(self, user: Any, key: Any, permission: str) -> None:
         super().__init__(user)
@@ -52,7 +74,24 @@ class ParentRules(KeyRules):
     def permissions(self) -> dict[Any, list[str]]:
         """See KeyRules."""
         found = requirements()
-        return found | {self._key: [*dict.fromkeys([*found.get(self._key, ()), self._permission])]}
+        if self._key:
+            found[self._key] = [*dict.fromkeys([*found.get(self._key, ()), self._permission])]
+        return found
+
+    def is_protected(self, key: Any) -> bool:
+        """See KeyRules. Whoever could adopt a comment or a membership would get it, or revoke it."""
+        is_link = isinstance(key, ForeignKey) and key in link_columns(key.model)
+        return super().is_protected(key) or key in parent_keys or is_link
+
+    def settable(self, key: Any) -> Any:
+        """See KeyRules."""
+        try:
+            return super().settable(key)
+        except CallFailed as error:
+            if not is_outside_schema(error):
+                raise
+            log.warning("no row can be given to %s: %s", key, error)
+            return QuerySet(key.related_model).none()
 
     def ensure_settable(self, key: Any, *, value: Any, exempt: list[Any]) -> None:
         """See KeyRules. A row without a parent would pass no check, so that is refused too."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from copy import copy
-from functools import cache, partial
+from functools import cache, partial, reduce
+from operator import or_
 from typing import Any
 
 from django.core.exceptions import PermissionDenied
@@ -20,6 +21,7 @@ from .backend import _is_superuser, allows, permitted
 from .declared import has_own_permissions
 from .entity_types import key_owner
 from .foreign_keys import KeyRules
+from .parents import parent_keys
 from .views import wrap
 
 
@@ -137,7 +139,7 @@ def _restrict_field(field: Any, *, serializer: Any, source: str, rules: KeyRules
     elif isinstance(field, RelatedField | ManyRelatedField):
         _restrict_choices(field, rows=rows or [], user=rules.user)
     reverse_key = getattr(getattr(model, source, None), "field", None)
-    if isinstance(field, ManyRelatedField) and reverse_key in rules.permissions:
+    if isinstance(field, ManyRelatedField) and rules.is_protected(reverse_key):
         _refuse_additions(field, rows or [])
 
 
@@ -178,13 +180,16 @@ def _restrict_choices(field: Any, *, rows: list[Any], user: Any) -> None:
     relation.get_choices = get_choices
 
 
-def _visible(user: Any, model: Any) -> Any:
+def _visible(user: Any, model: Any, followed: tuple[Any, ...] = ()) -> Any:
+    """Return the viewable rows; for a type without ``view``, those of viewable parents, or else all."""
     try:
         return permitted(user, "view", QuerySet(model))
     except CallFailed as error:
-        if is_outside_schema(error):
-            return QuerySet(model)
-        raise
+        if not is_outside_schema(error):
+            raise
+    keys = (key for key in parent_keys if issubclass(model, key.model) and key not in followed)
+    parents = (Q((f"{key.name}__in", _visible(user, key.related_model, (*followed, key)).values("pk"))) for key in keys)
+    return QuerySet(model).filter(reduce(or_, parents, Q()))
 
 
 def _present_ids(field: Any, rows: list[Any]) -> list[Any]:

@@ -18,6 +18,7 @@ from .declared import declarations, has_own_permissions, link_columns
 from .endpoints import Endpoint, Target
 from .managers import restriction_of
 from .unguarded import is_intended, message_of
+from .views import ASYNC_NAMES
 
 _Finding = tuple[str, str]  # the arguments of message_of
 
@@ -40,8 +41,13 @@ def check_unguarded(**_: object) -> list[Any]:
 
 
 def check_handlers(**_: object) -> list[Any]:
-    """Return the warning W007 for each handler that ``RingwardGuard`` refuses to run."""
-    return [checks.Warning(text, id="ringward_client.W007") for text in sorted({*_refusals(_urls())})]
+    """Return W007 for each handler that ``RingwardGuard`` refuses to run, and W008 for mistakes in its attributes."""
+    views = [*_guarded_views(_urls())]
+    return [
+        checks.Warning(text, id=f"ringward_client.{code}")
+        for code, find in (("W007", _refusals), ("W008", _mistakes))
+        for text in sorted({text for view in views for text in find(view)})
+    ]
 
 
 def _urls() -> Sequence[Any]:
@@ -81,15 +87,29 @@ def _classes_of(function: Any) -> Sequence[Any]:
     return classes if isinstance(classes, list | tuple) else ()
 
 
-def _refusals(patterns: Iterable[Any]) -> Iterator[str]:
+def _guarded_views(patterns: Iterable[Any]) -> Iterator[Any]:
+    """Yield an instance for each URL under ``RingwardGuard``, prepared as for a request."""
     for function, arguments in _routed_views(patterns):
         if any(_has_guard(each, "is_ringward_guard") for each in _classes_of(function)):
             view = function.cls(**getattr(function, "view_initkwargs", function.initkwargs))
             view.kwargs, view.action_map = dict.fromkeys(arguments, ""), getattr(function, "actions", None)
             for method, action in (view.action_map or {}).items():
                 setattr(view, method, getattr(view, action))
-            endpoints = (Endpoint(view, method) for method in view.http_method_names)
-            yield from (each.refusal() for each in endpoints if each.target is Target.UNKNOWN)
+            yield view
+
+
+def _refusals(view: Any) -> Iterator[str]:
+    endpoints = (Endpoint(view, method) for method in view.http_method_names)
+    return (each.refusal() for each in endpoints if each.target is Target.UNKNOWN)
+
+
+def _mistakes(view: Any) -> Iterator[str]:
+    name, parent = type(view).__name__, getattr(view, "ringward_parent", None)
+    if parent and (problem := parent.problem(view)):
+        yield f"{name}.ringward_parent {problem}"
+    for key in vars(type(view)).get("ringward_permissions", ()):  # an inherited mapping may serve other views too
+        if key not in ("view", "change", "delete", *ASYNC_NAMES) and not hasattr(type(view), key):
+            yield f"{name}.ringward_permissions maps {key!r}, which is neither view, change, delete nor an action"
 
 
 def _views(patterns: Iterable[Any]) -> Iterator[_Finding]:
@@ -99,6 +119,18 @@ def _views(patterns: Iterable[Any]) -> Iterator[_Finding]:
             guard = "RingwardGuard" if is_new else "RingwardPermission"
             problem = f"admits every signed-in user before {guard} is asked; put {guard} first in |"
             yield f"{function.cls.__name__}.permission_classes", problem
+        elif any(map(_overrules_guard, classes)) and not any(hasattr(each, "is_ringward_guard") for each in classes):
+            problem = "lets every signed-in user do anything to the rows that they may view; combine the classes with &"
+            yield f"{function.cls.__name__}.permission_classes", problem
+
+
+def _overrules_guard(permission: Any) -> bool:
+    """Whether it has the form ``RingwardGuard | Other``, and ``Other`` is known to allow every row."""
+    stock = import_module("rest_framework.permissions")
+    if not (operands := _operands(permission)) or permission.operator_class is not stock.OR:
+        return False
+    allows_rows = getattr(operands[1], "has_object_permission", None) is stock.BasePermission.has_object_permission
+    return _has_guard(operands[0], "is_ringward_guard") and allows_rows and _admits_all(operands[1])
 
 
 def _skips_guard(classes: Iterable[Any]) -> bool:

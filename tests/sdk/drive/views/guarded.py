@@ -15,7 +15,7 @@ from rest_framework.response import Response
 
 from ringward_client.django import client, permitted
 from ringward_client.django.rest_framework import Parent, RingwardGuard, checks_itself, public
-from tests.sdk.drive.models import Document, Membership
+from tests.sdk.drive.models import Document, Membership, Team
 from tests.sdk.drive.views.models import Comment
 
 MAIL = []  # effects that no rollback undoes
@@ -121,6 +121,21 @@ class OwnHandlers(Documents):
         return mails(self, request)
 
 
+class OwnRows(generics.ListAPIView, Generic):
+    def list(self, request):
+        return titles(self.filter_queryset(Document.objects.all()))
+
+
+class WithComments(generics.UpdateAPIView, Generic):
+    serializer_class = serializer_of(Document, "comments")
+
+
+class Teams(generics.UpdateAPIView, Plain):
+    queryset = Team.objects.all()
+    serializer_class = serializer_of(Team, "memberships")
+    ringward_permissions = {"change": "admin"}
+
+
 class OwnLookup(Documents):
     def get_object(self):
         return get_object_or_404(Document, pk=self.kwargs["pk"])
@@ -165,13 +180,16 @@ class Bare(viewsets.ViewSet, Plain):
 
 
 class Async(async_viewsets.ModelViewSet, Generic):
-    ringward_permissions = {"change": "edit", "share": "manage"}
+    ringward_permissions = {"change": "edit", "share": "manage", "own_rows": "view"}
 
     async def perform_acreate(self, serializer):
         await Document.objects.acreate(folder_id="top")
 
     async def perform_aupdate(self, serializer):
         await Document.objects.filter(pk=serializer.instance.pk).aupdate(title="new")
+
+    async def own_rows(self, request):
+        return titles([each async for each in await self.afilter_queryset(Document.objects.all())])
 
     async def share(self, request, pk):
         return mails(self, request)
@@ -186,9 +204,13 @@ class AsyncOwnLookup(async_generics.RetrieveAPIView, Generic):
 
 
 class Summary(Generic):
-    def get(self, request, pk):
+    def get(self, request, **arguments):
         mails(self, request)
-        raise ValidationError(Document.objects.get(pk=pk).title)
+        raise ValidationError(Document.objects.get(**arguments).title)
+
+
+class MappedSummary(Summary):
+    ringward_permissions = {"get": "edit"}
 
 
 class InFolder(generics.ListCreateAPIView, Generic):
@@ -225,7 +247,7 @@ class NestedComments(Comments):
 
 
 class WritableComments(Comments):
-    ringward_parent = Parent(Comment.document, url_kwarg="title", lookup_field="title")
+    ringward_parent = Parent(Comment.document, url_kwarg={"title": "title", "owner": "owner"})
 
 
 class NewComment(generics.CreateAPIView, Plain):
@@ -279,13 +301,18 @@ for each in (
     router.register(each.__name__.lower(), each, each.__name__)
 urlpatterns = [
     path("documents/<document>/comments/", routed(NestedComments)),
-    path("titled/<title>/comments/", routed(WritableComments)),
+    path("titled/<owner>/<title>/comments/", routed(WritableComments)),
     path("async/", Async.as_view({"get": "alist", "post": "acreate"})),
     path("async/<pk>/", Async.as_view({"get": "aretrieve", "patch": "partial_aupdate", "delete": "adestroy"})),
     path("async/<pk>/share/", Async.as_view({"post": "share", "put": "unmapped"})),
     path("async/<pk>/own/", AsyncOwnLookup.as_view()),
     path("summary/<pk>/", Summary.as_view()),
-    path("summary/<pk>/mapped/", type("Mapped", (Summary,), {"ringward_permissions": {"get": "edit"}}).as_view()),
+    path("summary/<pk>/mapped/", MappedSummary.as_view()),
+    path("summary/<id>/by_id/", MappedSummary.as_view()),
+    path("ownrows/", OwnRows.as_view()),
+    path("async_rows/", Async.as_view({"get": "own_rows"})),
+    path("withcomments/<pk>/", WithComments.as_view()),
+    path("teams/<pk>/", Teams.as_view()),
     path("folders/<pk>/", InFolder.as_view()),
     path("pages/<int:pk>/", Page.as_view()),
     path("comment/", NewComment.as_view()),
