@@ -104,11 +104,30 @@ func TestCallsReachEachAddressOfAList(t *testing.T) {
 		serve(t, listener, func(_ any, stream grpc.ServerStream) error { reached.Or(1 << i); return stream.SendMsg(allowed) })
 		addresses = append(addresses, listener.Addr().String())
 	}
-	client := connect(t, "ipv4:"+strings.Join(addresses, ","))
-	for calls := 0; reached.Load() != 0b11 && calls < 100_000; calls++ {
-		wantError(t, client.Require(t.Context(), ann, view), nil, "")
+	for _, form := range []string{"ipv4:%s,%s", "ipv4:%s, %s", " ipv4: %s ,\n\t%s\n", "ipv4:///,%s,,%s,"} {
+		reached.Store(0)
+		client := connect(t, fmt.Sprintf(form, addresses[0], addresses[1]))
+		for calls := 0; reached.Load() != 0b11 && calls < 100_000; calls++ {
+			wantError(t, client.Require(t.Context(), ann, view), nil, "")
+		}
+		want(t, reached.Load(), 0b11)
 	}
-	want(t, reached.Load(), 0b11)
+}
+
+// New does not connect, so these names are never resolved.
+func TestMalformedAddressListsAreRefused(t *testing.T) {
+	for _, address := range []string{
+		"ipv4:", "ipv4: , ", "ipv4:a:1,b", "ipv4:a:1,b:", "ipv4:a:1,b:0", "ipv4:a:1,b:65536", "ipv4:a:1,b: 2", "ipv4:a:1,b :2",
+		"ipv4:a:1 b:2", "ipv4:a:1;b:2", "ipv4:a:1,ipv4:b:2", "ipv4:a:1,http://b:2", "ipv4:a:1,\u200bb:2", "ipv6:[::1]:1,::1:2",
+		"a:1,b:2", "a:1, b:2", "[::1]:1 [::1]:2", " ",
+	} {
+		if _, err := New(address); !errors.Is(err, ErrInvalidValue) {
+			t.Errorf("%q: got %v", address, err)
+		}
+	}
+	for _, address := range []string{"ipv6:[::1]:1, [::1]:2", "ipv4::1", "unix:/run/a,b.sock", "custom:///a:1,b:2", "custom:a:1,b:2"} {
+		connect(t, address)
+	}
 }
 
 func TestPagesOfProxiesAreErrors(t *testing.T) {

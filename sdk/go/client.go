@@ -11,13 +11,15 @@
 package ringward
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
 	"math"
+	"net"
+	"regexp"
 	"strings"
 	"time"
+	"unicode"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
@@ -99,12 +101,16 @@ func WithDialOptions(options ...grpc.DialOption) Option {
 }
 
 // New returns a client that connects on first use. It spreads calls over all addresses of "host:port", or over a fixed
-// list such as "ipv4:10.0.0.1:3478,10.0.0.2:3478".
+// list such as "ipv4:10.0.0.1:3478,10.0.0.2:3478". Blanks around an address are ignored.
 func New(address string, options ...Option) (*Client, error) {
+	address = strings.TrimSpace(address)
 	if address == "" || strings.HasPrefix(address, "http://") || strings.HasPrefix(address, "https://") {
 		return nil, fmt.Errorf("%w: expected the gRPC address as host:port, got %q", ErrInvalidValue, address)
 	}
-	target, defaults := dialTarget(address)
+	target, defaults, err := dialTarget(address)
+	if err != nil {
+		return nil, err
+	}
 	c := &Client{
 		&connection{address: address, dialOptions: defaults},
 		settings{tenant: "t1", timeout: 5 * time.Second, depth: 100},
@@ -135,8 +141,10 @@ func (c *Client) Using(changes ...Setting) *Client {
 // Close ends all calls and closes the connections, also for clients from [Client.Using].
 func (c *Client) Close() error { return c.conn.Close() }
 
+var isListWithoutScheme = regexp.MustCompile(`^([\w.-]+|\[[^]]+\]):\d+[\s,;]+\S+:\d+`).MatchString
+
 // dialTarget returns gRPC's target for an address, and the default options.
-func dialTarget(address string) (string, []grpc.DialOption) {
+func dialTarget(address string) (string, []grpc.DialOption, error) {
 	reconnect := backoff.DefaultConfig
 	reconnect.BaseDelay, reconnect.MaxDelay = 100*time.Millisecond, 2*time.Second
 	options := []grpc.DialOption{
@@ -152,20 +160,40 @@ func dialTarget(address string) (string, []grpc.DialOption) {
 			PermitWithoutStream: true,
 		}),
 	}
+	if isListWithoutScheme(address) {
+		return "", nil, fmt.Errorf("%w: write several addresses as ipv4:host:port,host:port, got %q", ErrInvalidValue, address)
+	}
 	scheme, list, _ := strings.Cut(address, ":")
 	if scheme != "ipv4" && scheme != "ipv6" {
-		return address, options
+		return address, options, nil
 	}
 	// Unlike gRPC's C core, grpc-go has no resolver for these schemes.
-	var state resolver.State
-	var authority string
-	for each := range strings.SplitSeq(strings.TrimLeft(list, "/"), ",") {
-		state.Addresses = append(state.Addresses, resolver.Address{Addr: each})
-		authority = cmp.Or(authority, each)
+	addresses, err := parseAddresses(strings.TrimLeft(list, "/"))
+	if err != nil {
+		return "", nil, err
 	}
 	fixed := manual.NewBuilderWithScheme(scheme)
-	fixed.InitialState(state)
-	return scheme + ":///" + authority, append(options, grpc.WithResolvers(fixed))
+	fixed.InitialState(resolver.State{Addresses: addresses})
+	return scheme + ":///" + addresses[0].Addr, append(options, grpc.WithResolvers(fixed)), nil
+}
+
+// parseAddresses refuses an entry that cannot be dialed. gRPC would skip it in silence while another one answers.
+func parseAddresses(list string) (addresses []resolver.Address, err error) {
+	isForeign := func(r rune) bool { return r > unicode.MaxASCII || unicode.IsSpace(r) || strings.ContainsRune(`/;@"'`, r) }
+	for each := range strings.SplitSeq(list, ",") {
+		if each = strings.TrimSpace(each); each == "" {
+			continue
+		}
+		_, service, _ := net.SplitHostPort(each)
+		if port, _ := net.LookupPort("tcp", service); port == 0 || strings.ContainsFunc(each, isForeign) {
+			return nil, fmt.Errorf("%w: expected host:port between the commas of an address list, got %q", ErrInvalidValue, each)
+		}
+		addresses = append(addresses, resolver.Address{Addr: each})
+	}
+	if len(addresses) == 0 {
+		return nil, fmt.Errorf("%w: the address list %q is empty", ErrInvalidValue, list)
+	}
+	return addresses, nil
 }
 
 // validateToken never quotes the token in its error.
