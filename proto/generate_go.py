@@ -21,23 +21,32 @@ from google.protobuf.compiler.plugin_pb2 import CodeGeneratorRequest, CodeGenera
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto
 
 from ringward.proto.base.v1 import base_pb2, service_pb2
-from ringward.proto.ringward.v1 import backup_pb2, changes_pb2, feed_pb2, insight_pb2, lookup_pb2, relationships_pb2
+from ringward.proto.ringward.v1 import (
+    backup_pb2,
+    changes_pb2,
+    checks_pb2,
+    feed_pb2,
+    insight_pb2,
+    lookup_pb2,
+    relationships_pb2,
+)
 
 MODULE = Path(__file__).resolve().parents[1] / "sdk" / "go"
 TARGET = MODULE / "internal" / "wire" / "wire.pb.go"
 
-_PACKAGE = "ringward.goclient"
+_PACKAGE = "ringward.goclient"  # deploy/release replaces its last word
 _METHODS: list[tuple[Any, str, tuple[str, ...]]] = [
-    (service_pb2, "Permission", ("Check", "BulkCheck", "LookupEntity")),
+    (service_pb2, "Permission", ("Check", "BulkCheck", "LookupEntity", "Expand", "SubjectPermission")),
     (service_pb2, "Schema", ("Write",)),
     (service_pb2, "Data", ("Write", "ReadAttributes")),
     (service_pb2, "Tenancy", ("Create", "Delete", "List")),
     (backup_pb2, "Backup", ("ListSchemas",)),
     (changes_pb2, "Changes", ("Apply", "Add")),
+    (checks_pb2, "Checks", ("Decide",)),
     (feed_pb2, "Feed", ("Watch",)),
     (insight_pb2, "Insight", ("Explain",)),
     (lookup_pb2, "Lookup", ("Subjects", "Filter")),
-    (relationships_pb2, "Relationships", ("Read",)),
+    (relationships_pb2, "Relationships", ("Read", "Count")),
 ]
 _UNUSED_FIELDS = {"arguments", "scope"}
 _ONLY_FIELDS = {
@@ -62,15 +71,17 @@ def _source() -> bytes:
     imports = [FileDescriptorProto.FromString(each.DESCRIPTOR.serialized_pb) for each in modules]
     file = FileDescriptorProto(name="ringward/goclient/wire.proto", package=_PACKAGE, syntax="proto3")
     file.dependency.extend(each.name for each in imports)
-    file.options.go_package = "ringward/internal/wire"
     for kind in _needed_types():
         if hasattr(kind, "fields"):
             file.message_type.append(_reduced(kind))
         else:
             kind.CopyToProto(file.enum_type.add())
-    request = CodeGeneratorRequest(file_to_generate=[file.name], proto_file=[*imports, file]).SerializeToString()
+    # As the option go_package, the import path would be in the embedded descriptor, and wrong in a published module.
+    path = f"M{file.name}=ringward/internal/wire"
+    request = CodeGeneratorRequest(file_to_generate=[file.name], parameter=path, proto_file=[*imports, file])
     command = ["go", "run", "google.golang.org/protobuf/cmd/protoc-gen-go"]
-    plugin = subprocess.run(command, cwd=MODULE, input=request, stdout=subprocess.PIPE, check=True)  # noqa: S603
+    encoded = request.SerializeToString()
+    plugin = subprocess.run(command, cwd=MODULE, input=encoded, stdout=subprocess.PIPE, check=True)  # noqa: S603
     response = CodeGeneratorResponse.FromString(plugin.stdout)
     if response.error:
         sys.exit(f"protoc-gen-go failed: {response.error}")
@@ -113,7 +124,12 @@ def _reduced(kind: Any) -> DescriptorProto:
             field.type_name = f".{_PACKAGE}.{field.type_name.partition('.v1.')[2]}"
     for oneof in whole.oneof_decl:
         oneof.ClearField("options")
-    return DescriptorProto(name=kind.name, field=fields, oneof_decl=whole.oneof_decl, enum_type=whole.enum_type)
+    reduced = DescriptorProto(name=kind.name, field=fields, oneof_decl=whole.oneof_decl, enum_type=whole.enum_type)
+    maps = (field.message_type for field in kind.fields if _is_used(kind.name, field.name))
+    for entry in (each for each in maps if each and each.GetOptions().map_entry):
+        reduced.nested_type.append(_reduced(entry))
+        reduced.nested_type[-1].options.map_entry = True
+    return reduced
 
 
 if __name__ == "__main__":

@@ -151,8 +151,13 @@ func TestMalformedResponsesAreErrors(t *testing.T) {
 	from := func(reply any) *fake { return newFake(t, replies(reply)) }
 	empty, questions := from(&wire.Entity{}), []Question{{ann, view}, {ann, view}}
 	bulk := func(results ...*wire.PermissionCheckResponse) error {
-		return errorOf(from(&wire.PermissionBulkCheckResponse{Results: results}).CheckMany(ctx, questions))
+		f := newFake(t, replies(noMethod, &wire.PermissionBulkCheckResponse{Results: results}))
+		return errorOf(f.CheckMany(ctx, questions))
 	}
+	decide := func(results ...*wire.ItemResult) error {
+		return errorOf(from(&wire.DecideResponse{Results: results}).CheckMany(ctx, questions))
+	}
+	noVerdict := from(&wire.PermissionSubjectPermissionResponse{Results: map[string]wire.CheckResult{"view": 7}})
 	filter := func(operator wire.Condition_Operator) error {
 		all := &wire.Condition{Operator: wire.Condition_OPERATOR_ALL, Operands: []*wire.Condition{{Operator: operator}}}
 		return errorOf(from(&wire.FilterResponse{Condition: all}).LookupFilter(ctx, ann, documents))
@@ -171,6 +176,11 @@ func TestMalformedResponsesAreErrors(t *testing.T) {
 		"watch has no snap token":  errorOf(Collect(empty.Watch(ctx, "s0"))),
 		"1 results for 2":          bulk(allowed),
 		"verdict 9":                bulk(allowed, &wire.PermissionCheckResponse{Can: 9}),
+		"0 results for 2":          decide(),
+		"verdict CHECK_RESULT_UNS": decide(&wire.ItemResult{Can: allowed.Can}, &wire.ItemResult{}),
+		"verdict 7":                errorOf(noVerdict.Permissions(ctx, ann, plan)),
+		"count has no snap token":  errorOf(empty.Count(ctx, Match{})),
+		"in an expansion":          errorOf(empty.Expand(ctx, view)),
 		"operator 9":               filter(9),
 		"NOT with 0":               filter(wire.Condition_OPERATOR_NOT),
 		"repeats the page":         errorOf(Collect(samePage.LookupEntities(ctx, ann, documents))),

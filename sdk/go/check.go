@@ -5,11 +5,20 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 
 	"ringward/internal/wire"
 )
 
-const bulkItems = 100 // the contract's limit
+// The limits of the contract.
+const (
+	bulkItems        = 100
+	longestStaleness = 999_999_999 * time.Second
+)
 
 // Question is one check of [Client.CheckMany].
 type Question struct {
@@ -25,7 +34,7 @@ type Explanation struct {
 	Evidence []Fact // what decided
 }
 
-// QueryOption modifies a check or a lookup.
+// QueryOption modifies a check or a lookup. Reads of stored data take only [SnapToken] and [MaxStaleness].
 type QueryOption func(*query)
 
 // ContextData adds values that rules read as context.data: JSON values, and as strings those that implement
@@ -45,14 +54,21 @@ func SchemaVersion(version string) QueryOption {
 	return func(q *query) { q.metadata.SchemaVersion = version }
 }
 
+// MaxStaleness accepts an answer that misses the changes of that last period, in whole milliseconds. With 0 it accepts
+// no stale answer, whatever the node's default is. A negative bound is refused.
+func MaxStaleness(bound time.Duration) QueryOption {
+	return func(q *query) {
+		if bound < 0 {
+			q.refuseValue("the staleness bound %v is negative", bound)
+		}
+		q.maxStaleness = strconv.FormatFloat(float64(min(bound, longestStaleness).Milliseconds())/1000, 'f', -1, 64)
+	}
+}
+
 // Check reports whether the subject has a permission or relation. It returns an error if that cannot be decided.
 func (c *Client) Check(ctx context.Context, subject Subject, target Target, options ...QueryOption) (bool, error) {
 	q := newQuery(c, options)
-	item := q.question(subject, target)
-	if q.err != nil {
-		return false, q.err
-	}
-	return c.check(ctx, q, item)
+	return c.check(ctx, q, q.question(subject, target))
 }
 
 // Require returns nil if [Client.Check] allows, and an error that matches [ErrDenied] if it denies.
@@ -76,25 +92,71 @@ func (c *Client) CheckMany(ctx context.Context, questions []Question, options ..
 		return nil, q.err
 	}
 	verdicts := make([]bool, 0, len(items))
+	hasDecide := true
 	for batch := range slices.Chunk(items, bulkItems) {
 		request := &wire.PermissionBulkCheckRequest{TenantId: c.tenant, Metadata: q.metadata, Context: q.wireContext, Items: batch}
-		response, err := read[wire.PermissionBulkCheckResponse](ctx, c, "/base.v1.Permission/BulkCheck", request)
+		var results []*wire.ItemResult
+		var err error
+		if hasDecide {
+			var response *wire.DecideResponse
+			response, err = ask[wire.DecideResponse](ctx, c, q, "/ringward.v1.Checks/Decide", request)
+			results, hasDecide = response.Results, failureIn(err).Code != codes.Unimplemented
+		}
+		if !hasDecide {
+			results, err = c.bulkCheck(ctx, q, request)
+		}
 		if err != nil {
 			return nil, err
 		}
-		if len(response.Results) != len(batch) {
-			return nil, invalidResponse("%d results for %d checks", len(response.Results), len(batch))
+		if len(results) != len(batch) {
+			return nil, invalidResponse("%d results for %d checks", len(results), len(batch))
 		}
-		for i, result := range response.Results {
+		for i, result := range results {
 			allowed, err := decodeVerdict(result.Can)
-			// BulkCheck reports an item's error as a denial with a count of 1. Check tells the two apart.
-			if err == nil && !allowed && result.Metadata.GetCheckCount() == 1 {
+			if result.Error != nil { // Check retries what may pass, and has the details of the error
 				allowed, err = c.check(ctx, q, batch[i])
 			}
 			if err != nil {
 				return nil, err
 			}
 			verdicts = append(verdicts, allowed)
+		}
+	}
+	return verdicts, nil
+}
+
+// bulkCheck stands in for Decide on nodes up to 0.4.0. They report an item's error as a denial with a count of 1, so
+// each such denial counts as an error here.
+func (c *Client) bulkCheck(ctx context.Context, q *query, request *wire.PermissionBulkCheckRequest) ([]*wire.ItemResult, error) {
+	response, err := ask[wire.PermissionBulkCheckResponse](ctx, c, q, "/base.v1.Permission/BulkCheck", request)
+	results := make([]*wire.ItemResult, len(response.Results))
+	for i, result := range response.Results {
+		results[i] = &wire.ItemResult{Can: result.Can}
+		if result.Can == wire.CheckResult_CHECK_RESULT_DENIED && result.Metadata.GetCheckCount() == 1 {
+			results[i].Error = &wire.ItemError{}
+		}
+	}
+	return results, err
+}
+
+// Permissions returns each permission of the entity's type, without its relations, and whether the subject has it.
+// It returns an error if one cannot be decided.
+func (c *Client) Permissions(ctx context.Context, subject Subject, entity Entity, options ...QueryOption) (map[string]bool, error) {
+	q := newQuery(c, options)
+	request := &wire.PermissionSubjectPermissionRequest{
+		TenantId: c.tenant, Context: q.wireContext, Entity: q.entity(entity), Subject: q.subject(subject),
+		Metadata: &wire.PermissionSubjectPermissionRequestMetadata{
+			SchemaVersion: q.metadata.SchemaVersion, SnapToken: q.metadata.SnapToken, Depth: c.depth, OnlyPermission: true,
+		},
+	}
+	response, err := ask[wire.PermissionSubjectPermissionResponse](ctx, c, q, "/base.v1.Permission/SubjectPermission", request)
+	if err != nil {
+		return nil, err
+	}
+	verdicts := map[string]bool{}
+	for name, result := range response.Results {
+		if verdicts[name], err = decodeVerdict(result); err != nil {
+			return nil, err
 		}
 	}
 	return verdicts, nil
@@ -125,10 +187,7 @@ func Filter[Item any, T Target](
 func (c *Client) Explain(ctx context.Context, subject Subject, target Target, options ...QueryOption) (Explanation, error) {
 	q := newQuery(c, options)
 	item := q.question(subject, target)
-	if q.err != nil {
-		return Explanation{}, q.err
-	}
-	response, err := read[wire.ExplainResponse](ctx, c, "/ringward.v1.Insight/Explain", &wire.ExplainRequest{
+	response, err := ask[wire.ExplainResponse](ctx, c, q, "/ringward.v1.Insight/Explain", &wire.ExplainRequest{
 		TenantId: c.tenant, Metadata: q.metadata, Context: q.wireContext,
 		Entity: item.Entity, Permission: item.Permission, Subject: item.Subject,
 	})
@@ -147,7 +206,7 @@ func (c *Client) Explain(ctx context.Context, subject Subject, target Target, op
 }
 
 func (c *Client) check(ctx context.Context, q *query, item *wire.PermissionBulkCheckRequestItem) (bool, error) {
-	response, err := read[wire.PermissionCheckResponse](ctx, c, "/base.v1.Permission/Check", &wire.PermissionCheckRequest{
+	response, err := ask[wire.PermissionCheckResponse](ctx, c, q, "/base.v1.Permission/Check", &wire.PermissionCheckRequest{
 		TenantId: c.tenant, Metadata: q.metadata, Context: q.wireContext,
 		Entity: item.Entity, Permission: item.Permission, Subject: item.Subject,
 	})
@@ -157,14 +216,15 @@ func (c *Client) check(ctx context.Context, q *query, item *wire.PermissionBulkC
 	return decodeVerdict(response.Can)
 }
 
-// query holds the options of a check or lookup, and encodes its arguments.
+// query holds the options of a check, lookup or read, and encodes its arguments.
 type query struct {
 	encoder
-	data        map[string]any
-	contextual  []Fact
-	limit       *int
-	metadata    *wire.PermissionCheckRequestMetadata
-	wireContext *wire.Context
+	data         map[string]any
+	contextual   []Fact
+	limit        *int
+	maxStaleness string // as the header has it
+	metadata     *wire.PermissionCheckRequestMetadata
+	wireContext  *wire.Context
 }
 
 func (o QueryOption) modify(q *query) { o(q) }
@@ -176,6 +236,20 @@ func newQuery[O LookupOption](c *Client, options []O) *query {
 	}
 	q.wireContext = q.context(q.data, q.contextual)
 	return q
+}
+
+// ask sends a request of a query, unless an option or argument is invalid.
+func ask[Response any](ctx context.Context, c *Client, q *query, method string, request any) (*Response, error) {
+	if q.err != nil {
+		return new(Response), q.err
+	}
+	if q.maxStaleness != "" {
+		headers, _ := metadata.FromOutgoingContext(ctx)
+		headers = headers.Copy() // it may be nil
+		headers.Set("ringward-max-staleness", q.maxStaleness)
+		ctx = metadata.NewOutgoingContext(ctx, headers)
+	}
+	return read[Response](ctx, c, method, request)
 }
 
 func (q *query) question(subject Subject, target Target) *wire.PermissionBulkCheckRequestItem {

@@ -179,7 +179,9 @@ func dialTarget(address string) (string, []grpc.DialOption, error) {
 
 // parseAddresses refuses an entry that cannot be dialed. gRPC would skip it in silence while another one answers.
 func parseAddresses(list string) (addresses []resolver.Address, err error) {
-	isForeign := func(r rune) bool { return r > unicode.MaxASCII || unicode.IsSpace(r) || strings.ContainsRune(`/;@"'`, r) }
+	isForeign := func(r rune) bool {
+		return r > unicode.MaxASCII || unicode.IsSpace(r) || strings.ContainsRune(`/;@"'`, r)
+	}
 	for each := range strings.SplitSeq(list, ",") {
 		if each = strings.TrimSpace(each); each == "" {
 			continue

@@ -2,7 +2,9 @@ package ringward
 
 import (
 	"context"
-	"iter"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"ringward/internal/wire"
 )
@@ -46,9 +48,45 @@ func (c *Client) Delete(ctx context.Context, selections ...Selection) (Result, e
 
 // Apply commits a change in one transaction. It fails with [ErrPreconditionFailed] if a precondition does not hold.
 func (c *Client) Apply(ctx context.Context, change Change) (Result, error) {
+	return c.apply(ctx, change, nil)
+}
+
+// TimedWriter commits changes until a time. See [Client.NotAfter].
+type TimedWriter struct {
+	client   *Client
+	notAfter time.Time
+}
+
+// NotAfter returns a writer whose changes are not applied unless their commit begins by this time of the node's clock.
+// Unlike the context's deadline, that also stops a request that was delayed on its way. A late change fails with
+// [context.DeadlineExceeded], and a message that names not_after. A zero time is refused.
+func (c *Client) NotAfter(limit time.Time) TimedWriter { return TimedWriter{c, limit} }
+
+// Write is as [Client.Write].
+func (w TimedWriter) Write(ctx context.Context, facts ...Fact) (Result, error) {
+	return w.Apply(ctx, Change{Write: facts})
+}
+
+// Delete is as [Client.Delete].
+func (w TimedWriter) Delete(ctx context.Context, selections ...Selection) (Result, error) {
+	return w.Apply(ctx, Change{Delete: selections})
+}
+
+// Apply is as [Client.Apply].
+func (w TimedWriter) Apply(ctx context.Context, change Change) (Result, error) {
+	return w.client.apply(ctx, change, &w.notAfter)
+}
+
+func (c *Client) apply(ctx context.Context, change Change, notAfter *time.Time) (Result, error) {
 	var e encoder
 	encoded := e.facts(change.Write)
 	request := &wire.ApplyRequest{TenantId: c.tenant, Relationships: encoded.relationships, Attributes: encoded.attributes}
+	if notAfter != nil {
+		if notAfter.IsZero() {
+			e.refuseValue("the time of NotAfter is the zero time")
+		}
+		request.NotAfter = timestamppb.New(*notAfter)
+	}
 	for _, selection := range change.MustExist {
 		kind := &wire.Precondition_MustExist{MustExist: e.filters(selection)[0]}
 		request.Preconditions = append(request.Preconditions, &wire.Precondition{Kind: kind})
@@ -69,45 +107,6 @@ func (c *Client) Apply(ctx context.Context, change Change) (Result, error) {
 		c = c.Using(WithReason(change.Reason))
 	}
 	return c.commit(ctx, "/ringward.v1.Changes/Apply", request, len(request.Deletes) > 0)
-}
-
-// Relationships yields the stored relationships that match, with their times. Those that start later come last.
-func (c *Client) Relationships(ctx context.Context, match Match) iter.Seq2[Relationship, error] {
-	return paged(func(token string, _ int) ([]Relationship, string, error) {
-		var e encoder
-		request := &wire.ReadRelationshipsRequest{
-			TenantId: c.tenant, Filter: match.tupleFilter(&e), PageSize: pageSize, ContinuousToken: token,
-		}
-		if e.err != nil {
-			return nil, "", e.err
-		}
-		page, err := read[wire.ReadRelationshipsResponse](ctx, c, "/ringward.v1.Relationships/Read", request)
-		if err != nil {
-			return nil, "", err
-		}
-		items, err := decodeAll(page.Relationships, decodeRelationship)
-		return items, page.ContinuousToken, err
-	})
-}
-
-// Attributes yields the stored attributes that match, such as those of an entity or of a type.
-func (c *Client) Attributes(ctx context.Context, match Match) iter.Seq2[Attribute, error] {
-	return paged(func(token string, _ int) ([]Attribute, string, error) {
-		var e encoder
-		request := &wire.AttributeReadRequest{
-			TenantId: c.tenant, Filter: match.attributeFilter(&e), PageSize: pageSize, ContinuousToken: token,
-			Metadata: &wire.AttributeReadRequestMetadata{},
-		}
-		if e.err != nil {
-			return nil, "", e.err
-		}
-		page, err := read[wire.AttributeReadResponse](ctx, c, "/base.v1.Data/ReadAttributes", request)
-		if err != nil {
-			return nil, "", err
-		}
-		items, err := decodeAll(page.Attributes, decodeAttribute)
-		return items, page.ContinuousToken, err
-	})
 }
 
 func (c *Client) commit(ctx context.Context, method string, request any, hasDeletes bool) (Result, error) {

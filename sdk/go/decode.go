@@ -48,15 +48,19 @@ func decodeRelationship(stored *wire.Relationship) (Relationship, error) {
 	if entity == nil || s == nil {
 		return Relationship{}, invalidResponse("incomplete relationship {%v}", stored)
 	}
-	var subject Subject = Entity{s.Type, s.Id}
-	if s.Relation != "" {
-		subject = SubjectSet{Entity{s.Type, s.Id}, s.Relation}
-	} else if s.Id == "*" {
-		subject = Everyone{s.Type}
-	}
-	r := Entity{entity.Type, entity.Id}.Relationship(stored.Tuple.Relation, subject)
+	r := Entity{entity.Type, entity.Id}.Relationship(stored.Tuple.Relation, decodeSubject(s))
 	r.StartsAt, r.EndsAt = decodeTime(stored.StartsAt), decodeTime(stored.EndsAt)
 	return r, nil
+}
+
+func decodeSubject(s *wire.Subject) Subject {
+	switch {
+	case s.Relation != "":
+		return SubjectSet{Entity{s.Type, s.Id}, s.Relation}
+	case s.Id == "*":
+		return Everyone{s.Type}
+	}
+	return Entity{s.Type, s.Id}
 }
 
 func decodeTime(timestamp *timestamppb.Timestamp) *time.Time {

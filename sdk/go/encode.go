@@ -66,6 +66,16 @@ func (e *encoder) name(name string) string {
 	return name
 }
 
+// setNames stores the list of an option. It refuses an empty list, which on the wire would select everything.
+func (e *encoder) setNames(list *[]string, option string, names []string) {
+	if len(names) == 0 || *list != nil {
+		e.fail(fmt.Errorf("%w: expected %s once, with at least one name", ErrInvalidReference, option))
+	}
+	for _, name := range names {
+		*list = append(*list, e.name(name))
+	}
+}
+
 func (e *encoder) entity(entity Entity) *wire.Entity {
 	if !isName(entity.Type) || !isID(entity.ID) {
 		e.fail(invalidEntity(entity.String()))

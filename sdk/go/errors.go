@@ -118,6 +118,9 @@ func kindOf(e *CallFailed) error {
 	case codes.FailedPrecondition:
 		return ErrPreconditionFailed
 	case codes.InvalidArgument:
+		if e.Reason == "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED" {
+			return ErrTooLarge
+		}
 		if malformedReference.MatchString(e.Message) {
 			return ErrInvalidReference
 		}
@@ -141,6 +144,12 @@ func resumeToken(err error) string {
 		return found[1]
 	}
 	return ""
+}
+
+// tooOld is the error for a node that has ignored a part of a request, as those up to 0.4.0 do with newer fields.
+func (c *connection) tooOld(feature string) error {
+	message := fmt.Sprintf("%s cannot %s; upgrade all nodes to a release after 0.4.0", c.address, feature)
+	return &CallFailed{Code: codes.Unimplemented, Message: message}
 }
 
 func invalidResponse(format string, args ...any) error {

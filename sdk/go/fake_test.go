@@ -26,6 +26,7 @@ var (
 	view      = plan.Permission("view")
 	owner     = plan.Relationship("owner", ann)
 	documents = Lookup{Type: "document", Permission: "view", ID: Text("id")}
+	noMethod  = status.Error(codes.Unimplemented, "Method not found!")
 	allowed   = &wire.PermissionCheckResponse{Can: wire.CheckResult_CHECK_RESULT_ALLOWED}
 )
 

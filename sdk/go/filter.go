@@ -43,10 +43,7 @@ func (c *Client) LookupFilter(ctx context.Context, subject Subject, lookup Looku
 		EntityType: lookup.Type, Permission: lookup.Permission, Subject: q.subject(subject),
 		Columns: slices.Sorted(maps.Keys(lookup.Columns)),
 	}
-	if q.err != nil {
-		return Condition{}, q.err
-	}
-	response, err := read[wire.FilterResponse](ctx, c, "/ringward.v1.Lookup/Filter", request)
+	response, err := ask[wire.FilterResponse](ctx, c, q, "/ringward.v1.Lookup/Filter", request)
 	if err != nil {
 		return Condition{}, err
 	}

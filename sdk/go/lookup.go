@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math"
 	"slices"
 	"strings"
 
@@ -63,6 +64,20 @@ func (s Subjects) All() iter.Seq2[string, error] {
 	})
 }
 
+// EntitiesPage is a part of the ids of a lookup.
+type EntitiesPage struct {
+	IDs    []string
+	Cursor string // for the next page; empty on the last
+}
+
+// SubjectsPage is a part of [Subjects]. With Everyone, further pages may exclude more subjects.
+type SubjectsPage struct {
+	IDs      []string
+	Everyone bool
+	Excluded []string
+	Cursor   string // for the next page; empty on the last
+}
+
 // LookupEntities yields the ids of the entities on which the subject has the permission.
 func (c *Client) LookupEntities(
 	ctx context.Context, subject Subject, lookup Lookup, options ...LookupOption,
@@ -70,26 +85,66 @@ func (c *Client) LookupEntities(
 	q := newQuery(c, options)
 	encoded := q.subject(subject)
 	return paged(func(token string, count int) ([]string, string, error) {
-		if q.err != nil {
-			return nil, "", q.err
-		}
-		request := &wire.PermissionLookupEntityRequest{
-			TenantId: c.tenant, Metadata: q.lookupMetadata(), Context: q.wireContext,
-			EntityType: lookup.Type, Permission: lookup.Permission, Subject: encoded,
-			PageSize: pageSize, ContinuousToken: token,
-		}
-		page, err := read[wire.PermissionLookupEntityResponse](ctx, c, "/base.v1.Permission/LookupEntity", request)
-		if err == nil && q.limit != nil && count+len(page.EntityIds) > *q.limit {
+		page, err := c.entitiesPage(ctx, q, encoded, lookup, pageSize, token)
+		if err == nil && q.limit != nil && count+len(page.IDs) > *q.limit {
 			err = fmt.Errorf("%w: %v has %s on more than %d entities of type %s; raise the limit, or pass candidates to Filter",
 				ErrTooMany, subject.AsSubject(), lookup.Permission, *q.limit, lookup.Type)
 		}
-		return page.EntityIds, page.ContinuousToken, err
+		return page.IDs, page.Cursor, err
 	})
+}
+
+// EntitiesPage returns up to size ids of [Client.LookupEntities]. Pass "" as the cursor of the first page, and then
+// that of the previous one with the same arguments. All pages show the state of the first.
+func (c *Client) EntitiesPage(
+	ctx context.Context, subject Subject, lookup Lookup, size int, cursor string, options ...QueryOption,
+) (EntitiesPage, error) {
+	q := newQuery(c, options)
+	return c.entitiesPage(ctx, q, q.subject(subject), lookup, q.pageSize(size), cursor)
+}
+
+func (c *Client) entitiesPage(
+	ctx context.Context, q *query, subject *wire.Subject, lookup Lookup, size uint32, cursor string,
+) (EntitiesPage, error) {
+	request := &wire.PermissionLookupEntityRequest{
+		TenantId: c.tenant, Metadata: q.lookupMetadata(), Context: q.wireContext,
+		EntityType: lookup.Type, Permission: lookup.Permission, Subject: subject, PageSize: size, ContinuousToken: cursor,
+	}
+	page, err := ask[wire.PermissionLookupEntityResponse](ctx, c, q, "/base.v1.Permission/LookupEntity", request)
+	if err != nil {
+		return EntitiesPage{}, err
+	}
+	return EntitiesPage{page.EntityIds, page.ContinuousToken}, nil
 }
 
 // LookupSubjects returns all subjects of a type that have a permission.
 func (c *Client) LookupSubjects(ctx context.Context, kind SubjectType, target Target, options ...QueryOption) (Subjects, error) {
 	q := newQuery(c, options)
+	request := c.subjectsRequest(q, kind, target)
+	for range listAttempts {
+		if found, hasChanged, err := c.listSubjects(ctx, q, request); !hasChanged {
+			return found, err
+		}
+	}
+	message := fmt.Sprintf("the subjects of %v changed during each of %d attempts to list them", target.AsPermission(), listAttempts)
+	return Subjects{}, &CallFailed{Code: codes.Aborted, Message: message, kind: ErrUnavailable}
+}
+
+// SubjectsPage returns up to size ids of [Client.LookupSubjects], with a cursor as [Client.EntitiesPage] does.
+func (c *Client) SubjectsPage(
+	ctx context.Context, kind SubjectType, target Target, size int, cursor string, options ...QueryOption,
+) (SubjectsPage, error) {
+	q := newQuery(c, options)
+	request := c.subjectsRequest(q, kind, target)
+	request.PageSize, request.ContinuousToken = q.pageSize(size), cursor
+	page, err := ask[wire.LookupSubjectsResponse](ctx, c, q, "/ringward.v1.Lookup/Subjects", request)
+	if err != nil {
+		return SubjectsPage{}, err
+	}
+	return SubjectsPage{page.SubjectIds, page.Everyone, page.ExcludedIds, page.ContinuousToken}, nil
+}
+
+func (c *Client) subjectsRequest(q *query, kind SubjectType, target Target) *wire.PermissionLookupSubjectRequest {
 	request := &wire.PermissionLookupSubjectRequest{
 		TenantId: c.tenant, Context: q.wireContext, PageSize: pageSize,
 		SubjectReference: &wire.RelationReference{Type: kind.Type, Relation: kind.Relation},
@@ -98,25 +153,16 @@ func (c *Client) LookupSubjects(ctx context.Context, kind SubjectType, target Ta
 		},
 	}
 	request.Entity, request.Permission = q.target(target)
-	if q.err != nil {
-		return Subjects{}, q.err
-	}
-	for range listAttempts {
-		if found, hasChanged, err := c.listSubjects(ctx, request); !hasChanged {
-			return found, err
-		}
-	}
-	message := fmt.Sprintf("the subjects of %v changed during each of %d attempts to list them", target.AsPermission(), listAttempts)
-	return Subjects{}, &CallFailed{Code: codes.Aborted, Message: message, kind: ErrUnavailable}
+	return request
 }
 
 // listSubjects joins all pages. If a wildcard starts or ends between two of them, the list must begin anew.
 func (c *Client) listSubjects(
-	ctx context.Context, request *wire.PermissionLookupSubjectRequest,
+	ctx context.Context, q *query, request *wire.PermissionLookupSubjectRequest,
 ) (found Subjects, hasChanged bool, err error) {
 	pages, err := Collect(paged(func(token string, _ int) ([]*wire.LookupSubjectsResponse, string, error) {
 		request.ContinuousToken = token
-		page, err := read[wire.LookupSubjectsResponse](ctx, c, "/ringward.v1.Lookup/Subjects", request)
+		page, err := ask[wire.LookupSubjectsResponse](ctx, c, q, "/ringward.v1.Lookup/Subjects", request)
 		return []*wire.LookupSubjectsResponse{page}, page.ContinuousToken, err
 	}))
 	if err != nil {
@@ -131,6 +177,13 @@ func (c *Client) listSubjects(
 		found.Excluded = append(found.Excluded, page.ExcludedIds...)
 	}
 	return found, false, nil
+}
+
+func (q *query) pageSize(size int) uint32 {
+	if size < 1 {
+		q.refuseValue("the size of a page must be at least 1, got %d", size)
+	}
+	return uint32(min(size, math.MaxInt32))
 }
 
 func (q *query) lookupMetadata() *wire.PermissionLookupEntityRequestMetadata {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"iter"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,27 +28,78 @@ type Commit struct {
 	Pending   []Relationship // stored, and starting later
 }
 
+// Event is a commit of [Client.WatchWith]. With [Heartbeats] or [Schemas], it may have no changes.
+type Event struct {
+	Commit
+	SchemaVersion string // the tenant's newest, if [Schemas] reports one
+}
+
+// WatchOption is [EntityTypes], [Relations], [Schemas] or [Heartbeats].
+type WatchOption interface{ modifyWatch(*watcher) }
+
+type watchOption func(*watcher)
+
+func (o watchOption) modifyWatch(w *watcher)     { o(w) }
+func (o RelationsOption) modifyWatch(w *watcher) { w.setNames(&w.relations, "Relations", o.names) }
+
+// EntityTypes selects the relationships and attributes of these entity types. An empty list is refused.
+func EntityTypes(names ...string) WatchOption {
+	names = slices.Clone(names)
+	return watchOption(func(w *watcher) { w.setNames(&w.entityTypes, "EntityTypes", names) })
+}
+
+// Schemas adds an event without changes for the tenant's newest schema version: at the start, and when it is another.
+func Schemas() WatchOption { return watchOption(func(w *watcher) { w.wantsSchemas = true }) }
+
+// Heartbeats adds events without changes: on connecting, and about every 30 s of silence. Save their tokens too, since
+// that of a quiet tenant's last commit expires with garbage collection.
+func Heartbeats() WatchOption { return watchOption(func(w *watcher) { w.wantsHeartbeats = true }) }
+
 // Watch yields each commit after the snap token, once and in order, until the context ends. For "", it begins when the
 // loop does.
 //
-// It reconnects after outages, and when a token of [WithTokenFunc] expires; it logs repeated failures with [slog].
-// An outage ends it only while it has no snap token to resume from.
+// It reconnects after outages, and when a token of [WithTokenFunc] expires; it logs repeated failures with [slog],
+// and the node's warnings, such as that the tenant has no schema. An outage ends it only while it has no snap token to
+// resume from.
 func (c *Client) Watch(ctx context.Context, snapToken string) iter.Seq2[Commit, error] {
 	return func(yield func(Commit, error) bool) {
-		w := watcher{client: c, snapToken: snapToken, yield: yield}
-		if err := w.run(ctx); err != nil {
-			yield(Commit{}, err)
+		for event, err := range c.WatchWith(ctx, snapToken) {
+			if !yield(event.Commit, err) {
+				return
+			}
 		}
 	}
 }
 
-// watcher is one loop over Watch. Its methods run and follow return nil when the caller leaves the loop.
+// WatchWith is [Client.Watch] with options. If it reaches a node that is too old for [EntityTypes], [Relations] or
+// [Schemas], it yields nothing from that node, and fails with [codes.Unimplemented].
+func (c *Client) WatchWith(ctx context.Context, snapToken string, options ...WatchOption) iter.Seq2[Event, error] {
+	return func(yield func(Event, error) bool) {
+		w := watcher{client: c, snapToken: snapToken, warned: map[string]bool{}, yield: yield}
+		for _, option := range options {
+			option.modifyWatch(&w)
+		}
+		if w.err != nil {
+			yield(Event{}, w.err)
+		} else if err := w.run(ctx); err != nil {
+			yield(Event{}, err)
+		}
+	}
+}
+
+// watcher is one loop over a watch. Its methods run and follow return nil when the caller leaves the loop.
 type watcher struct {
-	client    *Client
-	snapToken string
-	failures  int // since the last complete message
-	silences  int // among these; each doubles the idle timeout, since a huge commit may take longer
-	yield     func(Commit, error) bool
+	encoder
+	entityTypes, relations        []string
+	wantsSchemas, wantsHeartbeats bool
+
+	client        *Client
+	snapToken     string
+	schemaVersion string // the last one reported
+	warned        map[string]bool
+	failures      int // since the last complete message other than a start
+	silences      int // among these; each doubles the idle timeout, since a huge commit may take longer
+	yield         func(Event, error) bool
 }
 
 func (w *watcher) run(ctx context.Context) error {
@@ -87,33 +139,79 @@ func (w *watcher) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	needsStart := w.entityTypes != nil || w.relations != nil || w.wantsSchemas
 	var changes []*wire.FeedChange
+	var idle time.Duration
 	for {
-		var response wire.FeedResponse
-		watchdog := time.AfterFunc(idleTimeout<<w.silences, cancel)
-		hasWatchdog := w.snapToken != "" || !watchdog.Stop() // without a token, there is no point to resume from
-		if err := stream.RecvMsg(&response); hasWatchdog && !watchdog.Stop() {
-			w.silences++
-			return &CallFailed{Code: codes.DeadlineExceeded, Message: w.client.address + " sent no heartbeat", kind: ErrUnavailable}
-		} else if err == io.EOF {
-			return &CallFailed{Code: codes.Unavailable, Message: w.client.address + " ended the stream", kind: ErrUnavailable}
-		} else if err != nil {
-			return w.client.failureOf(ctx, err)
+		began, hadToken := time.Now(), w.snapToken != ""
+		response, err := w.receive(ctx, stream, idle, cancel)
+		if err != nil {
+			return err
+		}
+		if needsStart && response.Start == nil {
+			return w.client.tooOld("filter a watch or report schemas")
 		}
 		if response.Changes.GetSnapToken() == "" {
 			return invalidResponse("a message of the watch has no snap token")
 		}
+		needsStart, idle = false, 0
 		w.snapToken = response.Changes.SnapToken // of the state before the transaction, while that is incomplete
 		changes = append(changes, response.Changes.DataChanges...)
 		if response.Changes.Incomplete {
 			continue
 		}
-		if len(changes) > 0 {
-			if commit, err := decodeCommit(w.snapToken, changes); err != nil || !w.yield(commit, nil) {
-				return err
+		if response.Start != nil { // no sign of progress: a node that fails on the next commit sends it every time
+			if hadToken { // else the idle timeout has not begun
+				idle = time.Since(began)
 			}
+			w.warn(ctx, response.Start.Warnings)
+		} else {
+			w.failures, w.silences = 0, 0
 		}
-		changes, w.failures, w.silences = nil, 0, 0
+		if goesOn, err := w.report(changes, response.SchemaVersion); !goesOn {
+			return err
+		}
+		changes = nil
+	}
+}
+
+// receive returns the next message. It cancels the stream at the idle timeout, of which a part may have been used.
+func (w *watcher) receive(ctx context.Context, stream grpc.ClientStream, used time.Duration, cancel func()) (*wire.FeedResponse, error) {
+	var response wire.FeedResponse
+	watchdog := time.AfterFunc(idleTimeout<<w.silences-used, cancel)
+	hasWatchdog := w.snapToken != "" || !watchdog.Stop() // without a token, there is no point to resume from
+	if err := stream.RecvMsg(&response); hasWatchdog && !watchdog.Stop() {
+		w.silences++
+		return nil, &CallFailed{Code: codes.DeadlineExceeded, Message: w.client.address + " sent no heartbeat", kind: ErrUnavailable}
+	} else if err == io.EOF {
+		return nil, &CallFailed{Code: codes.Unavailable, Message: w.client.address + " ended the stream", kind: ErrUnavailable}
+	} else if err != nil {
+		return nil, w.client.failureOf(ctx, err)
+	}
+	return &response, nil
+}
+
+// report yields the event of a complete message, unless it has nothing that the caller asked for.
+func (w *watcher) report(changes []*wire.FeedChange, schemaVersion string) (goesOn bool, err error) {
+	var event Event
+	if event.Commit, err = decodeCommit(w.snapToken, changes); err != nil {
+		return false, err
+	}
+	if w.wantsSchemas && schemaVersion != "" && schemaVersion != w.schemaVersion {
+		event.SchemaVersion, w.schemaVersion = schemaVersion, schemaVersion
+	}
+	if len(changes) == 0 && event.SchemaVersion == "" && !w.wantsHeartbeats {
+		return true, nil
+	}
+	return w.yield(event, nil), nil
+}
+
+func (w *watcher) warn(ctx context.Context, warnings []string) {
+	for _, warning := range warnings {
+		if !w.warned[warning] {
+			w.warned[warning] = true
+			slog.WarnContext(ctx, "ringward: a watch may stay silent", "tenant", w.client.tenant, "reason", warning)
+		}
 	}
 }
 
@@ -124,7 +222,10 @@ func (w *watcher) open(ctx context.Context) (grpc.ClientStream, error) {
 	}
 	stream, err := w.client.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, "/ringward.v1.Feed/Watch")
 	if err == nil {
-		err = stream.SendMsg(&wire.WatchRequest{TenantId: w.client.tenant, SnapToken: w.snapToken})
+		err = stream.SendMsg(&wire.FeedRequest{
+			TenantId: w.client.tenant, SnapToken: w.snapToken, SendStart: true,
+			EntityTypes: w.entityTypes, Relations: w.relations, WithSchemas: w.wantsSchemas,
+		})
 	}
 	if err == nil {
 		err = stream.CloseSend()

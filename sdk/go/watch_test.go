@@ -3,6 +3,8 @@ package ringward
 import (
 	"fmt"
 	"iter"
+	"log"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,7 +23,7 @@ func feed(snapToken string, operation wire.FeedChange_Operation, incomplete bool
 func TestWatchResumesAfterHalfACommitAndAfterSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, func(number int, stream grpc.ServerStream) error {
-			var request wire.WatchRequest
+			var request wire.FeedRequest
 			stream.RecvMsg(&request)
 			stream.SendMsg(feed(request.SnapToken, wire.FeedChange_OPERATION_CREATE, true))
 			if number == 1 {
@@ -72,6 +74,90 @@ func TestWatchLeavesAStreamWithoutHeartbeatsAlthoughPingsAreAnswered(t *testing.
 		for commit := range f.Watch(t.Context(), "s0") {
 			want(t, commit.SnapToken, "s2")
 			break
+		}
+	})
+}
+
+func start(warnings ...string) *wire.FeedResponse {
+	return &wire.FeedResponse{Changes: &wire.FeedCommit{SnapToken: "s0"}, Start: &wire.FeedStart{Warnings: warnings}}
+}
+
+func captureLog(t *testing.T) *strings.Builder {
+	var logged strings.Builder
+	previous := log.Writer()
+	log.SetOutput(&logged)
+	t.Cleanup(func() { log.SetOutput(previous) })
+	return &logged
+}
+
+func TestStartNeitherResetsTheBackoffNorRepeatsWarnings(t *testing.T) {
+	logged := captureLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, func(number int, stream grpc.ServerStream) error {
+			stream.SendMsg(start("no schema"))
+			if number > 20 {
+				return stream.SendMsg(feed("s1", wire.FeedChange_OPERATION_DELETE, false))
+			}
+			return nil
+		})
+		began := time.Now()
+		for commit := range f.Watch(t.Context(), "s0") {
+			want(t, commit.SnapToken, "s1")
+			break
+		}
+		want(t, time.Since(began) > 8*time.Second, true)
+	})
+	want(t, strings.Count(logged.String(), "no schema"), 1)
+}
+
+func TestStartDoesNotResetTheIdleTime(t *testing.T) {
+	captureLog(t)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, func(number int, stream grpc.ServerStream) error {
+			time.Sleep(idleTimeout - time.Second)
+			stream.SendMsg(start())
+			time.Sleep(idleTimeout - time.Second)
+			stream.SendMsg(feed(fmt.Sprint("s", number), wire.FeedChange_OPERATION_DELETE, false))
+			return hang(number, stream)
+		})
+		for commit := range f.Watch(t.Context(), "s0") {
+			want(t, commit.SnapToken, "s2")
+			break
+		}
+	})
+}
+
+func TestEventsWithoutChangesComeOnlyOnRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		events := func(options ...WatchOption) (all string) {
+			f := newFake(t, func(_ int, stream grpc.ServerStream) error {
+				stream.SendMsg(start())
+				for i, version := range []string{"v1", "", "v1", "v2"} {
+					stream.SendMsg(&wire.FeedResponse{Changes: &wire.FeedCommit{SnapToken: fmt.Sprint("s", i+1)}, SchemaVersion: version})
+				}
+				stream.SendMsg(feed("s5", wire.FeedChange_OPERATION_DELETE, false))
+				return noMethod
+			})
+			for event := range f.WatchWith(t.Context(), "s0", options...) {
+				all += event.SnapToken + event.SchemaVersion + " "
+				time.Sleep(2 * idleTimeout) // a slow caller is no silence of the node
+			}
+			return strings.TrimSpace(all)
+		}
+		want(t, events(), "s5")
+		want(t, events(Heartbeats()), "s0 s1 s2 s3 s4 s5")
+		want(t, events(Schemas()), "s1v1 s4v2 s5")
+	})
+}
+
+func TestFilteredWatchYieldsNothingFromAnOldNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, option := range []WatchOption{EntityTypes("team"), Relations("member"), Schemas()} {
+			f := newFake(t, replies(start(), feed("s1", wire.FeedChange_OPERATION_DELETE, false)))
+			for _, err := range f.WatchWith(t.Context(), "s0", option) {
+				want(t, failureIn(err).Code, codes.Unimplemented)
+			}
+			want(t, f.calls.Load(), 2)
 		}
 	})
 }

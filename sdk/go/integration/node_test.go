@@ -8,6 +8,7 @@ import (
 	"errors"
 	"os"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,6 +75,14 @@ func TestTypedCalls(t *testing.T) {
 	_, err = client.Using(ringward.WithTenant("")).WriteSchema(ctx, "entity user {}")
 	want(t, err != nil, true)
 	want(t, must(client.Delete(ctx, plan.Match())).Deleted, 2)
+}
+
+func TestWatchTurnedOff(t *testing.T) {
+	client := newTenant(t)
+	for _, snapToken := range []string{"", must(client.CurrentToken(t.Context()))} {
+		_, err := ringward.Collect(client.WatchWith(t.Context(), snapToken, ringward.Schemas()))
+		want(t, strings.Contains(err.Error(), "service.watch.enabled"), true)
+	}
 }
 
 func TestTLS(t *testing.T) {

@@ -17,27 +17,33 @@ import (
 
 type request struct {
 	item
-	Op, Address, Token, Permission, Reason, Schema, Version, Name string
+	Op, Address, Token, Permission, Reason, Schema, Version, Name, Cursor string
 
 	Tenant                                       *string
 	Timeout                                      *float64
 	Limit                                        *int
-	Tokens, Entities, Among, Columns             []string
+	Size                                         int
+	Schemas, Heartbeats                          bool
+	Tokens, Entities, Among, Columns, Relations  []string
 	Checks                                       [][3]any
 	Context                                      object
 	Contextual, Facts, Selections, Delete, Write []item
 
-	MustExist     []item `json:"must_exist"`
-	MustNotExist  []item `json:"must_not_exist"`
-	EntityType    string `json:"entity_type"`
-	SubjectType   string `json:"subject_type"`
-	SnapToken     string `json:"snap_token"`
-	SchemaVersion string `json:"schema_version"`
+	MustExist     []item   `json:"must_exist"`
+	MustNotExist  []item   `json:"must_not_exist"`
+	EntityType    string   `json:"entity_type"`
+	SubjectType   string   `json:"subject_type"`
+	SnapToken     string   `json:"snap_token"`
+	SchemaVersion string   `json:"schema_version"`
+	EntityTypes   []string `json:"entity_types"`
+	IDPrefix      *string  `json:"id_prefix"`
+	MaxStaleness  *float64 `json:"max_staleness"`
+	NotAfter      *int64   `json:"not_after"`
 }
 
 type driver struct {
 	client     *ringward.Client
-	nextCommit func() (ringward.Commit, error, bool)
+	nextCommit func() (ringward.Event, error, bool)
 	stopWatch  func()
 }
 
@@ -73,7 +79,7 @@ func (d *driver) handle(ctx context.Context, r request) (any, error) {
 		return nil, nil
 	case "watch":
 		d.stopWatch()
-		d.nextCommit, d.stopWatch = iter.Pull2(d.client.Watch(ctx, r.SnapToken))
+		d.nextCommit, d.stopWatch = iter.Pull2(d.client.WatchWith(ctx, r.SnapToken, r.watchOptions()...))
 		return nil, nil
 	case "next_commit":
 		commit, err, ok := d.nextCommit()
@@ -81,8 +87,8 @@ func (d *driver) handle(ctx context.Context, r request) (any, error) {
 			return nil, errors.New("the watch has ended")
 		}
 		return object{
-			"snap_token": commit.SnapToken,
-			"written":    plainFacts(commit.Written), "deleted": plainFacts(commit.Deleted), "pending": plainFacts(commit.Pending),
+			"snap_token": commit.SnapToken, "schema_version": commit.SchemaVersion,
+			"written": plainFacts(commit.Written), "deleted": plainFacts(commit.Deleted), "pending": plainFacts(commit.Pending),
 		}, err
 	}
 	return manage(ctx, d.client, r)
@@ -116,24 +122,71 @@ func (r request) settings() (all []ringward.Setting) {
 	return all
 }
 
+func (r request) watchOptions() (all []ringward.WatchOption) {
+	if r.EntityTypes != nil {
+		all = append(all, ringward.EntityTypes(r.EntityTypes...))
+	}
+	if r.Relations != nil {
+		all = append(all, ringward.Relations(r.Relations...))
+	}
+	if r.Schemas {
+		all = append(all, ringward.Schemas())
+	}
+	if r.Heartbeats {
+		all = append(all, ringward.Heartbeats())
+	}
+	return all
+}
+
+func (r request) queryOptions() []ringward.QueryOption {
+	all := []ringward.QueryOption{
+		ringward.ContextData(r.Context), ringward.Contextual(mapped(r.Contextual, item.fact)...),
+		ringward.SnapToken(r.SnapToken), ringward.SchemaVersion(r.SchemaVersion),
+	}
+	if r.MaxStaleness != nil {
+		all = append(all, ringward.MaxStaleness(time.Duration(*r.MaxStaleness*float64(time.Second))))
+	}
+	return all
+}
+
+func (r request) readOptions() []ringward.ReadOption {
+	all := mapped(r.queryOptions(), func(o ringward.QueryOption) ringward.ReadOption { return o })
+	if r.IDPrefix != nil {
+		all = append(all, ringward.IDPrefix(*r.IDPrefix))
+	}
+	if r.Relations != nil {
+		all = append(all, ringward.Relations(r.Relations...))
+	}
+	return all
+}
+
 // manage handles the operations on data, schemas and tenants.
 func manage(ctx context.Context, c *ringward.Client, r request) (any, error) {
 	writer := c.Using(ringward.WithReason(r.Reason))
+	write, remove, apply := writer.Write, writer.Delete, c.Apply
+	if r.NotAfter != nil {
+		limit := time.Unix(*r.NotAfter, 0)
+		write, remove, apply = writer.NotAfter(limit).Write, writer.NotAfter(limit).Delete, c.NotAfter(limit).Apply
+	}
 	switch r.Op {
 	case "relationships":
-		found, err := ringward.Collect(c.Relationships(ctx, r.match()))
+		found, err := ringward.Collect(c.RelationshipsWith(ctx, r.match(), r.readOptions()...))
 		return plainFacts(found), err
 	case "attributes":
-		found, err := ringward.Collect(c.Attributes(ctx, r.match()))
+		found, err := ringward.Collect(c.AttributesWith(ctx, r.match(), r.queryOptions()...))
 		return plainFacts(found), err
+	case "count":
+		return c.Count(ctx, r.match(), r.readOptions()...)
+	case "current_token":
+		return c.CurrentToken(ctx)
 	case "write":
-		return plainResult(writer.Write(ctx, mapped(r.Facts, item.fact)...))
+		return plainResult(write(ctx, mapped(r.Facts, item.fact)...))
 	case "add":
 		return plainResult(writer.Add(ctx, mapped(r.Facts, item.fact)...))
 	case "delete":
-		return plainResult(writer.Delete(ctx, mapped(r.Selections, item.selection)...))
+		return plainResult(remove(ctx, mapped(r.Selections, item.selection)...))
 	case "apply":
-		return plainResult(c.Apply(ctx, ringward.Change{
+		return plainResult(apply(ctx, ringward.Change{
 			MustExist: mapped(r.MustExist, item.selection), MustNotExist: mapped(r.MustNotExist, item.selection),
 			Delete: mapped(r.Delete, item.selection), Write: mapped(r.Write, item.fact), Reason: r.Reason,
 		}))
@@ -157,10 +210,7 @@ func ask(ctx context.Context, c *ringward.Client, r request) (any, error) {
 	subject := subjectOf(r.Subject)
 	target := func(entity string) ringward.Permission { return entityOf(entity).Permission(r.Permission) }
 	lookup := ringward.Lookup{Type: r.EntityType, Permission: r.Permission, Columns: map[string]ringward.Column{}}
-	options := []ringward.QueryOption{
-		ringward.ContextData(r.Context), ringward.Contextual(mapped(r.Contextual, item.fact)...),
-		ringward.SnapToken(r.SnapToken), ringward.SchemaVersion(r.SchemaVersion),
-	}
+	options := r.queryOptions()
 	lookupOptions := mapped(options, func(o ringward.QueryOption) ringward.LookupOption { return o })
 	if r.Limit != nil {
 		lookupOptions = append(lookupOptions, ringward.Limit(*r.Limit))
@@ -177,6 +227,17 @@ func ask(ctx context.Context, c *ringward.Client, r request) (any, error) {
 	case "explain":
 		found, err := c.Explain(ctx, subject, target(*r.Entity), options...)
 		return object{"allowed": found.Allowed, "sentence": found.Sentence, "evidence": plainFacts(found.Evidence)}, err
+	case "permissions":
+		return c.Permissions(ctx, subject, entityOf(*r.Entity), options...)
+	case "expand":
+		found, err := c.Expand(ctx, target(*r.Entity), options...)
+		return plainExpansion(found), err
+	case "entities_page":
+		page, err := c.EntitiesPage(ctx, subject, lookup, r.Size, r.Cursor, options...)
+		return object{"ids": page.IDs, "cursor": page.Cursor}, err
+	case "subjects_page":
+		page, err := c.SubjectsPage(ctx, ringward.SubjectType{Type: r.SubjectType}, target(*r.Entity), r.Size, r.Cursor, options...)
+		return object{"ids": page.IDs, "everyone": page.Everyone, "excluded": page.Excluded, "cursor": page.Cursor}, err
 	case "lookup_entities":
 		return ringward.Collect(c.LookupEntities(ctx, subject, lookup, lookupOptions...))
 	case "lookup_filter":

@@ -120,15 +120,7 @@ func plainFact(fact ringward.Fact) object {
 		return object{"entity": a.Entity.String(), "attribute": a.Name, "value": a.Value}
 	}
 	r := fact.(ringward.Relationship)
-	plain := object{"entity": r.Entity.String(), "relation": r.Relation}
-	switch subject := r.Subject.(type) {
-	case ringward.Entity:
-		plain["subject"] = subject.String()
-	case ringward.SubjectSet:
-		plain["subject"] = object{"set": subject.Entity.String(), "relation": subject.Relation}
-	case ringward.Everyone:
-		plain["subject"] = object{"everyone": subject.Type}
-	}
+	plain := object{"entity": r.Entity.String(), "relation": r.Relation, "subject": plainSubject(r.Subject)}
 	if r.StartsAt != nil {
 		plain["starts_at"] = r.StartsAt.Unix()
 	}
@@ -136,6 +128,23 @@ func plainFact(fact ringward.Fact) object {
 		plain["ends_at"] = r.EndsAt.Unix()
 	}
 	return plain
+}
+
+func plainSubject(subject ringward.Subject) any {
+	switch subject := subject.(type) {
+	case ringward.SubjectSet:
+		return object{"set": subject.Entity.String(), "relation": subject.Relation}
+	case ringward.Everyone:
+		return object{"everyone": subject.Type}
+	}
+	return subject.(ringward.Entity).String()
+}
+
+func plainExpansion(e ringward.Expansion) object {
+	return object{
+		"entity": e.Entity.String(), "permission": e.Permission, "operator": e.Operator, "values": e.Values,
+		"children": mapped(e.Children, plainExpansion), "subjects": mapped(e.Subjects, plainSubject),
+	}
 }
 
 func plainCondition(c ringward.Condition) object {

@@ -73,6 +73,58 @@ func (CheckResult) EnumDescriptor() ([]byte, []int) {
 	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{0}
 }
 
+type ExpandTreeNode_Operation int32
+
+const (
+	ExpandTreeNode_OPERATION_UNSPECIFIED  ExpandTreeNode_Operation = 0
+	ExpandTreeNode_OPERATION_UNION        ExpandTreeNode_Operation = 1
+	ExpandTreeNode_OPERATION_INTERSECTION ExpandTreeNode_Operation = 2
+	ExpandTreeNode_OPERATION_EXCLUSION    ExpandTreeNode_Operation = 3
+)
+
+// Enum value maps for ExpandTreeNode_Operation.
+var (
+	ExpandTreeNode_Operation_name = map[int32]string{
+		0: "OPERATION_UNSPECIFIED",
+		1: "OPERATION_UNION",
+		2: "OPERATION_INTERSECTION",
+		3: "OPERATION_EXCLUSION",
+	}
+	ExpandTreeNode_Operation_value = map[string]int32{
+		"OPERATION_UNSPECIFIED":  0,
+		"OPERATION_UNION":        1,
+		"OPERATION_INTERSECTION": 2,
+		"OPERATION_EXCLUSION":    3,
+	}
+)
+
+func (x ExpandTreeNode_Operation) Enum() *ExpandTreeNode_Operation {
+	p := new(ExpandTreeNode_Operation)
+	*p = x
+	return p
+}
+
+func (x ExpandTreeNode_Operation) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ExpandTreeNode_Operation) Descriptor() protoreflect.EnumDescriptor {
+	return file_ringward_goclient_wire_proto_enumTypes[1].Descriptor()
+}
+
+func (ExpandTreeNode_Operation) Type() protoreflect.EnumType {
+	return &file_ringward_goclient_wire_proto_enumTypes[1]
+}
+
+func (x ExpandTreeNode_Operation) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ExpandTreeNode_Operation.Descriptor instead.
+func (ExpandTreeNode_Operation) EnumDescriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{17, 0}
+}
+
 type Condition_Operator int32
 
 const (
@@ -115,11 +167,11 @@ func (x Condition_Operator) String() string {
 }
 
 func (Condition_Operator) Descriptor() protoreflect.EnumDescriptor {
-	return file_ringward_goclient_wire_proto_enumTypes[1].Descriptor()
+	return file_ringward_goclient_wire_proto_enumTypes[2].Descriptor()
 }
 
 func (Condition_Operator) Type() protoreflect.EnumType {
-	return &file_ringward_goclient_wire_proto_enumTypes[1]
+	return &file_ringward_goclient_wire_proto_enumTypes[2]
 }
 
 func (x Condition_Operator) Number() protoreflect.EnumNumber {
@@ -128,7 +180,7 @@ func (x Condition_Operator) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Condition_Operator.Descriptor instead.
 func (Condition_Operator) EnumDescriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{51, 0}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{61, 0}
 }
 
 type FeedChange_Operation int32
@@ -167,11 +219,11 @@ func (x FeedChange_Operation) String() string {
 }
 
 func (FeedChange_Operation) Descriptor() protoreflect.EnumDescriptor {
-	return file_ringward_goclient_wire_proto_enumTypes[2].Descriptor()
+	return file_ringward_goclient_wire_proto_enumTypes[3].Descriptor()
 }
 
 func (FeedChange_Operation) Type() protoreflect.EnumType {
-	return &file_ringward_goclient_wire_proto_enumTypes[2]
+	return &file_ringward_goclient_wire_proto_enumTypes[3]
 }
 
 func (x FeedChange_Operation) Number() protoreflect.EnumNumber {
@@ -180,7 +232,7 @@ func (x FeedChange_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FeedChange_Operation.Descriptor instead.
 func (FeedChange_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{56, 0}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{69, 0}
 }
 
 type Attribute struct {
@@ -963,6 +1015,254 @@ func (x *EntityFilter) GetIds() []string {
 	return nil
 }
 
+type Expand struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Entity     *Entity                `protobuf:"bytes,1,opt,name=entity,proto3" json:"entity,omitempty"`
+	Permission string                 `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
+	// Types that are valid to be assigned to Node:
+	//
+	//	*Expand_Expand
+	//	*Expand_Leaf
+	Node          isExpand_Node `protobuf_oneof:"node"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Expand) Reset() {
+	*x = Expand{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Expand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Expand) ProtoMessage() {}
+
+func (x *Expand) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Expand.ProtoReflect.Descriptor instead.
+func (*Expand) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Expand) GetEntity() *Entity {
+	if x != nil {
+		return x.Entity
+	}
+	return nil
+}
+
+func (x *Expand) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *Expand) GetNode() isExpand_Node {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *Expand) GetExpand() *ExpandTreeNode {
+	if x != nil {
+		if x, ok := x.Node.(*Expand_Expand); ok {
+			return x.Expand
+		}
+	}
+	return nil
+}
+
+func (x *Expand) GetLeaf() *ExpandLeaf {
+	if x != nil {
+		if x, ok := x.Node.(*Expand_Leaf); ok {
+			return x.Leaf
+		}
+	}
+	return nil
+}
+
+type isExpand_Node interface {
+	isExpand_Node()
+}
+
+type Expand_Expand struct {
+	Expand *ExpandTreeNode `protobuf:"bytes,4,opt,name=expand,proto3,oneof"`
+}
+
+type Expand_Leaf struct {
+	Leaf *ExpandLeaf `protobuf:"bytes,5,opt,name=leaf,proto3,oneof"`
+}
+
+func (*Expand_Expand) isExpand_Node() {}
+
+func (*Expand_Leaf) isExpand_Node() {}
+
+type ExpandLeaf struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Type:
+	//
+	//	*ExpandLeaf_Subjects
+	//	*ExpandLeaf_Values
+	//	*ExpandLeaf_Value
+	Type          isExpandLeaf_Type `protobuf_oneof:"type"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpandLeaf) Reset() {
+	*x = ExpandLeaf{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpandLeaf) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpandLeaf) ProtoMessage() {}
+
+func (x *ExpandLeaf) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpandLeaf.ProtoReflect.Descriptor instead.
+func (*ExpandLeaf) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ExpandLeaf) GetType() isExpandLeaf_Type {
+	if x != nil {
+		return x.Type
+	}
+	return nil
+}
+
+func (x *ExpandLeaf) GetSubjects() *Subjects {
+	if x != nil {
+		if x, ok := x.Type.(*ExpandLeaf_Subjects); ok {
+			return x.Subjects
+		}
+	}
+	return nil
+}
+
+func (x *ExpandLeaf) GetValues() *Values {
+	if x != nil {
+		if x, ok := x.Type.(*ExpandLeaf_Values); ok {
+			return x.Values
+		}
+	}
+	return nil
+}
+
+func (x *ExpandLeaf) GetValue() *anypb.Any {
+	if x != nil {
+		if x, ok := x.Type.(*ExpandLeaf_Value); ok {
+			return x.Value
+		}
+	}
+	return nil
+}
+
+type isExpandLeaf_Type interface {
+	isExpandLeaf_Type()
+}
+
+type ExpandLeaf_Subjects struct {
+	Subjects *Subjects `protobuf:"bytes,1,opt,name=subjects,proto3,oneof"`
+}
+
+type ExpandLeaf_Values struct {
+	Values *Values `protobuf:"bytes,2,opt,name=values,proto3,oneof"`
+}
+
+type ExpandLeaf_Value struct {
+	Value *anypb.Any `protobuf:"bytes,3,opt,name=value,proto3,oneof"`
+}
+
+func (*ExpandLeaf_Subjects) isExpandLeaf_Type() {}
+
+func (*ExpandLeaf_Values) isExpandLeaf_Type() {}
+
+func (*ExpandLeaf_Value) isExpandLeaf_Type() {}
+
+type ExpandTreeNode struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Operation     ExpandTreeNode_Operation `protobuf:"varint,1,opt,name=operation,proto3,enum=ringward.goclient.ExpandTreeNode_Operation" json:"operation,omitempty"`
+	Children      []*Expand                `protobuf:"bytes,2,rep,name=children,proto3" json:"children,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpandTreeNode) Reset() {
+	*x = ExpandTreeNode{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpandTreeNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpandTreeNode) ProtoMessage() {}
+
+func (x *ExpandTreeNode) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpandTreeNode.ProtoReflect.Descriptor instead.
+func (*ExpandTreeNode) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ExpandTreeNode) GetOperation() ExpandTreeNode_Operation {
+	if x != nil {
+		return x.Operation
+	}
+	return ExpandTreeNode_OPERATION_UNSPECIFIED
+}
+
+func (x *ExpandTreeNode) GetChildren() []*Expand {
+	if x != nil {
+		return x.Children
+	}
+	return nil
+}
+
 type IntegerArrayValue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Data          []int32                `protobuf:"varint,1,rep,packed,name=data,proto3" json:"data,omitempty"`
@@ -972,7 +1272,7 @@ type IntegerArrayValue struct {
 
 func (x *IntegerArrayValue) Reset() {
 	*x = IntegerArrayValue{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[15]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1284,7 @@ func (x *IntegerArrayValue) String() string {
 func (*IntegerArrayValue) ProtoMessage() {}
 
 func (x *IntegerArrayValue) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[15]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1297,7 @@ func (x *IntegerArrayValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IntegerArrayValue.ProtoReflect.Descriptor instead.
 func (*IntegerArrayValue) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{15}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *IntegerArrayValue) GetData() []int32 {
@@ -1016,7 +1316,7 @@ type IntegerValue struct {
 
 func (x *IntegerValue) Reset() {
 	*x = IntegerValue{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[16]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1328,7 @@ func (x *IntegerValue) String() string {
 func (*IntegerValue) ProtoMessage() {}
 
 func (x *IntegerValue) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[16]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1341,7 @@ func (x *IntegerValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IntegerValue.ProtoReflect.Descriptor instead.
 func (*IntegerValue) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{16}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *IntegerValue) GetData() int32 {
@@ -1063,7 +1363,7 @@ type PermissionBulkCheckRequest struct {
 
 func (x *PermissionBulkCheckRequest) Reset() {
 	*x = PermissionBulkCheckRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[17]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1375,7 @@ func (x *PermissionBulkCheckRequest) String() string {
 func (*PermissionBulkCheckRequest) ProtoMessage() {}
 
 func (x *PermissionBulkCheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[17]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1388,7 @@ func (x *PermissionBulkCheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionBulkCheckRequest.ProtoReflect.Descriptor instead.
 func (*PermissionBulkCheckRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{17}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PermissionBulkCheckRequest) GetTenantId() string {
@@ -1130,7 +1430,7 @@ type PermissionBulkCheckRequestItem struct {
 
 func (x *PermissionBulkCheckRequestItem) Reset() {
 	*x = PermissionBulkCheckRequestItem{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[18]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1442,7 @@ func (x *PermissionBulkCheckRequestItem) String() string {
 func (*PermissionBulkCheckRequestItem) ProtoMessage() {}
 
 func (x *PermissionBulkCheckRequestItem) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[18]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1455,7 @@ func (x *PermissionBulkCheckRequestItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionBulkCheckRequestItem.ProtoReflect.Descriptor instead.
 func (*PermissionBulkCheckRequestItem) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{18}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PermissionBulkCheckRequestItem) GetEntity() *Entity {
@@ -1188,7 +1488,7 @@ type PermissionBulkCheckResponse struct {
 
 func (x *PermissionBulkCheckResponse) Reset() {
 	*x = PermissionBulkCheckResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[19]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1500,7 @@ func (x *PermissionBulkCheckResponse) String() string {
 func (*PermissionBulkCheckResponse) ProtoMessage() {}
 
 func (x *PermissionBulkCheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[19]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1513,7 @@ func (x *PermissionBulkCheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionBulkCheckResponse.ProtoReflect.Descriptor instead.
 func (*PermissionBulkCheckResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{19}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PermissionBulkCheckResponse) GetResults() []*PermissionCheckResponse {
@@ -1237,7 +1537,7 @@ type PermissionCheckRequest struct {
 
 func (x *PermissionCheckRequest) Reset() {
 	*x = PermissionCheckRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[20]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1549,7 @@ func (x *PermissionCheckRequest) String() string {
 func (*PermissionCheckRequest) ProtoMessage() {}
 
 func (x *PermissionCheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[20]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1562,7 @@ func (x *PermissionCheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionCheckRequest.ProtoReflect.Descriptor instead.
 func (*PermissionCheckRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{20}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PermissionCheckRequest) GetTenantId() string {
@@ -1318,7 +1618,7 @@ type PermissionCheckRequestMetadata struct {
 
 func (x *PermissionCheckRequestMetadata) Reset() {
 	*x = PermissionCheckRequestMetadata{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[21]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1630,7 @@ func (x *PermissionCheckRequestMetadata) String() string {
 func (*PermissionCheckRequestMetadata) ProtoMessage() {}
 
 func (x *PermissionCheckRequestMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[21]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1643,7 @@ func (x *PermissionCheckRequestMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionCheckRequestMetadata.ProtoReflect.Descriptor instead.
 func (*PermissionCheckRequestMetadata) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{21}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PermissionCheckRequestMetadata) GetSchemaVersion() string {
@@ -1377,7 +1677,7 @@ type PermissionCheckResponse struct {
 
 func (x *PermissionCheckResponse) Reset() {
 	*x = PermissionCheckResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[22]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1389,7 +1689,7 @@ func (x *PermissionCheckResponse) String() string {
 func (*PermissionCheckResponse) ProtoMessage() {}
 
 func (x *PermissionCheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[22]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1402,7 +1702,7 @@ func (x *PermissionCheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionCheckResponse.ProtoReflect.Descriptor instead.
 func (*PermissionCheckResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{22}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PermissionCheckResponse) GetCan() CheckResult {
@@ -1428,7 +1728,7 @@ type PermissionCheckResponseMetadata struct {
 
 func (x *PermissionCheckResponseMetadata) Reset() {
 	*x = PermissionCheckResponseMetadata{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[23]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1440,7 +1740,7 @@ func (x *PermissionCheckResponseMetadata) String() string {
 func (*PermissionCheckResponseMetadata) ProtoMessage() {}
 
 func (x *PermissionCheckResponseMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[23]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1453,7 +1753,7 @@ func (x *PermissionCheckResponseMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionCheckResponseMetadata.ProtoReflect.Descriptor instead.
 func (*PermissionCheckResponseMetadata) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{23}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PermissionCheckResponseMetadata) GetCheckCount() int32 {
@@ -1461,6 +1761,178 @@ func (x *PermissionCheckResponseMetadata) GetCheckCount() int32 {
 		return x.CheckCount
 	}
 	return 0
+}
+
+type PermissionExpandRequest struct {
+	state         protoimpl.MessageState           `protogen:"open.v1"`
+	TenantId      string                           `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
+	Metadata      *PermissionExpandRequestMetadata `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Entity        *Entity                          `protobuf:"bytes,3,opt,name=entity,proto3" json:"entity,omitempty"`
+	Permission    string                           `protobuf:"bytes,4,opt,name=permission,proto3" json:"permission,omitempty"`
+	Context       *Context                         `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PermissionExpandRequest) Reset() {
+	*x = PermissionExpandRequest{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PermissionExpandRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PermissionExpandRequest) ProtoMessage() {}
+
+func (x *PermissionExpandRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PermissionExpandRequest.ProtoReflect.Descriptor instead.
+func (*PermissionExpandRequest) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *PermissionExpandRequest) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *PermissionExpandRequest) GetMetadata() *PermissionExpandRequestMetadata {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *PermissionExpandRequest) GetEntity() *Entity {
+	if x != nil {
+		return x.Entity
+	}
+	return nil
+}
+
+func (x *PermissionExpandRequest) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *PermissionExpandRequest) GetContext() *Context {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+type PermissionExpandRequestMetadata struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SchemaVersion string                 `protobuf:"bytes,1,opt,name=schema_version,proto3" json:"schema_version,omitempty"`
+	SnapToken     string                 `protobuf:"bytes,2,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PermissionExpandRequestMetadata) Reset() {
+	*x = PermissionExpandRequestMetadata{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PermissionExpandRequestMetadata) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PermissionExpandRequestMetadata) ProtoMessage() {}
+
+func (x *PermissionExpandRequestMetadata) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PermissionExpandRequestMetadata.ProtoReflect.Descriptor instead.
+func (*PermissionExpandRequestMetadata) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *PermissionExpandRequestMetadata) GetSchemaVersion() string {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return ""
+}
+
+func (x *PermissionExpandRequestMetadata) GetSnapToken() string {
+	if x != nil {
+		return x.SnapToken
+	}
+	return ""
+}
+
+type PermissionExpandResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tree          *Expand                `protobuf:"bytes,1,opt,name=tree,proto3" json:"tree,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PermissionExpandResponse) Reset() {
+	*x = PermissionExpandResponse{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PermissionExpandResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PermissionExpandResponse) ProtoMessage() {}
+
+func (x *PermissionExpandResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PermissionExpandResponse.ProtoReflect.Descriptor instead.
+func (*PermissionExpandResponse) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *PermissionExpandResponse) GetTree() *Expand {
+	if x != nil {
+		return x.Tree
+	}
+	return nil
 }
 
 type PermissionLookupEntityRequest struct {
@@ -1479,7 +1951,7 @@ type PermissionLookupEntityRequest struct {
 
 func (x *PermissionLookupEntityRequest) Reset() {
 	*x = PermissionLookupEntityRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[24]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1963,7 @@ func (x *PermissionLookupEntityRequest) String() string {
 func (*PermissionLookupEntityRequest) ProtoMessage() {}
 
 func (x *PermissionLookupEntityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[24]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1976,7 @@ func (x *PermissionLookupEntityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionLookupEntityRequest.ProtoReflect.Descriptor instead.
 func (*PermissionLookupEntityRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{24}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PermissionLookupEntityRequest) GetTenantId() string {
@@ -1574,7 +2046,7 @@ type PermissionLookupEntityRequestMetadata struct {
 
 func (x *PermissionLookupEntityRequestMetadata) Reset() {
 	*x = PermissionLookupEntityRequestMetadata{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[25]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +2058,7 @@ func (x *PermissionLookupEntityRequestMetadata) String() string {
 func (*PermissionLookupEntityRequestMetadata) ProtoMessage() {}
 
 func (x *PermissionLookupEntityRequestMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[25]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +2071,7 @@ func (x *PermissionLookupEntityRequestMetadata) ProtoReflect() protoreflect.Mess
 
 // Deprecated: Use PermissionLookupEntityRequestMetadata.ProtoReflect.Descriptor instead.
 func (*PermissionLookupEntityRequestMetadata) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{25}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PermissionLookupEntityRequestMetadata) GetSchemaVersion() string {
@@ -1633,7 +2105,7 @@ type PermissionLookupEntityResponse struct {
 
 func (x *PermissionLookupEntityResponse) Reset() {
 	*x = PermissionLookupEntityResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[26]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1645,7 +2117,7 @@ func (x *PermissionLookupEntityResponse) String() string {
 func (*PermissionLookupEntityResponse) ProtoMessage() {}
 
 func (x *PermissionLookupEntityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[26]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1658,7 +2130,7 @@ func (x *PermissionLookupEntityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionLookupEntityResponse.ProtoReflect.Descriptor instead.
 func (*PermissionLookupEntityResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{26}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PermissionLookupEntityResponse) GetEntityIds() []string {
@@ -1691,7 +2163,7 @@ type PermissionLookupSubjectRequest struct {
 
 func (x *PermissionLookupSubjectRequest) Reset() {
 	*x = PermissionLookupSubjectRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[27]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +2175,7 @@ func (x *PermissionLookupSubjectRequest) String() string {
 func (*PermissionLookupSubjectRequest) ProtoMessage() {}
 
 func (x *PermissionLookupSubjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[27]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +2188,7 @@ func (x *PermissionLookupSubjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionLookupSubjectRequest.ProtoReflect.Descriptor instead.
 func (*PermissionLookupSubjectRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{27}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PermissionLookupSubjectRequest) GetTenantId() string {
@@ -1786,7 +2258,7 @@ type PermissionLookupSubjectRequestMetadata struct {
 
 func (x *PermissionLookupSubjectRequestMetadata) Reset() {
 	*x = PermissionLookupSubjectRequestMetadata{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[28]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +2270,7 @@ func (x *PermissionLookupSubjectRequestMetadata) String() string {
 func (*PermissionLookupSubjectRequestMetadata) ProtoMessage() {}
 
 func (x *PermissionLookupSubjectRequestMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[28]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +2283,7 @@ func (x *PermissionLookupSubjectRequestMetadata) ProtoReflect() protoreflect.Mes
 
 // Deprecated: Use PermissionLookupSubjectRequestMetadata.ProtoReflect.Descriptor instead.
 func (*PermissionLookupSubjectRequestMetadata) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{28}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PermissionLookupSubjectRequestMetadata) GetSchemaVersion() string {
@@ -1835,6 +2307,194 @@ func (x *PermissionLookupSubjectRequestMetadata) GetDepth() int32 {
 	return 0
 }
 
+type PermissionSubjectPermissionRequest struct {
+	state         protoimpl.MessageState                      `protogen:"open.v1"`
+	TenantId      string                                      `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
+	Metadata      *PermissionSubjectPermissionRequestMetadata `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Entity        *Entity                                     `protobuf:"bytes,3,opt,name=entity,proto3" json:"entity,omitempty"`
+	Subject       *Subject                                    `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"`
+	Context       *Context                                    `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PermissionSubjectPermissionRequest) Reset() {
+	*x = PermissionSubjectPermissionRequest{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PermissionSubjectPermissionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PermissionSubjectPermissionRequest) ProtoMessage() {}
+
+func (x *PermissionSubjectPermissionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PermissionSubjectPermissionRequest.ProtoReflect.Descriptor instead.
+func (*PermissionSubjectPermissionRequest) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *PermissionSubjectPermissionRequest) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *PermissionSubjectPermissionRequest) GetMetadata() *PermissionSubjectPermissionRequestMetadata {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *PermissionSubjectPermissionRequest) GetEntity() *Entity {
+	if x != nil {
+		return x.Entity
+	}
+	return nil
+}
+
+func (x *PermissionSubjectPermissionRequest) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
+func (x *PermissionSubjectPermissionRequest) GetContext() *Context {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+type PermissionSubjectPermissionRequestMetadata struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	SchemaVersion  string                 `protobuf:"bytes,1,opt,name=schema_version,proto3" json:"schema_version,omitempty"`
+	SnapToken      string                 `protobuf:"bytes,2,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	OnlyPermission bool                   `protobuf:"varint,3,opt,name=only_permission,proto3" json:"only_permission,omitempty"`
+	Depth          int32                  `protobuf:"varint,4,opt,name=depth,proto3" json:"depth,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PermissionSubjectPermissionRequestMetadata) Reset() {
+	*x = PermissionSubjectPermissionRequestMetadata{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PermissionSubjectPermissionRequestMetadata) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PermissionSubjectPermissionRequestMetadata) ProtoMessage() {}
+
+func (x *PermissionSubjectPermissionRequestMetadata) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PermissionSubjectPermissionRequestMetadata.ProtoReflect.Descriptor instead.
+func (*PermissionSubjectPermissionRequestMetadata) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *PermissionSubjectPermissionRequestMetadata) GetSchemaVersion() string {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return ""
+}
+
+func (x *PermissionSubjectPermissionRequestMetadata) GetSnapToken() string {
+	if x != nil {
+		return x.SnapToken
+	}
+	return ""
+}
+
+func (x *PermissionSubjectPermissionRequestMetadata) GetOnlyPermission() bool {
+	if x != nil {
+		return x.OnlyPermission
+	}
+	return false
+}
+
+func (x *PermissionSubjectPermissionRequestMetadata) GetDepth() int32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+type PermissionSubjectPermissionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Results       map[string]CheckResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value,enum=ringward.goclient.CheckResult"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PermissionSubjectPermissionResponse) Reset() {
+	*x = PermissionSubjectPermissionResponse{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PermissionSubjectPermissionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PermissionSubjectPermissionResponse) ProtoMessage() {}
+
+func (x *PermissionSubjectPermissionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PermissionSubjectPermissionResponse.ProtoReflect.Descriptor instead.
+func (*PermissionSubjectPermissionResponse) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *PermissionSubjectPermissionResponse) GetResults() map[string]CheckResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 type RelationReference struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Type          string                 `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
@@ -1845,7 +2505,7 @@ type RelationReference struct {
 
 func (x *RelationReference) Reset() {
 	*x = RelationReference{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[29]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +2517,7 @@ func (x *RelationReference) String() string {
 func (*RelationReference) ProtoMessage() {}
 
 func (x *RelationReference) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[29]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +2530,7 @@ func (x *RelationReference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelationReference.ProtoReflect.Descriptor instead.
 func (*RelationReference) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{29}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RelationReference) GetType() string {
@@ -1897,7 +2557,7 @@ type SchemaWriteRequest struct {
 
 func (x *SchemaWriteRequest) Reset() {
 	*x = SchemaWriteRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[30]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1909,7 +2569,7 @@ func (x *SchemaWriteRequest) String() string {
 func (*SchemaWriteRequest) ProtoMessage() {}
 
 func (x *SchemaWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[30]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1922,7 +2582,7 @@ func (x *SchemaWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaWriteRequest.ProtoReflect.Descriptor instead.
 func (*SchemaWriteRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{30}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SchemaWriteRequest) GetTenantId() string {
@@ -1948,7 +2608,7 @@ type SchemaWriteResponse struct {
 
 func (x *SchemaWriteResponse) Reset() {
 	*x = SchemaWriteResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[31]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2620,7 @@ func (x *SchemaWriteResponse) String() string {
 func (*SchemaWriteResponse) ProtoMessage() {}
 
 func (x *SchemaWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[31]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1973,7 +2633,7 @@ func (x *SchemaWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaWriteResponse.ProtoReflect.Descriptor instead.
 func (*SchemaWriteResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{31}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SchemaWriteResponse) GetSchemaVersion() string {
@@ -1992,7 +2652,7 @@ type StringArrayValue struct {
 
 func (x *StringArrayValue) Reset() {
 	*x = StringArrayValue{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[32]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2664,7 @@ func (x *StringArrayValue) String() string {
 func (*StringArrayValue) ProtoMessage() {}
 
 func (x *StringArrayValue) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[32]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2677,7 @@ func (x *StringArrayValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StringArrayValue.ProtoReflect.Descriptor instead.
 func (*StringArrayValue) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{32}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StringArrayValue) GetData() []string {
@@ -2036,7 +2696,7 @@ type StringValue struct {
 
 func (x *StringValue) Reset() {
 	*x = StringValue{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[33]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2048,7 +2708,7 @@ func (x *StringValue) String() string {
 func (*StringValue) ProtoMessage() {}
 
 func (x *StringValue) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[33]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2061,7 +2721,7 @@ func (x *StringValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StringValue.ProtoReflect.Descriptor instead.
 func (*StringValue) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{33}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StringValue) GetData() string {
@@ -2082,7 +2742,7 @@ type Subject struct {
 
 func (x *Subject) Reset() {
 	*x = Subject{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[34]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2094,7 +2754,7 @@ func (x *Subject) String() string {
 func (*Subject) ProtoMessage() {}
 
 func (x *Subject) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[34]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2107,7 +2767,7 @@ func (x *Subject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subject.ProtoReflect.Descriptor instead.
 func (*Subject) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{34}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Subject) GetType() string {
@@ -2142,7 +2802,7 @@ type SubjectFilter struct {
 
 func (x *SubjectFilter) Reset() {
 	*x = SubjectFilter{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[35]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2154,7 +2814,7 @@ func (x *SubjectFilter) String() string {
 func (*SubjectFilter) ProtoMessage() {}
 
 func (x *SubjectFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[35]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2167,7 +2827,7 @@ func (x *SubjectFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubjectFilter.ProtoReflect.Descriptor instead.
 func (*SubjectFilter) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{35}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SubjectFilter) GetType() string {
@@ -2191,6 +2851,50 @@ func (x *SubjectFilter) GetRelation() string {
 	return ""
 }
 
+type Subjects struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Subjects      []*Subject             `protobuf:"bytes,1,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Subjects) Reset() {
+	*x = Subjects{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Subjects) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Subjects) ProtoMessage() {}
+
+func (x *Subjects) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Subjects.ProtoReflect.Descriptor instead.
+func (*Subjects) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *Subjects) GetSubjects() []*Subject {
+	if x != nil {
+		return x.Subjects
+	}
+	return nil
+}
+
 type Tenant struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2202,7 +2906,7 @@ type Tenant struct {
 
 func (x *Tenant) Reset() {
 	*x = Tenant{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[36]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2214,7 +2918,7 @@ func (x *Tenant) String() string {
 func (*Tenant) ProtoMessage() {}
 
 func (x *Tenant) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[36]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2227,7 +2931,7 @@ func (x *Tenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tenant.ProtoReflect.Descriptor instead.
 func (*Tenant) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{36}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Tenant) GetId() string {
@@ -2261,7 +2965,7 @@ type TenantCreateRequest struct {
 
 func (x *TenantCreateRequest) Reset() {
 	*x = TenantCreateRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[37]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2977,7 @@ func (x *TenantCreateRequest) String() string {
 func (*TenantCreateRequest) ProtoMessage() {}
 
 func (x *TenantCreateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[37]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2990,7 @@ func (x *TenantCreateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantCreateRequest.ProtoReflect.Descriptor instead.
 func (*TenantCreateRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{37}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TenantCreateRequest) GetId() string {
@@ -2312,7 +3016,7 @@ type TenantCreateResponse struct {
 
 func (x *TenantCreateResponse) Reset() {
 	*x = TenantCreateResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[38]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2324,7 +3028,7 @@ func (x *TenantCreateResponse) String() string {
 func (*TenantCreateResponse) ProtoMessage() {}
 
 func (x *TenantCreateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[38]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2337,7 +3041,7 @@ func (x *TenantCreateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantCreateResponse.ProtoReflect.Descriptor instead.
 func (*TenantCreateResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{38}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TenantCreateResponse) GetTenant() *Tenant {
@@ -2356,7 +3060,7 @@ type TenantDeleteRequest struct {
 
 func (x *TenantDeleteRequest) Reset() {
 	*x = TenantDeleteRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[39]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2368,7 +3072,7 @@ func (x *TenantDeleteRequest) String() string {
 func (*TenantDeleteRequest) ProtoMessage() {}
 
 func (x *TenantDeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[39]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2381,7 +3085,7 @@ func (x *TenantDeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantDeleteRequest.ProtoReflect.Descriptor instead.
 func (*TenantDeleteRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{39}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TenantDeleteRequest) GetId() string {
@@ -2400,7 +3104,7 @@ type TenantDeleteResponse struct {
 
 func (x *TenantDeleteResponse) Reset() {
 	*x = TenantDeleteResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[40]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +3116,7 @@ func (x *TenantDeleteResponse) String() string {
 func (*TenantDeleteResponse) ProtoMessage() {}
 
 func (x *TenantDeleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[40]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +3129,7 @@ func (x *TenantDeleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantDeleteResponse.ProtoReflect.Descriptor instead.
 func (*TenantDeleteResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{40}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TenantDeleteResponse) GetTenantId() string {
@@ -2445,7 +3149,7 @@ type TenantListRequest struct {
 
 func (x *TenantListRequest) Reset() {
 	*x = TenantListRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[41]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2457,7 +3161,7 @@ func (x *TenantListRequest) String() string {
 func (*TenantListRequest) ProtoMessage() {}
 
 func (x *TenantListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[41]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2470,7 +3174,7 @@ func (x *TenantListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantListRequest.ProtoReflect.Descriptor instead.
 func (*TenantListRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{41}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TenantListRequest) GetPageSize() uint32 {
@@ -2497,7 +3201,7 @@ type TenantListResponse struct {
 
 func (x *TenantListResponse) Reset() {
 	*x = TenantListResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[42]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +3213,7 @@ func (x *TenantListResponse) String() string {
 func (*TenantListResponse) ProtoMessage() {}
 
 func (x *TenantListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[42]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +3226,7 @@ func (x *TenantListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantListResponse.ProtoReflect.Descriptor instead.
 func (*TenantListResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{42}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TenantListResponse) GetTenants() []*Tenant {
@@ -2550,7 +3254,7 @@ type Tuple struct {
 
 func (x *Tuple) Reset() {
 	*x = Tuple{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[43]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2562,7 +3266,7 @@ func (x *Tuple) String() string {
 func (*Tuple) ProtoMessage() {}
 
 func (x *Tuple) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[43]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2575,7 +3279,7 @@ func (x *Tuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tuple.ProtoReflect.Descriptor instead.
 func (*Tuple) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{43}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Tuple) GetEntity() *Entity {
@@ -2610,7 +3314,7 @@ type TupleFilter struct {
 
 func (x *TupleFilter) Reset() {
 	*x = TupleFilter{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[44]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +3326,7 @@ func (x *TupleFilter) String() string {
 func (*TupleFilter) ProtoMessage() {}
 
 func (x *TupleFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[44]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +3339,7 @@ func (x *TupleFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TupleFilter.ProtoReflect.Descriptor instead.
 func (*TupleFilter) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{44}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TupleFilter) GetEntity() *EntityFilter {
@@ -2659,29 +3363,28 @@ func (x *TupleFilter) GetSubject() *SubjectFilter {
 	return nil
 }
 
-type WatchRequest struct {
+type Values struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
-	SnapToken     string                 `protobuf:"bytes,2,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	Values        map[string]*anypb.Any  `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *WatchRequest) Reset() {
-	*x = WatchRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[45]
+func (x *Values) Reset() {
+	*x = Values{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *WatchRequest) String() string {
+func (x *Values) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*WatchRequest) ProtoMessage() {}
+func (*Values) ProtoMessage() {}
 
-func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[45]
+func (x *Values) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,23 +3395,16 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
-func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{45}
+// Deprecated: Use Values.ProtoReflect.Descriptor instead.
+func (*Values) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{55}
 }
 
-func (x *WatchRequest) GetTenantId() string {
+func (x *Values) GetValues() map[string]*anypb.Any {
 	if x != nil {
-		return x.TenantId
+		return x.Values
 	}
-	return ""
-}
-
-func (x *WatchRequest) GetSnapToken() string {
-	if x != nil {
-		return x.SnapToken
-	}
-	return ""
+	return nil
 }
 
 type AddRequest struct {
@@ -2723,7 +3419,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[46]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2735,7 +3431,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[46]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2748,7 +3444,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{46}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AddRequest) GetTenantId() string {
@@ -2794,7 +3490,7 @@ type ApplyRequest struct {
 
 func (x *ApplyRequest) Reset() {
 	*x = ApplyRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[47]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2806,7 +3502,7 @@ func (x *ApplyRequest) String() string {
 func (*ApplyRequest) ProtoMessage() {}
 
 func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[47]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2819,7 +3515,7 @@ func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{47}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ApplyRequest) GetTenantId() string {
@@ -2881,7 +3577,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[48]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2893,7 +3589,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[48]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2906,7 +3602,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{48}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ApplyResponse) GetSnapToken() string {
@@ -2936,7 +3632,7 @@ type BackupListSchemasRequest struct {
 
 func (x *BackupListSchemasRequest) Reset() {
 	*x = BackupListSchemasRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[49]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2948,7 +3644,7 @@ func (x *BackupListSchemasRequest) String() string {
 func (*BackupListSchemasRequest) ProtoMessage() {}
 
 func (x *BackupListSchemasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[49]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2961,7 +3657,7 @@ func (x *BackupListSchemasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupListSchemasRequest.ProtoReflect.Descriptor instead.
 func (*BackupListSchemasRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{49}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *BackupListSchemasRequest) GetTenantId() string {
@@ -3009,7 +3705,7 @@ type BackupListSchemasResponse struct {
 
 func (x *BackupListSchemasResponse) Reset() {
 	*x = BackupListSchemasResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[50]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3021,7 +3717,7 @@ func (x *BackupListSchemasResponse) String() string {
 func (*BackupListSchemasResponse) ProtoMessage() {}
 
 func (x *BackupListSchemasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[50]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3034,7 +3730,7 @@ func (x *BackupListSchemasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupListSchemasResponse.ProtoReflect.Descriptor instead.
 func (*BackupListSchemasResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{50}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BackupListSchemasResponse) GetVersions() []*SchemaVersion {
@@ -3063,7 +3759,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[51]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3771,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[51]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3784,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{51}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Condition) GetOperator() Condition_Operator {
@@ -3119,6 +3815,134 @@ func (x *Condition) GetValues() []string {
 	return nil
 }
 
+type CountRelationshipsRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	TenantId       string                 `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
+	SnapToken      string                 `protobuf:"bytes,2,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	Filter         *TupleFilter           `protobuf:"bytes,3,opt,name=filter,proto3" json:"filter,omitempty"`
+	EntityIdPrefix string                 `protobuf:"bytes,4,opt,name=entity_id_prefix,proto3" json:"entity_id_prefix,omitempty"`
+	Relations      []string               `protobuf:"bytes,5,rep,name=relations,proto3" json:"relations,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *CountRelationshipsRequest) Reset() {
+	*x = CountRelationshipsRequest{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountRelationshipsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountRelationshipsRequest) ProtoMessage() {}
+
+func (x *CountRelationshipsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountRelationshipsRequest.ProtoReflect.Descriptor instead.
+func (*CountRelationshipsRequest) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *CountRelationshipsRequest) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *CountRelationshipsRequest) GetSnapToken() string {
+	if x != nil {
+		return x.SnapToken
+	}
+	return ""
+}
+
+func (x *CountRelationshipsRequest) GetFilter() *TupleFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+func (x *CountRelationshipsRequest) GetEntityIdPrefix() string {
+	if x != nil {
+		return x.EntityIdPrefix
+	}
+	return ""
+}
+
+func (x *CountRelationshipsRequest) GetRelations() []string {
+	if x != nil {
+		return x.Relations
+	}
+	return nil
+}
+
+type CountRelationshipsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	SnapToken     string                 `protobuf:"bytes,2,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountRelationshipsResponse) Reset() {
+	*x = CountRelationshipsResponse{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountRelationshipsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountRelationshipsResponse) ProtoMessage() {}
+
+func (x *CountRelationshipsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountRelationshipsResponse.ProtoReflect.Descriptor instead.
+func (*CountRelationshipsResponse) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *CountRelationshipsResponse) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *CountRelationshipsResponse) GetSnapToken() string {
+	if x != nil {
+		return x.SnapToken
+	}
+	return ""
+}
+
 type DataFilter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -3133,7 +3957,7 @@ type DataFilter struct {
 
 func (x *DataFilter) Reset() {
 	*x = DataFilter{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[52]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3145,7 +3969,7 @@ func (x *DataFilter) String() string {
 func (*DataFilter) ProtoMessage() {}
 
 func (x *DataFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[52]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3158,7 +3982,7 @@ func (x *DataFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataFilter.ProtoReflect.Descriptor instead.
 func (*DataFilter) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{52}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DataFilter) GetKind() isDataFilter_Kind {
@@ -3217,6 +4041,50 @@ func (*DataFilter_AttributeFilter) isDataFilter_Kind() {}
 
 func (*DataFilter_Tuple) isDataFilter_Kind() {}
 
+type DecideResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Results       []*ItemResult          `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecideResponse) Reset() {
+	*x = DecideResponse{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecideResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecideResponse) ProtoMessage() {}
+
+func (x *DecideResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecideResponse.ProtoReflect.Descriptor instead.
+func (*DecideResponse) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *DecideResponse) GetResults() []*ItemResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 type Evidence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Fact:
@@ -3230,7 +4098,7 @@ type Evidence struct {
 
 func (x *Evidence) Reset() {
 	*x = Evidence{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[53]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +4110,7 @@ func (x *Evidence) String() string {
 func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[53]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +4123,7 @@ func (x *Evidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
 func (*Evidence) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{53}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Evidence) GetFact() isEvidence_Fact {
@@ -3313,7 +4181,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[54]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3325,7 +4193,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[54]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3338,7 +4206,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{54}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ExplainRequest) GetTenantId() string {
@@ -3395,7 +4263,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3407,7 +4275,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3420,7 +4288,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{55}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ExplainResponse) GetCan() CheckResult {
@@ -3467,7 +4335,7 @@ type FeedChange struct {
 
 func (x *FeedChange) Reset() {
 	*x = FeedChange{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3479,7 +4347,7 @@ func (x *FeedChange) String() string {
 func (*FeedChange) ProtoMessage() {}
 
 func (x *FeedChange) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3492,7 +4360,7 @@ func (x *FeedChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedChange.ProtoReflect.Descriptor instead.
 func (*FeedChange) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{56}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FeedChange) GetOperation() FeedChange_Operation {
@@ -3568,7 +4436,7 @@ type FeedCommit struct {
 
 func (x *FeedCommit) Reset() {
 	*x = FeedCommit{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3580,7 +4448,7 @@ func (x *FeedCommit) String() string {
 func (*FeedCommit) ProtoMessage() {}
 
 func (x *FeedCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3593,7 +4461,7 @@ func (x *FeedCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedCommit.ProtoReflect.Descriptor instead.
 func (*FeedCommit) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{57}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FeedCommit) GetSnapToken() string {
@@ -3617,16 +4485,102 @@ func (x *FeedCommit) GetIncomplete() bool {
 	return false
 }
 
+type FeedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
+	SnapToken     string                 `protobuf:"bytes,2,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	SendStart     bool                   `protobuf:"varint,3,opt,name=send_start,proto3" json:"send_start,omitempty"`
+	EntityTypes   []string               `protobuf:"bytes,4,rep,name=entity_types,proto3" json:"entity_types,omitempty"`
+	Relations     []string               `protobuf:"bytes,5,rep,name=relations,proto3" json:"relations,omitempty"`
+	WithSchemas   bool                   `protobuf:"varint,6,opt,name=with_schemas,proto3" json:"with_schemas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedRequest) Reset() {
+	*x = FeedRequest{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedRequest) ProtoMessage() {}
+
+func (x *FeedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
+func (*FeedRequest) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *FeedRequest) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *FeedRequest) GetSnapToken() string {
+	if x != nil {
+		return x.SnapToken
+	}
+	return ""
+}
+
+func (x *FeedRequest) GetSendStart() bool {
+	if x != nil {
+		return x.SendStart
+	}
+	return false
+}
+
+func (x *FeedRequest) GetEntityTypes() []string {
+	if x != nil {
+		return x.EntityTypes
+	}
+	return nil
+}
+
+func (x *FeedRequest) GetRelations() []string {
+	if x != nil {
+		return x.Relations
+	}
+	return nil
+}
+
+func (x *FeedRequest) GetWithSchemas() bool {
+	if x != nil {
+		return x.WithSchemas
+	}
+	return false
+}
+
 type FeedResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       *FeedCommit            `protobuf:"bytes,1,opt,name=changes,proto3" json:"changes,omitempty"`
+	Start         *FeedStart             `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	SchemaVersion string                 `protobuf:"bytes,3,opt,name=schema_version,proto3" json:"schema_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FeedResponse) Reset() {
 	*x = FeedResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3638,7 +4592,7 @@ func (x *FeedResponse) String() string {
 func (*FeedResponse) ProtoMessage() {}
 
 func (x *FeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3651,12 +4605,70 @@ func (x *FeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedResponse.ProtoReflect.Descriptor instead.
 func (*FeedResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{58}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FeedResponse) GetChanges() *FeedCommit {
 	if x != nil {
 		return x.Changes
+	}
+	return nil
+}
+
+func (x *FeedResponse) GetStart() *FeedStart {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *FeedResponse) GetSchemaVersion() string {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return ""
+}
+
+type FeedStart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Warnings      []string               `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedStart) Reset() {
+	*x = FeedStart{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedStart) ProtoMessage() {}
+
+func (x *FeedStart) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedStart.ProtoReflect.Descriptor instead.
+func (*FeedStart) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *FeedStart) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -3676,7 +4688,7 @@ type FilterRequest struct {
 
 func (x *FilterRequest) Reset() {
 	*x = FilterRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3688,7 +4700,7 @@ func (x *FilterRequest) String() string {
 func (*FilterRequest) ProtoMessage() {}
 
 func (x *FilterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3701,7 +4713,7 @@ func (x *FilterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterRequest.ProtoReflect.Descriptor instead.
 func (*FilterRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{59}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FilterRequest) GetTenantId() string {
@@ -3764,7 +4776,7 @@ type FilterResponse struct {
 
 func (x *FilterResponse) Reset() {
 	*x = FilterResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3776,7 +4788,7 @@ func (x *FilterResponse) String() string {
 func (*FilterResponse) ProtoMessage() {}
 
 func (x *FilterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3789,7 +4801,7 @@ func (x *FilterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterResponse.ProtoReflect.Descriptor instead.
 func (*FilterResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{60}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FilterResponse) GetCondition() *Condition {
@@ -3813,6 +4825,118 @@ func (x *FilterResponse) GetSchemaVersion() string {
 	return ""
 }
 
+type ItemError struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Code          int32                  `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Explanation   string                 `protobuf:"bytes,3,opt,name=explanation,proto3" json:"explanation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ItemError) Reset() {
+	*x = ItemError{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ItemError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ItemError) ProtoMessage() {}
+
+func (x *ItemError) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
+func (*ItemError) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *ItemError) GetCode() int32 {
+	if x != nil {
+		return x.Code
+	}
+	return 0
+}
+
+func (x *ItemError) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ItemError) GetExplanation() string {
+	if x != nil {
+		return x.Explanation
+	}
+	return ""
+}
+
+type ItemResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Can           CheckResult            `protobuf:"varint,1,opt,name=can,proto3,enum=ringward.goclient.CheckResult" json:"can,omitempty"`
+	Error         *ItemError             `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ItemResult) Reset() {
+	*x = ItemResult{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ItemResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ItemResult) ProtoMessage() {}
+
+func (x *ItemResult) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ItemResult.ProtoReflect.Descriptor instead.
+func (*ItemResult) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *ItemResult) GetCan() CheckResult {
+	if x != nil {
+		return x.Can
+	}
+	return CheckResult_CHECK_RESULT_UNSPECIFIED
+}
+
+func (x *ItemResult) GetError() *ItemError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
 type LookupSubjectsResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Everyone        bool                   `protobuf:"varint,1,opt,name=everyone,proto3" json:"everyone,omitempty"`
@@ -3826,7 +4950,7 @@ type LookupSubjectsResponse struct {
 
 func (x *LookupSubjectsResponse) Reset() {
 	*x = LookupSubjectsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3838,7 +4962,7 @@ func (x *LookupSubjectsResponse) String() string {
 func (*LookupSubjectsResponse) ProtoMessage() {}
 
 func (x *LookupSubjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3851,7 +4975,7 @@ func (x *LookupSubjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupSubjectsResponse.ProtoReflect.Descriptor instead.
 func (*LookupSubjectsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{61}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LookupSubjectsResponse) GetEveryone() bool {
@@ -3902,7 +5026,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3914,7 +5038,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3927,7 +5051,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{62}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Precondition) GetKind() isPrecondition_Kind {
@@ -3978,13 +5102,15 @@ type ReadRelationshipsRequest struct {
 	Filter          *TupleFilter           `protobuf:"bytes,3,opt,name=filter,proto3" json:"filter,omitempty"`
 	PageSize        uint32                 `protobuf:"varint,4,opt,name=page_size,proto3" json:"page_size,omitempty"`
 	ContinuousToken string                 `protobuf:"bytes,5,opt,name=continuous_token,proto3" json:"continuous_token,omitempty"`
+	EntityIdPrefix  string                 `protobuf:"bytes,6,opt,name=entity_id_prefix,proto3" json:"entity_id_prefix,omitempty"`
+	Relations       []string               `protobuf:"bytes,7,rep,name=relations,proto3" json:"relations,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReadRelationshipsRequest) Reset() {
 	*x = ReadRelationshipsRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3996,7 +5122,7 @@ func (x *ReadRelationshipsRequest) String() string {
 func (*ReadRelationshipsRequest) ProtoMessage() {}
 
 func (x *ReadRelationshipsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4009,7 +5135,7 @@ func (x *ReadRelationshipsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRelationshipsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRelationshipsRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{63}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReadRelationshipsRequest) GetTenantId() string {
@@ -4047,17 +5173,33 @@ func (x *ReadRelationshipsRequest) GetContinuousToken() string {
 	return ""
 }
 
+func (x *ReadRelationshipsRequest) GetEntityIdPrefix() string {
+	if x != nil {
+		return x.EntityIdPrefix
+	}
+	return ""
+}
+
+func (x *ReadRelationshipsRequest) GetRelations() []string {
+	if x != nil {
+		return x.Relations
+	}
+	return nil
+}
+
 type ReadRelationshipsResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Relationships   []*Relationship        `protobuf:"bytes,1,rep,name=relationships,proto3" json:"relationships,omitempty"`
 	ContinuousToken string                 `protobuf:"bytes,2,opt,name=continuous_token,proto3" json:"continuous_token,omitempty"`
+	SnapToken       string                 `protobuf:"bytes,3,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	IsNarrowed      bool                   `protobuf:"varint,4,opt,name=is_narrowed,proto3" json:"is_narrowed,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReadRelationshipsResponse) Reset() {
 	*x = ReadRelationshipsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +5211,7 @@ func (x *ReadRelationshipsResponse) String() string {
 func (*ReadRelationshipsResponse) ProtoMessage() {}
 
 func (x *ReadRelationshipsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +5224,7 @@ func (x *ReadRelationshipsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRelationshipsResponse.ProtoReflect.Descriptor instead.
 func (*ReadRelationshipsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{64}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ReadRelationshipsResponse) GetRelationships() []*Relationship {
@@ -4099,6 +5241,20 @@ func (x *ReadRelationshipsResponse) GetContinuousToken() string {
 	return ""
 }
 
+func (x *ReadRelationshipsResponse) GetSnapToken() string {
+	if x != nil {
+		return x.SnapToken
+	}
+	return ""
+}
+
+func (x *ReadRelationshipsResponse) GetIsNarrowed() bool {
+	if x != nil {
+		return x.IsNarrowed
+	}
+	return false
+}
+
 type Relationship struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tuple         *Tuple                 `protobuf:"bytes,1,opt,name=tuple,proto3" json:"tuple,omitempty"`
@@ -4111,7 +5267,7 @@ type Relationship struct {
 
 func (x *Relationship) Reset() {
 	*x = Relationship{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4123,7 +5279,7 @@ func (x *Relationship) String() string {
 func (*Relationship) ProtoMessage() {}
 
 func (x *Relationship) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4136,7 +5292,7 @@ func (x *Relationship) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relationship.ProtoReflect.Descriptor instead.
 func (*Relationship) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{65}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Relationship) GetTuple() *Tuple {
@@ -4178,7 +5334,7 @@ type RelationshipWrite struct {
 
 func (x *RelationshipWrite) Reset() {
 	*x = RelationshipWrite{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4190,7 +5346,7 @@ func (x *RelationshipWrite) String() string {
 func (*RelationshipWrite) ProtoMessage() {}
 
 func (x *RelationshipWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4203,7 +5359,7 @@ func (x *RelationshipWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelationshipWrite.ProtoReflect.Descriptor instead.
 func (*RelationshipWrite) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{66}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RelationshipWrite) GetTuple() *Tuple {
@@ -4238,7 +5394,7 @@ type SchemaVersion struct {
 
 func (x *SchemaVersion) Reset() {
 	*x = SchemaVersion{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4250,7 +5406,7 @@ func (x *SchemaVersion) String() string {
 func (*SchemaVersion) ProtoMessage() {}
 
 func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4263,7 +5419,7 @@ func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaVersion.ProtoReflect.Descriptor instead.
 func (*SchemaVersion) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{67}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SchemaVersion) GetVersion() string {
@@ -4345,7 +5501,28 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\t\")\n" +
 	"\fEntityFilter\x12\f\n" +
 	"\x04type\x18\x01 \x01(\t\x12\v\n" +
-	"\x03ids\x18\x02 \x03(\t\"!\n" +
+	"\x03ids\x18\x02 \x03(\t\"\xb3\x01\n" +
+	"\x06Expand\x12)\n" +
+	"\x06entity\x18\x01 \x01(\v2\x19.ringward.goclient.Entity\x12\x12\n" +
+	"\n" +
+	"permission\x18\x02 \x01(\t\x123\n" +
+	"\x06expand\x18\x04 \x01(\v2!.ringward.goclient.ExpandTreeNodeH\x00\x12-\n" +
+	"\x04leaf\x18\x05 \x01(\v2\x1d.ringward.goclient.ExpandLeafH\x00B\x06\n" +
+	"\x04node\"\x99\x01\n" +
+	"\n" +
+	"ExpandLeaf\x12/\n" +
+	"\bsubjects\x18\x01 \x01(\v2\x1b.ringward.goclient.SubjectsH\x00\x12+\n" +
+	"\x06values\x18\x02 \x01(\v2\x19.ringward.goclient.ValuesH\x00\x12%\n" +
+	"\x05value\x18\x03 \x01(\v2\x14.google.protobuf.AnyH\x00B\x06\n" +
+	"\x04type\"\xef\x01\n" +
+	"\x0eExpandTreeNode\x12>\n" +
+	"\toperation\x18\x01 \x01(\x0e2+.ringward.goclient.ExpandTreeNode.Operation\x12+\n" +
+	"\bchildren\x18\x02 \x03(\v2\x19.ringward.goclient.Expand\"p\n" +
+	"\tOperation\x12\x19\n" +
+	"\x15OPERATION_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fOPERATION_UNION\x10\x01\x12\x1a\n" +
+	"\x16OPERATION_INTERSECTION\x10\x02\x12\x17\n" +
+	"\x13OPERATION_EXCLUSION\x10\x03\"!\n" +
 	"\x11IntegerArrayValue\x12\f\n" +
 	"\x04data\x18\x01 \x03(\x05\"\x1c\n" +
 	"\fIntegerValue\x12\f\n" +
@@ -4380,7 +5557,21 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\x03can\x18\x01 \x01(\x0e2\x1e.ringward.goclient.CheckResult\x12D\n" +
 	"\bmetadata\x18\x02 \x01(\v22.ringward.goclient.PermissionCheckResponseMetadata\"C\n" +
 	"\x1fPermissionCheckResponseMetadata\x12 \n" +
-	"\vcheck_count\x18\x01 \x01(\x05R\vcheck_count\"\xe3\x02\n" +
+	"\vcheck_count\x18\x01 \x01(\x05R\vcheck_count\"\xe9\x01\n" +
+	"\x17PermissionExpandRequest\x12\x1c\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12D\n" +
+	"\bmetadata\x18\x02 \x01(\v22.ringward.goclient.PermissionExpandRequestMetadata\x12)\n" +
+	"\x06entity\x18\x03 \x01(\v2\x19.ringward.goclient.Entity\x12\x12\n" +
+	"\n" +
+	"permission\x18\x04 \x01(\t\x12+\n" +
+	"\acontext\x18\x05 \x01(\v2\x1a.ringward.goclient.Context\"i\n" +
+	"\x1fPermissionExpandRequestMetadata\x12&\n" +
+	"\x0eschema_version\x18\x01 \x01(\tR\x0eschema_version\x12\x1e\n" +
+	"\n" +
+	"snap_token\x18\x02 \x01(\tR\n" +
+	"snap_token\"C\n" +
+	"\x18PermissionExpandResponse\x12'\n" +
+	"\x04tree\x18\x01 \x01(\v2\x19.ringward.goclient.Expand\"\xe3\x02\n" +
 	"\x1dPermissionLookupEntityRequest\x12\x1c\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12J\n" +
 	"\bmetadata\x18\x02 \x01(\v28.ringward.goclient.PermissionLookupEntityRequestMetadata\x12 \n" +
@@ -4417,7 +5608,25 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\n" +
 	"snap_token\x18\x02 \x01(\tR\n" +
 	"snap_token\x12\r\n" +
-	"\x05depth\x18\x03 \x01(\x05\"3\n" +
+	"\x05depth\x18\x03 \x01(\x05\"\x98\x02\n" +
+	"\"PermissionSubjectPermissionRequest\x12\x1c\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12O\n" +
+	"\bmetadata\x18\x02 \x01(\v2=.ringward.goclient.PermissionSubjectPermissionRequestMetadata\x12)\n" +
+	"\x06entity\x18\x03 \x01(\v2\x19.ringward.goclient.Entity\x12+\n" +
+	"\asubject\x18\x04 \x01(\v2\x1a.ringward.goclient.Subject\x12+\n" +
+	"\acontext\x18\x05 \x01(\v2\x1a.ringward.goclient.Context\"\xad\x01\n" +
+	"*PermissionSubjectPermissionRequestMetadata\x12&\n" +
+	"\x0eschema_version\x18\x01 \x01(\tR\x0eschema_version\x12\x1e\n" +
+	"\n" +
+	"snap_token\x18\x02 \x01(\tR\n" +
+	"snap_token\x12(\n" +
+	"\x0fonly_permission\x18\x03 \x01(\bR\x0fonly_permission\x12\r\n" +
+	"\x05depth\x18\x04 \x01(\x05\"\xcb\x01\n" +
+	"#PermissionSubjectPermissionResponse\x12T\n" +
+	"\aresults\x18\x01 \x03(\v2C.ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry\x1aN\n" +
+	"\fResultsEntry\x12\v\n" +
+	"\x03key\x18\x01 \x01(\t\x12-\n" +
+	"\x05value\x18\x02 \x01(\x0e2\x1e.ringward.goclient.CheckResult:\x028\x01\"3\n" +
 	"\x11RelationReference\x12\f\n" +
 	"\x04type\x18\x01 \x01(\t\x12\x10\n" +
 	"\brelation\x18\x02 \x01(\t\"B\n" +
@@ -4438,7 +5647,9 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\rSubjectFilter\x12\f\n" +
 	"\x04type\x18\x01 \x01(\t\x12\v\n" +
 	"\x03ids\x18\x02 \x03(\t\x12\x10\n" +
-	"\brelation\x18\x03 \x01(\t\"^\n" +
+	"\brelation\x18\x03 \x01(\t\"8\n" +
+	"\bSubjects\x12,\n" +
+	"\bsubjects\x18\x01 \x03(\v2\x1a.ringward.goclient.Subject\"^\n" +
 	"\x06Tenant\x12\n" +
 	"\n" +
 	"\x02id\x18\x01 \x01(\t\x12\f\n" +
@@ -4470,12 +5681,12 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\vTupleFilter\x12/\n" +
 	"\x06entity\x18\x01 \x01(\v2\x1f.ringward.goclient.EntityFilter\x12\x10\n" +
 	"\brelation\x18\x02 \x01(\t\x121\n" +
-	"\asubject\x18\x03 \x01(\v2 .ringward.goclient.SubjectFilter\"L\n" +
-	"\fWatchRequest\x12\x1c\n" +
-	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12\x1e\n" +
-	"\n" +
-	"snap_token\x18\x02 \x01(\tR\n" +
-	"snap_token\"\xc1\x01\n" +
+	"\asubject\x18\x03 \x01(\v2 .ringward.goclient.SubjectFilter\"\x84\x01\n" +
+	"\x06Values\x125\n" +
+	"\x06values\x18\x01 \x03(\v2%.ringward.goclient.Values.ValuesEntry\x1aC\n" +
+	"\vValuesEntry\x12\v\n" +
+	"\x03key\x18\x01 \x01(\t\x12#\n" +
+	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.Any:\x028\x01\"\xc1\x01\n" +
 	"\n" +
 	"AddRequest\x12\x1c\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12&\n" +
@@ -4519,13 +5730,28 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\fOPERATOR_ALL\x10\x02\x12\x10\n" +
 	"\fOPERATOR_NOT\x10\x03\x12\x0f\n" +
 	"\vOPERATOR_IN\x10\x04\x12\x14\n" +
-	"\x10OPERATOR_IS_TRUE\x10\x05\"\xd7\x01\n" +
+	"\x10OPERATOR_IS_TRUE\x10\x05\"\xc8\x01\n" +
+	"\x19CountRelationshipsRequest\x12\x1c\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12\x1e\n" +
+	"\n" +
+	"snap_token\x18\x02 \x01(\tR\n" +
+	"snap_token\x12.\n" +
+	"\x06filter\x18\x03 \x01(\v2\x1e.ringward.goclient.TupleFilter\x12*\n" +
+	"\x10entity_id_prefix\x18\x04 \x01(\tR\x10entity_id_prefix\x12\x11\n" +
+	"\trelations\x18\x05 \x03(\t\"K\n" +
+	"\x1aCountRelationshipsResponse\x12\r\n" +
+	"\x05count\x18\x01 \x01(\x04\x12\x1e\n" +
+	"\n" +
+	"snap_token\x18\x02 \x01(\tR\n" +
+	"snap_token\"\xd7\x01\n" +
 	"\n" +
 	"DataFilter\x12D\n" +
 	"\ftuple_filter\x18\x01 \x01(\v2\x1e.ringward.goclient.TupleFilterH\x00R\ftuple_filter\x12P\n" +
 	"\x10attribute_filter\x18\x02 \x01(\v2\".ringward.goclient.AttributeFilterH\x00R\x10attribute_filter\x12)\n" +
 	"\x05tuple\x18\x03 \x01(\v2\x18.ringward.goclient.TupleH\x00B\x06\n" +
-	"\x04kind\"p\n" +
+	"\x04kind\"@\n" +
+	"\x0eDecideResponse\x12.\n" +
+	"\aresults\x18\x01 \x03(\v2\x1d.ringward.goclient.ItemResult\"p\n" +
 	"\bEvidence\x12)\n" +
 	"\x05tuple\x18\x01 \x01(\v2\x18.ringward.goclient.TupleH\x00\x121\n" +
 	"\tattribute\x18\x02 \x01(\v2\x1c.ringward.goclient.AttributeH\x00B\x06\n" +
@@ -4563,9 +5789,24 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"snap_token\x12A\n" +
 	"\fdata_changes\x18\x02 \x03(\v2\x1d.ringward.goclient.FeedChangeR\fdata_changes\x12\x12\n" +
 	"\n" +
-	"incomplete\x18\x03 \x01(\b\">\n" +
+	"incomplete\x18\x03 \x01(\b\"\xc6\x01\n" +
+	"\vFeedRequest\x12\x1c\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12\x1e\n" +
+	"\n" +
+	"snap_token\x18\x02 \x01(\tR\n" +
+	"snap_token\x12\x1e\n" +
+	"\n" +
+	"send_start\x18\x03 \x01(\bR\n" +
+	"send_start\x12\"\n" +
+	"\fentity_types\x18\x04 \x03(\tR\fentity_types\x12\x11\n" +
+	"\trelations\x18\x05 \x03(\t\x12\"\n" +
+	"\fwith_schemas\x18\x06 \x01(\bR\fwith_schemas\"\x93\x01\n" +
 	"\fFeedResponse\x12.\n" +
-	"\achanges\x18\x01 \x01(\v2\x1d.ringward.goclient.FeedCommit\"\x9a\x02\n" +
+	"\achanges\x18\x01 \x01(\v2\x1d.ringward.goclient.FeedCommit\x12+\n" +
+	"\x05start\x18\x02 \x01(\v2\x1c.ringward.goclient.FeedStart\x12&\n" +
+	"\x0eschema_version\x18\x03 \x01(\tR\x0eschema_version\"\x1d\n" +
+	"\tFeedStart\x12\x10\n" +
+	"\bwarnings\x18\x01 \x03(\t\"\x9a\x02\n" +
 	"\rFilterRequest\x12\x1c\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12J\n" +
 	"\bmetadata\x18\x02 \x01(\v28.ringward.goclient.PermissionLookupEntityRequestMetadata\x12 \n" +
@@ -4580,7 +5821,15 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\n" +
 	"snap_token\x18\x02 \x01(\tR\n" +
 	"snap_token\x12&\n" +
-	"\x0eschema_version\x18\x03 \x01(\tR\x0eschema_version\"\xc0\x01\n" +
+	"\x0eschema_version\x18\x03 \x01(\tR\x0eschema_version\">\n" +
+	"\tItemError\x12\f\n" +
+	"\x04code\x18\x01 \x01(\x05\x12\x0e\n" +
+	"\x06reason\x18\x02 \x01(\t\x12\x13\n" +
+	"\vexplanation\x18\x03 \x01(\t\"f\n" +
+	"\n" +
+	"ItemResult\x12+\n" +
+	"\x03can\x18\x01 \x01(\x0e2\x1e.ringward.goclient.CheckResult\x12+\n" +
+	"\x05error\x18\x02 \x01(\v2\x1c.ringward.goclient.ItemError\"\xc0\x01\n" +
 	"\x16LookupSubjectsResponse\x12\x10\n" +
 	"\beveryone\x18\x01 \x01(\b\x12 \n" +
 	"\vsubject_ids\x18\x02 \x03(\tR\vsubject_ids\x12\"\n" +
@@ -4592,7 +5841,7 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"must_exist\x18\x01 \x01(\v2\x1d.ringward.goclient.DataFilterH\x00R\n" +
 	"must_exist\x12G\n" +
 	"\x0emust_not_exist\x18\x02 \x01(\v2\x1d.ringward.goclient.DataFilterH\x00R\x0emust_not_existB\x06\n" +
-	"\x04kind\"\xd2\x01\n" +
+	"\x04kind\"\x91\x02\n" +
 	"\x18ReadRelationshipsRequest\x12\x1c\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12\x1e\n" +
 	"\n" +
@@ -4600,10 +5849,16 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"snap_token\x12.\n" +
 	"\x06filter\x18\x03 \x01(\v2\x1e.ringward.goclient.TupleFilter\x12\x1c\n" +
 	"\tpage_size\x18\x04 \x01(\rR\tpage_size\x12*\n" +
-	"\x10continuous_token\x18\x05 \x01(\tR\x10continuous_token\"\x7f\n" +
+	"\x10continuous_token\x18\x05 \x01(\tR\x10continuous_token\x12*\n" +
+	"\x10entity_id_prefix\x18\x06 \x01(\tR\x10entity_id_prefix\x12\x11\n" +
+	"\trelations\x18\a \x03(\t\"\xc1\x01\n" +
 	"\x19ReadRelationshipsResponse\x126\n" +
 	"\rrelationships\x18\x01 \x03(\v2\x1f.ringward.goclient.Relationship\x12*\n" +
-	"\x10continuous_token\x18\x02 \x01(\tR\x10continuous_token\"\xb8\x01\n" +
+	"\x10continuous_token\x18\x02 \x01(\tR\x10continuous_token\x12\x1e\n" +
+	"\n" +
+	"snap_token\x18\x03 \x01(\tR\n" +
+	"snap_token\x12 \n" +
+	"\vis_narrowed\x18\x04 \x01(\bR\vis_narrowed\"\xb8\x01\n" +
 	"\fRelationship\x12'\n" +
 	"\x05tuple\x18\x01 \x01(\v2\x18.ringward.goclient.Tuple\x128\n" +
 	"\tstarts_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tstarts_at\x124\n" +
@@ -4622,7 +5877,7 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\vCheckResult\x12\x1c\n" +
 	"\x18CHECK_RESULT_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14CHECK_RESULT_ALLOWED\x10\x01\x12\x17\n" +
-	"\x13CHECK_RESULT_DENIED\x10\x02B\x18Z\x16ringward/internal/wireb\x06proto3"
+	"\x13CHECK_RESULT_DENIED\x10\x02b\x06proto3"
 
 var (
 	file_ringward_goclient_wire_proto_rawDescOnce sync.Once
@@ -4636,171 +5891,217 @@ func file_ringward_goclient_wire_proto_rawDescGZIP() []byte {
 	return file_ringward_goclient_wire_proto_rawDescData
 }
 
-var file_ringward_goclient_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_ringward_goclient_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_ringward_goclient_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_ringward_goclient_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 87)
 var file_ringward_goclient_wire_proto_goTypes = []any{
-	(CheckResult)(0),                               // 0: ringward.goclient.CheckResult
-	(Condition_Operator)(0),                        // 1: ringward.goclient.Condition.Operator
-	(FeedChange_Operation)(0),                      // 2: ringward.goclient.FeedChange.Operation
-	(*Attribute)(nil),                              // 3: ringward.goclient.Attribute
-	(*AttributeFilter)(nil),                        // 4: ringward.goclient.AttributeFilter
-	(*AttributeReadRequest)(nil),                   // 5: ringward.goclient.AttributeReadRequest
-	(*AttributeReadRequestMetadata)(nil),           // 6: ringward.goclient.AttributeReadRequestMetadata
-	(*AttributeReadResponse)(nil),                  // 7: ringward.goclient.AttributeReadResponse
-	(*BooleanArrayValue)(nil),                      // 8: ringward.goclient.BooleanArrayValue
-	(*BooleanValue)(nil),                           // 9: ringward.goclient.BooleanValue
-	(*Context)(nil),                                // 10: ringward.goclient.Context
-	(*DataWriteRequest)(nil),                       // 11: ringward.goclient.DataWriteRequest
-	(*DataWriteRequestMetadata)(nil),               // 12: ringward.goclient.DataWriteRequestMetadata
-	(*DataWriteResponse)(nil),                      // 13: ringward.goclient.DataWriteResponse
-	(*DoubleArrayValue)(nil),                       // 14: ringward.goclient.DoubleArrayValue
-	(*DoubleValue)(nil),                            // 15: ringward.goclient.DoubleValue
-	(*Entity)(nil),                                 // 16: ringward.goclient.Entity
-	(*EntityFilter)(nil),                           // 17: ringward.goclient.EntityFilter
-	(*IntegerArrayValue)(nil),                      // 18: ringward.goclient.IntegerArrayValue
-	(*IntegerValue)(nil),                           // 19: ringward.goclient.IntegerValue
-	(*PermissionBulkCheckRequest)(nil),             // 20: ringward.goclient.PermissionBulkCheckRequest
-	(*PermissionBulkCheckRequestItem)(nil),         // 21: ringward.goclient.PermissionBulkCheckRequestItem
-	(*PermissionBulkCheckResponse)(nil),            // 22: ringward.goclient.PermissionBulkCheckResponse
-	(*PermissionCheckRequest)(nil),                 // 23: ringward.goclient.PermissionCheckRequest
-	(*PermissionCheckRequestMetadata)(nil),         // 24: ringward.goclient.PermissionCheckRequestMetadata
-	(*PermissionCheckResponse)(nil),                // 25: ringward.goclient.PermissionCheckResponse
-	(*PermissionCheckResponseMetadata)(nil),        // 26: ringward.goclient.PermissionCheckResponseMetadata
-	(*PermissionLookupEntityRequest)(nil),          // 27: ringward.goclient.PermissionLookupEntityRequest
-	(*PermissionLookupEntityRequestMetadata)(nil),  // 28: ringward.goclient.PermissionLookupEntityRequestMetadata
-	(*PermissionLookupEntityResponse)(nil),         // 29: ringward.goclient.PermissionLookupEntityResponse
-	(*PermissionLookupSubjectRequest)(nil),         // 30: ringward.goclient.PermissionLookupSubjectRequest
-	(*PermissionLookupSubjectRequestMetadata)(nil), // 31: ringward.goclient.PermissionLookupSubjectRequestMetadata
-	(*RelationReference)(nil),                      // 32: ringward.goclient.RelationReference
-	(*SchemaWriteRequest)(nil),                     // 33: ringward.goclient.SchemaWriteRequest
-	(*SchemaWriteResponse)(nil),                    // 34: ringward.goclient.SchemaWriteResponse
-	(*StringArrayValue)(nil),                       // 35: ringward.goclient.StringArrayValue
-	(*StringValue)(nil),                            // 36: ringward.goclient.StringValue
-	(*Subject)(nil),                                // 37: ringward.goclient.Subject
-	(*SubjectFilter)(nil),                          // 38: ringward.goclient.SubjectFilter
-	(*Tenant)(nil),                                 // 39: ringward.goclient.Tenant
-	(*TenantCreateRequest)(nil),                    // 40: ringward.goclient.TenantCreateRequest
-	(*TenantCreateResponse)(nil),                   // 41: ringward.goclient.TenantCreateResponse
-	(*TenantDeleteRequest)(nil),                    // 42: ringward.goclient.TenantDeleteRequest
-	(*TenantDeleteResponse)(nil),                   // 43: ringward.goclient.TenantDeleteResponse
-	(*TenantListRequest)(nil),                      // 44: ringward.goclient.TenantListRequest
-	(*TenantListResponse)(nil),                     // 45: ringward.goclient.TenantListResponse
-	(*Tuple)(nil),                                  // 46: ringward.goclient.Tuple
-	(*TupleFilter)(nil),                            // 47: ringward.goclient.TupleFilter
-	(*WatchRequest)(nil),                           // 48: ringward.goclient.WatchRequest
-	(*AddRequest)(nil),                             // 49: ringward.goclient.AddRequest
-	(*ApplyRequest)(nil),                           // 50: ringward.goclient.ApplyRequest
-	(*ApplyResponse)(nil),                          // 51: ringward.goclient.ApplyResponse
-	(*BackupListSchemasRequest)(nil),               // 52: ringward.goclient.BackupListSchemasRequest
-	(*BackupListSchemasResponse)(nil),              // 53: ringward.goclient.BackupListSchemasResponse
-	(*Condition)(nil),                              // 54: ringward.goclient.Condition
-	(*DataFilter)(nil),                             // 55: ringward.goclient.DataFilter
-	(*Evidence)(nil),                               // 56: ringward.goclient.Evidence
-	(*ExplainRequest)(nil),                         // 57: ringward.goclient.ExplainRequest
-	(*ExplainResponse)(nil),                        // 58: ringward.goclient.ExplainResponse
-	(*FeedChange)(nil),                             // 59: ringward.goclient.FeedChange
-	(*FeedCommit)(nil),                             // 60: ringward.goclient.FeedCommit
-	(*FeedResponse)(nil),                           // 61: ringward.goclient.FeedResponse
-	(*FilterRequest)(nil),                          // 62: ringward.goclient.FilterRequest
-	(*FilterResponse)(nil),                         // 63: ringward.goclient.FilterResponse
-	(*LookupSubjectsResponse)(nil),                 // 64: ringward.goclient.LookupSubjectsResponse
-	(*Precondition)(nil),                           // 65: ringward.goclient.Precondition
-	(*ReadRelationshipsRequest)(nil),               // 66: ringward.goclient.ReadRelationshipsRequest
-	(*ReadRelationshipsResponse)(nil),              // 67: ringward.goclient.ReadRelationshipsResponse
-	(*Relationship)(nil),                           // 68: ringward.goclient.Relationship
-	(*RelationshipWrite)(nil),                      // 69: ringward.goclient.RelationshipWrite
-	(*SchemaVersion)(nil),                          // 70: ringward.goclient.SchemaVersion
-	(*anypb.Any)(nil),                              // 71: google.protobuf.Any
-	(*structpb.Struct)(nil),                        // 72: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil),                  // 73: google.protobuf.Timestamp
+	(CheckResult)(0),                                   // 0: ringward.goclient.CheckResult
+	(ExpandTreeNode_Operation)(0),                      // 1: ringward.goclient.ExpandTreeNode.Operation
+	(Condition_Operator)(0),                            // 2: ringward.goclient.Condition.Operator
+	(FeedChange_Operation)(0),                          // 3: ringward.goclient.FeedChange.Operation
+	(*Attribute)(nil),                                  // 4: ringward.goclient.Attribute
+	(*AttributeFilter)(nil),                            // 5: ringward.goclient.AttributeFilter
+	(*AttributeReadRequest)(nil),                       // 6: ringward.goclient.AttributeReadRequest
+	(*AttributeReadRequestMetadata)(nil),               // 7: ringward.goclient.AttributeReadRequestMetadata
+	(*AttributeReadResponse)(nil),                      // 8: ringward.goclient.AttributeReadResponse
+	(*BooleanArrayValue)(nil),                          // 9: ringward.goclient.BooleanArrayValue
+	(*BooleanValue)(nil),                               // 10: ringward.goclient.BooleanValue
+	(*Context)(nil),                                    // 11: ringward.goclient.Context
+	(*DataWriteRequest)(nil),                           // 12: ringward.goclient.DataWriteRequest
+	(*DataWriteRequestMetadata)(nil),                   // 13: ringward.goclient.DataWriteRequestMetadata
+	(*DataWriteResponse)(nil),                          // 14: ringward.goclient.DataWriteResponse
+	(*DoubleArrayValue)(nil),                           // 15: ringward.goclient.DoubleArrayValue
+	(*DoubleValue)(nil),                                // 16: ringward.goclient.DoubleValue
+	(*Entity)(nil),                                     // 17: ringward.goclient.Entity
+	(*EntityFilter)(nil),                               // 18: ringward.goclient.EntityFilter
+	(*Expand)(nil),                                     // 19: ringward.goclient.Expand
+	(*ExpandLeaf)(nil),                                 // 20: ringward.goclient.ExpandLeaf
+	(*ExpandTreeNode)(nil),                             // 21: ringward.goclient.ExpandTreeNode
+	(*IntegerArrayValue)(nil),                          // 22: ringward.goclient.IntegerArrayValue
+	(*IntegerValue)(nil),                               // 23: ringward.goclient.IntegerValue
+	(*PermissionBulkCheckRequest)(nil),                 // 24: ringward.goclient.PermissionBulkCheckRequest
+	(*PermissionBulkCheckRequestItem)(nil),             // 25: ringward.goclient.PermissionBulkCheckRequestItem
+	(*PermissionBulkCheckResponse)(nil),                // 26: ringward.goclient.PermissionBulkCheckResponse
+	(*PermissionCheckRequest)(nil),                     // 27: ringward.goclient.PermissionCheckRequest
+	(*PermissionCheckRequestMetadata)(nil),             // 28: ringward.goclient.PermissionCheckRequestMetadata
+	(*PermissionCheckResponse)(nil),                    // 29: ringward.goclient.PermissionCheckResponse
+	(*PermissionCheckResponseMetadata)(nil),            // 30: ringward.goclient.PermissionCheckResponseMetadata
+	(*PermissionExpandRequest)(nil),                    // 31: ringward.goclient.PermissionExpandRequest
+	(*PermissionExpandRequestMetadata)(nil),            // 32: ringward.goclient.PermissionExpandRequestMetadata
+	(*PermissionExpandResponse)(nil),                   // 33: ringward.goclient.PermissionExpandResponse
+	(*PermissionLookupEntityRequest)(nil),              // 34: ringward.goclient.PermissionLookupEntityRequest
+	(*PermissionLookupEntityRequestMetadata)(nil),      // 35: ringward.goclient.PermissionLookupEntityRequestMetadata
+	(*PermissionLookupEntityResponse)(nil),             // 36: ringward.goclient.PermissionLookupEntityResponse
+	(*PermissionLookupSubjectRequest)(nil),             // 37: ringward.goclient.PermissionLookupSubjectRequest
+	(*PermissionLookupSubjectRequestMetadata)(nil),     // 38: ringward.goclient.PermissionLookupSubjectRequestMetadata
+	(*PermissionSubjectPermissionRequest)(nil),         // 39: ringward.goclient.PermissionSubjectPermissionRequest
+	(*PermissionSubjectPermissionRequestMetadata)(nil), // 40: ringward.goclient.PermissionSubjectPermissionRequestMetadata
+	(*PermissionSubjectPermissionResponse)(nil),        // 41: ringward.goclient.PermissionSubjectPermissionResponse
+	(*RelationReference)(nil),                          // 42: ringward.goclient.RelationReference
+	(*SchemaWriteRequest)(nil),                         // 43: ringward.goclient.SchemaWriteRequest
+	(*SchemaWriteResponse)(nil),                        // 44: ringward.goclient.SchemaWriteResponse
+	(*StringArrayValue)(nil),                           // 45: ringward.goclient.StringArrayValue
+	(*StringValue)(nil),                                // 46: ringward.goclient.StringValue
+	(*Subject)(nil),                                    // 47: ringward.goclient.Subject
+	(*SubjectFilter)(nil),                              // 48: ringward.goclient.SubjectFilter
+	(*Subjects)(nil),                                   // 49: ringward.goclient.Subjects
+	(*Tenant)(nil),                                     // 50: ringward.goclient.Tenant
+	(*TenantCreateRequest)(nil),                        // 51: ringward.goclient.TenantCreateRequest
+	(*TenantCreateResponse)(nil),                       // 52: ringward.goclient.TenantCreateResponse
+	(*TenantDeleteRequest)(nil),                        // 53: ringward.goclient.TenantDeleteRequest
+	(*TenantDeleteResponse)(nil),                       // 54: ringward.goclient.TenantDeleteResponse
+	(*TenantListRequest)(nil),                          // 55: ringward.goclient.TenantListRequest
+	(*TenantListResponse)(nil),                         // 56: ringward.goclient.TenantListResponse
+	(*Tuple)(nil),                                      // 57: ringward.goclient.Tuple
+	(*TupleFilter)(nil),                                // 58: ringward.goclient.TupleFilter
+	(*Values)(nil),                                     // 59: ringward.goclient.Values
+	(*AddRequest)(nil),                                 // 60: ringward.goclient.AddRequest
+	(*ApplyRequest)(nil),                               // 61: ringward.goclient.ApplyRequest
+	(*ApplyResponse)(nil),                              // 62: ringward.goclient.ApplyResponse
+	(*BackupListSchemasRequest)(nil),                   // 63: ringward.goclient.BackupListSchemasRequest
+	(*BackupListSchemasResponse)(nil),                  // 64: ringward.goclient.BackupListSchemasResponse
+	(*Condition)(nil),                                  // 65: ringward.goclient.Condition
+	(*CountRelationshipsRequest)(nil),                  // 66: ringward.goclient.CountRelationshipsRequest
+	(*CountRelationshipsResponse)(nil),                 // 67: ringward.goclient.CountRelationshipsResponse
+	(*DataFilter)(nil),                                 // 68: ringward.goclient.DataFilter
+	(*DecideResponse)(nil),                             // 69: ringward.goclient.DecideResponse
+	(*Evidence)(nil),                                   // 70: ringward.goclient.Evidence
+	(*ExplainRequest)(nil),                             // 71: ringward.goclient.ExplainRequest
+	(*ExplainResponse)(nil),                            // 72: ringward.goclient.ExplainResponse
+	(*FeedChange)(nil),                                 // 73: ringward.goclient.FeedChange
+	(*FeedCommit)(nil),                                 // 74: ringward.goclient.FeedCommit
+	(*FeedRequest)(nil),                                // 75: ringward.goclient.FeedRequest
+	(*FeedResponse)(nil),                               // 76: ringward.goclient.FeedResponse
+	(*FeedStart)(nil),                                  // 77: ringward.goclient.FeedStart
+	(*FilterRequest)(nil),                              // 78: ringward.goclient.FilterRequest
+	(*FilterResponse)(nil),                             // 79: ringward.goclient.FilterResponse
+	(*ItemError)(nil),                                  // 80: ringward.goclient.ItemError
+	(*ItemResult)(nil),                                 // 81: ringward.goclient.ItemResult
+	(*LookupSubjectsResponse)(nil),                     // 82: ringward.goclient.LookupSubjectsResponse
+	(*Precondition)(nil),                               // 83: ringward.goclient.Precondition
+	(*ReadRelationshipsRequest)(nil),                   // 84: ringward.goclient.ReadRelationshipsRequest
+	(*ReadRelationshipsResponse)(nil),                  // 85: ringward.goclient.ReadRelationshipsResponse
+	(*Relationship)(nil),                               // 86: ringward.goclient.Relationship
+	(*RelationshipWrite)(nil),                          // 87: ringward.goclient.RelationshipWrite
+	(*SchemaVersion)(nil),                              // 88: ringward.goclient.SchemaVersion
+	nil,                                                // 89: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
+	nil,                                                // 90: ringward.goclient.Values.ValuesEntry
+	(*anypb.Any)(nil),                                  // 91: google.protobuf.Any
+	(*structpb.Struct)(nil),                            // 92: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil),                      // 93: google.protobuf.Timestamp
 }
 var file_ringward_goclient_wire_proto_depIdxs = []int32{
-	16, // 0: ringward.goclient.Attribute.entity:type_name -> ringward.goclient.Entity
-	71, // 1: ringward.goclient.Attribute.value:type_name -> google.protobuf.Any
-	17, // 2: ringward.goclient.AttributeFilter.entity:type_name -> ringward.goclient.EntityFilter
-	6,  // 3: ringward.goclient.AttributeReadRequest.metadata:type_name -> ringward.goclient.AttributeReadRequestMetadata
-	4,  // 4: ringward.goclient.AttributeReadRequest.filter:type_name -> ringward.goclient.AttributeFilter
-	3,  // 5: ringward.goclient.AttributeReadResponse.attributes:type_name -> ringward.goclient.Attribute
-	46, // 6: ringward.goclient.Context.tuples:type_name -> ringward.goclient.Tuple
-	3,  // 7: ringward.goclient.Context.attributes:type_name -> ringward.goclient.Attribute
-	72, // 8: ringward.goclient.Context.data:type_name -> google.protobuf.Struct
-	12, // 9: ringward.goclient.DataWriteRequest.metadata:type_name -> ringward.goclient.DataWriteRequestMetadata
-	46, // 10: ringward.goclient.DataWriteRequest.tuples:type_name -> ringward.goclient.Tuple
-	3,  // 11: ringward.goclient.DataWriteRequest.attributes:type_name -> ringward.goclient.Attribute
-	24, // 12: ringward.goclient.PermissionBulkCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	21, // 13: ringward.goclient.PermissionBulkCheckRequest.items:type_name -> ringward.goclient.PermissionBulkCheckRequestItem
-	10, // 14: ringward.goclient.PermissionBulkCheckRequest.context:type_name -> ringward.goclient.Context
-	16, // 15: ringward.goclient.PermissionBulkCheckRequestItem.entity:type_name -> ringward.goclient.Entity
-	37, // 16: ringward.goclient.PermissionBulkCheckRequestItem.subject:type_name -> ringward.goclient.Subject
-	25, // 17: ringward.goclient.PermissionBulkCheckResponse.results:type_name -> ringward.goclient.PermissionCheckResponse
-	24, // 18: ringward.goclient.PermissionCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	16, // 19: ringward.goclient.PermissionCheckRequest.entity:type_name -> ringward.goclient.Entity
-	37, // 20: ringward.goclient.PermissionCheckRequest.subject:type_name -> ringward.goclient.Subject
-	10, // 21: ringward.goclient.PermissionCheckRequest.context:type_name -> ringward.goclient.Context
-	0,  // 22: ringward.goclient.PermissionCheckResponse.can:type_name -> ringward.goclient.CheckResult
-	26, // 23: ringward.goclient.PermissionCheckResponse.metadata:type_name -> ringward.goclient.PermissionCheckResponseMetadata
-	28, // 24: ringward.goclient.PermissionLookupEntityRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
-	37, // 25: ringward.goclient.PermissionLookupEntityRequest.subject:type_name -> ringward.goclient.Subject
-	10, // 26: ringward.goclient.PermissionLookupEntityRequest.context:type_name -> ringward.goclient.Context
-	31, // 27: ringward.goclient.PermissionLookupSubjectRequest.metadata:type_name -> ringward.goclient.PermissionLookupSubjectRequestMetadata
-	16, // 28: ringward.goclient.PermissionLookupSubjectRequest.entity:type_name -> ringward.goclient.Entity
-	32, // 29: ringward.goclient.PermissionLookupSubjectRequest.subject_reference:type_name -> ringward.goclient.RelationReference
-	10, // 30: ringward.goclient.PermissionLookupSubjectRequest.context:type_name -> ringward.goclient.Context
-	73, // 31: ringward.goclient.Tenant.created_at:type_name -> google.protobuf.Timestamp
-	39, // 32: ringward.goclient.TenantCreateResponse.tenant:type_name -> ringward.goclient.Tenant
-	39, // 33: ringward.goclient.TenantListResponse.tenants:type_name -> ringward.goclient.Tenant
-	16, // 34: ringward.goclient.Tuple.entity:type_name -> ringward.goclient.Entity
-	37, // 35: ringward.goclient.Tuple.subject:type_name -> ringward.goclient.Subject
-	17, // 36: ringward.goclient.TupleFilter.entity:type_name -> ringward.goclient.EntityFilter
-	38, // 37: ringward.goclient.TupleFilter.subject:type_name -> ringward.goclient.SubjectFilter
-	69, // 38: ringward.goclient.AddRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
-	3,  // 39: ringward.goclient.AddRequest.attributes:type_name -> ringward.goclient.Attribute
-	65, // 40: ringward.goclient.ApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
-	55, // 41: ringward.goclient.ApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
-	69, // 42: ringward.goclient.ApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
-	3,  // 43: ringward.goclient.ApplyRequest.attributes:type_name -> ringward.goclient.Attribute
-	73, // 44: ringward.goclient.ApplyRequest.not_after:type_name -> google.protobuf.Timestamp
-	70, // 45: ringward.goclient.BackupListSchemasResponse.versions:type_name -> ringward.goclient.SchemaVersion
-	1,  // 46: ringward.goclient.Condition.operator:type_name -> ringward.goclient.Condition.Operator
-	54, // 47: ringward.goclient.Condition.operands:type_name -> ringward.goclient.Condition
-	47, // 48: ringward.goclient.DataFilter.tuple_filter:type_name -> ringward.goclient.TupleFilter
-	4,  // 49: ringward.goclient.DataFilter.attribute_filter:type_name -> ringward.goclient.AttributeFilter
-	46, // 50: ringward.goclient.DataFilter.tuple:type_name -> ringward.goclient.Tuple
-	46, // 51: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
-	3,  // 52: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
-	24, // 53: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	16, // 54: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
-	37, // 55: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
-	10, // 56: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
-	0,  // 57: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
-	56, // 58: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
-	2,  // 59: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
-	46, // 60: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
-	3,  // 61: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
-	73, // 62: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
-	73, // 63: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
-	59, // 64: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
-	60, // 65: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
-	28, // 66: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
-	37, // 67: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
-	10, // 68: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
-	54, // 69: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
-	55, // 70: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
-	55, // 71: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
-	47, // 72: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	68, // 73: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
-	46, // 74: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
-	73, // 75: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
-	73, // 76: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
-	46, // 77: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
-	73, // 78: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
-	73, // 79: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
-	73, // 80: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
-	81, // [81:81] is the sub-list for method output_type
-	81, // [81:81] is the sub-list for method input_type
-	81, // [81:81] is the sub-list for extension type_name
-	81, // [81:81] is the sub-list for extension extendee
-	0,  // [0:81] is the sub-list for field type_name
+	17,  // 0: ringward.goclient.Attribute.entity:type_name -> ringward.goclient.Entity
+	91,  // 1: ringward.goclient.Attribute.value:type_name -> google.protobuf.Any
+	18,  // 2: ringward.goclient.AttributeFilter.entity:type_name -> ringward.goclient.EntityFilter
+	7,   // 3: ringward.goclient.AttributeReadRequest.metadata:type_name -> ringward.goclient.AttributeReadRequestMetadata
+	5,   // 4: ringward.goclient.AttributeReadRequest.filter:type_name -> ringward.goclient.AttributeFilter
+	4,   // 5: ringward.goclient.AttributeReadResponse.attributes:type_name -> ringward.goclient.Attribute
+	57,  // 6: ringward.goclient.Context.tuples:type_name -> ringward.goclient.Tuple
+	4,   // 7: ringward.goclient.Context.attributes:type_name -> ringward.goclient.Attribute
+	92,  // 8: ringward.goclient.Context.data:type_name -> google.protobuf.Struct
+	13,  // 9: ringward.goclient.DataWriteRequest.metadata:type_name -> ringward.goclient.DataWriteRequestMetadata
+	57,  // 10: ringward.goclient.DataWriteRequest.tuples:type_name -> ringward.goclient.Tuple
+	4,   // 11: ringward.goclient.DataWriteRequest.attributes:type_name -> ringward.goclient.Attribute
+	17,  // 12: ringward.goclient.Expand.entity:type_name -> ringward.goclient.Entity
+	21,  // 13: ringward.goclient.Expand.expand:type_name -> ringward.goclient.ExpandTreeNode
+	20,  // 14: ringward.goclient.Expand.leaf:type_name -> ringward.goclient.ExpandLeaf
+	49,  // 15: ringward.goclient.ExpandLeaf.subjects:type_name -> ringward.goclient.Subjects
+	59,  // 16: ringward.goclient.ExpandLeaf.values:type_name -> ringward.goclient.Values
+	91,  // 17: ringward.goclient.ExpandLeaf.value:type_name -> google.protobuf.Any
+	1,   // 18: ringward.goclient.ExpandTreeNode.operation:type_name -> ringward.goclient.ExpandTreeNode.Operation
+	19,  // 19: ringward.goclient.ExpandTreeNode.children:type_name -> ringward.goclient.Expand
+	28,  // 20: ringward.goclient.PermissionBulkCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	25,  // 21: ringward.goclient.PermissionBulkCheckRequest.items:type_name -> ringward.goclient.PermissionBulkCheckRequestItem
+	11,  // 22: ringward.goclient.PermissionBulkCheckRequest.context:type_name -> ringward.goclient.Context
+	17,  // 23: ringward.goclient.PermissionBulkCheckRequestItem.entity:type_name -> ringward.goclient.Entity
+	47,  // 24: ringward.goclient.PermissionBulkCheckRequestItem.subject:type_name -> ringward.goclient.Subject
+	29,  // 25: ringward.goclient.PermissionBulkCheckResponse.results:type_name -> ringward.goclient.PermissionCheckResponse
+	28,  // 26: ringward.goclient.PermissionCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	17,  // 27: ringward.goclient.PermissionCheckRequest.entity:type_name -> ringward.goclient.Entity
+	47,  // 28: ringward.goclient.PermissionCheckRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 29: ringward.goclient.PermissionCheckRequest.context:type_name -> ringward.goclient.Context
+	0,   // 30: ringward.goclient.PermissionCheckResponse.can:type_name -> ringward.goclient.CheckResult
+	30,  // 31: ringward.goclient.PermissionCheckResponse.metadata:type_name -> ringward.goclient.PermissionCheckResponseMetadata
+	32,  // 32: ringward.goclient.PermissionExpandRequest.metadata:type_name -> ringward.goclient.PermissionExpandRequestMetadata
+	17,  // 33: ringward.goclient.PermissionExpandRequest.entity:type_name -> ringward.goclient.Entity
+	11,  // 34: ringward.goclient.PermissionExpandRequest.context:type_name -> ringward.goclient.Context
+	19,  // 35: ringward.goclient.PermissionExpandResponse.tree:type_name -> ringward.goclient.Expand
+	35,  // 36: ringward.goclient.PermissionLookupEntityRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
+	47,  // 37: ringward.goclient.PermissionLookupEntityRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 38: ringward.goclient.PermissionLookupEntityRequest.context:type_name -> ringward.goclient.Context
+	38,  // 39: ringward.goclient.PermissionLookupSubjectRequest.metadata:type_name -> ringward.goclient.PermissionLookupSubjectRequestMetadata
+	17,  // 40: ringward.goclient.PermissionLookupSubjectRequest.entity:type_name -> ringward.goclient.Entity
+	42,  // 41: ringward.goclient.PermissionLookupSubjectRequest.subject_reference:type_name -> ringward.goclient.RelationReference
+	11,  // 42: ringward.goclient.PermissionLookupSubjectRequest.context:type_name -> ringward.goclient.Context
+	40,  // 43: ringward.goclient.PermissionSubjectPermissionRequest.metadata:type_name -> ringward.goclient.PermissionSubjectPermissionRequestMetadata
+	17,  // 44: ringward.goclient.PermissionSubjectPermissionRequest.entity:type_name -> ringward.goclient.Entity
+	47,  // 45: ringward.goclient.PermissionSubjectPermissionRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 46: ringward.goclient.PermissionSubjectPermissionRequest.context:type_name -> ringward.goclient.Context
+	89,  // 47: ringward.goclient.PermissionSubjectPermissionResponse.results:type_name -> ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
+	47,  // 48: ringward.goclient.Subjects.subjects:type_name -> ringward.goclient.Subject
+	93,  // 49: ringward.goclient.Tenant.created_at:type_name -> google.protobuf.Timestamp
+	50,  // 50: ringward.goclient.TenantCreateResponse.tenant:type_name -> ringward.goclient.Tenant
+	50,  // 51: ringward.goclient.TenantListResponse.tenants:type_name -> ringward.goclient.Tenant
+	17,  // 52: ringward.goclient.Tuple.entity:type_name -> ringward.goclient.Entity
+	47,  // 53: ringward.goclient.Tuple.subject:type_name -> ringward.goclient.Subject
+	18,  // 54: ringward.goclient.TupleFilter.entity:type_name -> ringward.goclient.EntityFilter
+	48,  // 55: ringward.goclient.TupleFilter.subject:type_name -> ringward.goclient.SubjectFilter
+	90,  // 56: ringward.goclient.Values.values:type_name -> ringward.goclient.Values.ValuesEntry
+	87,  // 57: ringward.goclient.AddRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	4,   // 58: ringward.goclient.AddRequest.attributes:type_name -> ringward.goclient.Attribute
+	83,  // 59: ringward.goclient.ApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
+	68,  // 60: ringward.goclient.ApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
+	87,  // 61: ringward.goclient.ApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	4,   // 62: ringward.goclient.ApplyRequest.attributes:type_name -> ringward.goclient.Attribute
+	93,  // 63: ringward.goclient.ApplyRequest.not_after:type_name -> google.protobuf.Timestamp
+	88,  // 64: ringward.goclient.BackupListSchemasResponse.versions:type_name -> ringward.goclient.SchemaVersion
+	2,   // 65: ringward.goclient.Condition.operator:type_name -> ringward.goclient.Condition.Operator
+	65,  // 66: ringward.goclient.Condition.operands:type_name -> ringward.goclient.Condition
+	58,  // 67: ringward.goclient.CountRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	58,  // 68: ringward.goclient.DataFilter.tuple_filter:type_name -> ringward.goclient.TupleFilter
+	5,   // 69: ringward.goclient.DataFilter.attribute_filter:type_name -> ringward.goclient.AttributeFilter
+	57,  // 70: ringward.goclient.DataFilter.tuple:type_name -> ringward.goclient.Tuple
+	81,  // 71: ringward.goclient.DecideResponse.results:type_name -> ringward.goclient.ItemResult
+	57,  // 72: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
+	4,   // 73: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
+	28,  // 74: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	17,  // 75: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
+	47,  // 76: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 77: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
+	0,   // 78: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
+	70,  // 79: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
+	3,   // 80: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
+	57,  // 81: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
+	4,   // 82: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
+	93,  // 83: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
+	93,  // 84: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
+	73,  // 85: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
+	74,  // 86: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
+	77,  // 87: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
+	35,  // 88: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
+	47,  // 89: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
+	11,  // 90: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
+	65,  // 91: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
+	0,   // 92: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
+	80,  // 93: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
+	68,  // 94: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
+	68,  // 95: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
+	58,  // 96: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	86,  // 97: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
+	57,  // 98: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
+	93,  // 99: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
+	93,  // 100: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
+	57,  // 101: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
+	93,  // 102: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
+	93,  // 103: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
+	93,  // 104: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
+	0,   // 105: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
+	91,  // 106: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
+	107, // [107:107] is the sub-list for method output_type
+	107, // [107:107] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_ringward_goclient_wire_proto_init() }
@@ -4808,21 +6109,30 @@ func file_ringward_goclient_wire_proto_init() {
 	if File_ringward_goclient_wire_proto != nil {
 		return
 	}
-	file_ringward_goclient_wire_proto_msgTypes[48].OneofWrappers = []any{}
-	file_ringward_goclient_wire_proto_msgTypes[52].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[15].OneofWrappers = []any{
+		(*Expand_Expand)(nil),
+		(*Expand_Leaf)(nil),
+	}
+	file_ringward_goclient_wire_proto_msgTypes[16].OneofWrappers = []any{
+		(*ExpandLeaf_Subjects)(nil),
+		(*ExpandLeaf_Values)(nil),
+		(*ExpandLeaf_Value)(nil),
+	}
+	file_ringward_goclient_wire_proto_msgTypes[58].OneofWrappers = []any{}
+	file_ringward_goclient_wire_proto_msgTypes[64].OneofWrappers = []any{
 		(*DataFilter_TupleFilter)(nil),
 		(*DataFilter_AttributeFilter)(nil),
 		(*DataFilter_Tuple)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[53].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[66].OneofWrappers = []any{
 		(*Evidence_Tuple)(nil),
 		(*Evidence_Attribute)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[56].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[69].OneofWrappers = []any{
 		(*FeedChange_Tuple)(nil),
 		(*FeedChange_Attribute)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[62].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[79].OneofWrappers = []any{
 		(*Precondition_MustExist)(nil),
 		(*Precondition_MustNotExist)(nil),
 	}
@@ -4831,8 +6141,8 @@ func file_ringward_goclient_wire_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringward_goclient_wire_proto_rawDesc), len(file_ringward_goclient_wire_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   68,
+			NumEnums:      4,
+			NumMessages:   87,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,50 @@
+package ringward
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"ringward/internal/wire"
+)
+
+func TestUndecidedItemIsCheckedAlone(t *testing.T) {
+	results := []*wire.ItemResult{{Can: wire.CheckResult_CHECK_RESULT_DENIED}, {Error: &wire.ItemError{Code: 14}}}
+	f := newFake(t, replies(&wire.DecideResponse{Results: results}, allowed))
+	verdicts, err := f.CheckMany(t.Context(), []Question{{ann, view}, {ann, view}})
+	wantError(t, err, nil, "")
+	want(t, slices.Equal(verdicts, []bool{false, true}), true)
+	want(t, f.calls.Load(), 2)
+}
+
+func TestOldNodeIsAskedForDecideOncePerCall(t *testing.T) {
+	f := newFake(t, func(_ int, stream grpc.ServerStream) error {
+		if method, _ := grpc.MethodFromServerStream(stream); strings.HasSuffix(method, "Decide") {
+			return noMethod
+		}
+		return stream.SendMsg(&wire.PermissionBulkCheckResponse{Results: slices.Repeat([]*wire.PermissionCheckResponse{allowed}, bulkItems)})
+	})
+	for range 2 {
+		wantError(t, errorOf(f.CheckMany(t.Context(), slices.Repeat([]Question{{ann, view}}, 3*bulkItems))), nil, "")
+		want(t, f.calls.Swap(0), 1+3)
+	}
+}
+
+func TestStalenessBoundReplacesThatOfTheContext(t *testing.T) {
+	f := newFake(t, func(_ int, stream grpc.ServerStream) error {
+		bounds := metadata.ValueFromIncomingContext(stream.Context(), "ringward-max-staleness")
+		return stream.SendMsg(&wire.ExplainResponse{Can: allowed.Can, Text: strings.Join(bounds, ",")})
+	})
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "ringward-max-staleness", "7")
+	for bound, text := range map[time.Duration]string{0: "0", 1: "0", 1140 * time.Millisecond: "1.14", math.MaxInt64: "999999999"} {
+		found, _ := f.Explain(ctx, ann, view, MaxStaleness(bound))
+		want(t, found.Text, text)
+	}
+	found, _ := f.Explain(ctx, ann, view)
+	want(t, found.Text, "7")
+}
