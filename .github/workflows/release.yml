@@ -55,6 +55,12 @@ jobs:
         with: {python-version: "3.11"}
       - uses: azure/setup-helm@1a275c3b69536ee54be43f2070a358922e12c8d4 # v4.3.1
       - run: deploy/release packages dist
+      - name: Pack the Go client under the module path in the repository's variable GO_MODULE
+        if: vars.GO_MODULE != ''
+        env: {MODULE: "${{ vars.GO_MODULE }}"}
+        run: |
+          deploy/release go-module "$MODULE" build/go
+          tar -czf "dist/ringward-go-${GITHUB_REF_NAME#v}.tar.gz" -C build/go module proxy
       - run: helm/package "ghcr.io/${GITHUB_REPOSITORY,,}" "${GITHUB_REF_NAME#v}" dist
       - uses: actions/upload-artifact@v4
         with: {name: dist-packages, path: dist}

@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 INTEGRATION = GO / "integration"
 SCHEMA = (INTEGRATION / "schema" / "schema.perm").read_text()
 PROGRAM = """package main
-import ("context"; "ringward"; "app/schema")
+import ("context"; "time"; "ringward"; "app/schema")
 var c, ctx, types = new(ringward.Client), context.Background(), schema.Types
 var ann, home, plan = schema.User("ann"), schema.Folder("home"), schema.Document("plan")
 func main() {}
@@ -47,6 +47,10 @@ MISTAKES = [  # a statement, and what makes it right and wrong
     ("c.Write(ctx, plan.Public().Is(%s))", "true", '"true"'),
     ("c.Write(ctx, plan.Sizes().Is([]%s{1}))", "int", "float64"),
     ("c.Delete(ctx, plan.Viewer()%s)", ".Match()", ""),
+    ("c.NotAfter(time.Now()).%s(ctx)", "Write", "Add"),
+    ("c.%s(ctx, types.Document.Match(), ringward.IDPrefix(`a`))", "Count", "Delete"),
+    ("c.%s(ctx, plan.Match(), ringward.Relations(`a`))", "RelationshipsWith", "AttributesWith"),
+    ("_ = ringward.Change{MustExist: []ringward.Selection{%s}}", "plan.Match()", "ringward.Relations(`a`)"),
     ("schema.User(%s)", '"7"', "7"),
 ]
 ODD_NAMES = re.findall(
@@ -114,6 +118,11 @@ def test_tls_with_a_private_ca_and_client_certificates(tmp_path):
         go_test("TestTLS", TEST_NODE=addresses.grpc, TEST_CERTIFICATES=str(tmp_path))
 
 
+def test_a_node_without_watch_ends_a_watch_with_the_reason(tmp_path):
+    with running_node("--service-watch-enabled=false", home=tmp_path) as addresses:
+        go_test("TestWatchTurnedOff", TEST_NODE=addresses.grpc)
+
+
 def test_only_mistakes_fail_to_compile(project):
     (project / "schema" / "schema.go").write_text(rendered(SCHEMA))
     lines = [f"func _() {{ {statement % part} }}" for statement, *parts in MISTAKES for part in parts]
@@ -157,6 +166,12 @@ def test_no_two_names_share_an_identifier():
 def test_invalid_package_name_is_refused(package):
     with pytest.raises(InvalidRequest, match="Go package"):
         go.render(compile_schema(SCHEMA), package=package)
+
+
+@pytest.mark.parametrize("module", ["", "example.com/a b", 'a"b', "https://example.com/a", "example.com/a\n"])
+def test_invalid_module_path_is_refused(module):
+    with pytest.raises(InvalidRequest, match="Go module"):
+        go.render(compile_schema(SCHEMA), package="schema", module=module)
 
 
 def test_a_program_can_register_its_own_copy_of_the_contract(project):

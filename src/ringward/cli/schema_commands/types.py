@@ -28,8 +28,11 @@ Examples:
 @click.option("--language", type=click.Choice(["typescript", "go", "python"]), required=True, help="Of the client.")
 @click.option("--output", "-o", type=DOCUMENT_PATH, default="-", help="The file to write; else standard output.")
 @click.option("--package", metavar="NAME", help="For Go: the name of the package; else schema.")
+@click.option("--module", metavar="PATH", help="For Go: the module path of the client; else ringward.")
 @click.option("--check", is_flag=True, help="Write nothing; exit with 1 if the file is missing or out of date.")
-def types(sources: tuple[str, ...], *, language: str, output: str, package: str | None, check: bool) -> None:
+def types(
+    sources: tuple[str, ...], *, language: str, output: str, package: str | None, module: str | None, check: bool
+) -> None:
     """Write the entity types, relations, permissions and attributes of a schema as code. This needs no node.
 
     With that code, a mistyped permission is an error of the compiler or the type checker. A file that this command did
@@ -39,12 +42,13 @@ def types(sources: tuple[str, ...], *, language: str, output: str, package: str 
     """
     if check and output == "-":
         raise click.UsageError("--check needs --output, the file to compare")
-    if package is not None and language != "go":
-        raise click.UsageError("--package is for --language go")
+    for option, value in (("--package", package), ("--module", module)):
+        if value is not None and language != "go":
+            raise click.UsageError(f"{option} is for --language go")
     schema = compiled_in(schema_in(sources))
     try:
         if language == "go":
-            code = go.render(schema, package=package or "schema")
+            code = go.render(schema, package=package or "schema", module="ringward" if module is None else module)
         else:
             code = (python if language == "python" else typescript).render(schema)
     except (InvalidRequest, ValueError) as error:

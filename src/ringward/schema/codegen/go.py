@@ -26,6 +26,7 @@ _is_package_name = re.compile(
     r"(?!(break|case|chan|const|continue|default|defer|else|fallthrough|for|func|go|goto|if|import|interface|map"
     r"|package|range|return|select|struct|switch|type|var)$)[A-Za-z][A-Za-z0-9_]*"
 ).fullmatch
+_is_module_path = re.compile(r"\w[\w.~-]*(/\w[\w.~-]*)*", re.ASCII).fullmatch
 _VALUE_TYPES = {
     AttributeKind.BOOLEAN: "bool",
     AttributeKind.BOOLEAN_ARRAY: "[]bool",
@@ -37,8 +38,6 @@ _VALUE_TYPES = {
     AttributeKind.DOUBLE_ARRAY: "[]float64",
 }
 _SHARED = """\
-import "ringward"
-
 type schemaAttribute[T any] struct {
 \tentity ringward.Entity
 \tname   string
@@ -61,14 +60,20 @@ func schemaColumn(lookup ringward.Lookup, name string, column ringward.Column) {
 }"""
 
 
-def render(schema: CompiledSchema, *, package: str) -> str:
-    """Return the source of one file, as gofmt would format it. Raises InvalidRequest for an invalid package name."""
+def render(schema: CompiledSchema, *, package: str, module: str = "ringward") -> str:
+    """Return the source of one file, as gofmt would format it. module: the path under which it imports the client.
+
+    Raises InvalidRequest for an invalid package name or module path.
+    """
+    if not _is_module_path(module):
+        raise InvalidRequest(f"{module!r} is not the path of a Go module; use one such as 'example.com/acme/ringward'")
     if not _is_package_name(package):
         raise InvalidRequest(f"{package!r} cannot name a Go package; use a word that is no keyword, such as 'schema'")
     entities = schema.entities.values()
     subjects = {target for entity in entities for targets in entity.relations.values() for target in targets}
     types = _struct({_type_name(name): f"typeOf{_type_name(name)}" for name in schema.entities})
-    parts = [f"// {NOTICE}", f"package {package}", _SHARED]
+    alias = "" if module.rpartition("/")[2] == "ringward" else "ringward "
+    parts = [f"// {NOTICE}", f"package {package}", f'import {alias}"{module}"', _SHARED]
     parts.append(f"// Types has the entity types, for lookups and list filters.\nvar Types {types}")
     for entity in entities:
         parts += _entity(entity)
