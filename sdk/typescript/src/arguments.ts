@@ -30,6 +30,12 @@ export function atLeast(min: number, value: unknown, name: string): number {
   throw new RangeError(`${name} must be a number of at least ${min}, got ${show(value)}`);
 }
 
+/** Returns an optional boolean. The string "false" is an error. */
+export function flag(value: unknown, name: string): boolean {
+  if (value === undefined || typeof value === "boolean") return value ?? false;
+  throw new TypeError(`${name} must be true or false, got ${show(value)}`);
+}
+
 /** Returns a string that UTF-8 can encode. */
 export function wellFormed(value: unknown, name: string): string {
   if (typeof value === "string" && !/\p{Surrogate}/u.test(value)) return value;

@@ -1,17 +1,23 @@
 // Implements the methods of the client.
 
-import { atLeast, show, wellFormed, withKeys } from "./arguments.js";
+import { atLeast, flag, show, wellFormed, withKeys } from "./arguments.js";
+import { verdicts } from "./bulk.js";
 import { type Call, Connection } from "./connection.js";
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
-import { CallFailed, Denied, TooMany, Unavailable } from "./errors.js";
+import { CallFailed, Denied, isMissingRoute, nodeTooOld, TooMany, Unavailable } from "./errors.js";
+import { deniesMissing, isMissing } from "./missing-ids.js";
 import type {
+  ApplyOptions,
   CallOptions,
   ChangeOptions,
   CheckOptions,
   ClientOptions,
   LookupOptions,
+  PageOptions,
+  ReadOptions,
   Scope,
+  WatchFilter,
   WatchOptions,
 } from "./options.js";
 import type { ColumnName, Entity, EntityType, EntityWith, Permission, Schema, TypeOf } from "./schema.js";
@@ -22,21 +28,25 @@ import type {
   Check,
   Commit,
   Condition,
+  Expansion,
   Explanation,
   Fact,
   Match,
   OneOrMany,
+  Page,
+  Permissions,
+  ReadFilter,
   Relationship,
   Selection,
   Subject,
+  SubjectsPage,
   Tenant,
 } from "./values.js";
 import { Subjects } from "./values.js";
 import { commits } from "./watch.js";
 
-const BULK_ITEMS = 100; // the API's limit
 const LIST_ATTEMPTS = 5;
-const CHECK_OPTIONS = ["context", "contextual", "snapToken", "schemaVersion"];
+const CHECK_OPTIONS = ["context", "contextual", "schemaVersion"];
 
 /** A client of one tenant. Make one for the application and share it. */
 export class Client<S extends Schema = Schema> {
@@ -46,7 +56,7 @@ export class Client<S extends Schema = Schema> {
   #connection: Connection;
 
   constructor(options: ClientOptions<S> = {}) {
-    withKeys(options, ["address", "schema", "tenant", "token", "timeoutMs", "depth", "fetch"]);
+    withKeys(options, ["address", "addresses", "schema", "tenant", "token", "timeoutMs", "depth", "fetch"]);
     this.#options = { tenant: "t1", ...options, depth: atLeast(0, options.depth ?? 100, "depth") };
     this.#tenant = encode.tenantSegment(this.#options.tenant);
     this.#timeoutMs = atLeast(1, options.timeoutMs ?? 5000, "timeoutMs");
@@ -68,7 +78,9 @@ export class Client<S extends Schema = Schema> {
     entity: E,
     options: CheckOptions<S> = {},
   ): Promise<boolean> {
-    const call = this.#questions(options)("check", encode.question([subject, permission, entity]));
+    const question = encode.question([subject, permission, entity]);
+    const call = this.#questions(options)("check", question);
+    if (deniesMissing([question.subject, question.entity])) return false;
     return decode.verdict(await this.#connection.send("read", call));
   }
 
@@ -86,22 +98,29 @@ export class Client<S extends Schema = Schema> {
   /** Answers any number of checks, in order. Throws CallFailed if one cannot be decided. */
   async checkMany(checks: Iterable<Check<S>>, options: CheckOptions<S> = {}): Promise<boolean[]> {
     const call = this.#questions(options);
-    const questions = [...checks].map(encode.question);
-    const verdicts = [];
-    for (let start = 0; start < questions.length; start += BULK_ITEMS) {
-      const items = questions.slice(start, start + BULK_ITEMS);
-      const results = (await this.#connection.send("read", call("bulk-check", { items }))).get("results").list();
-      if (results.length !== items.length) {
-        throw new CallFailed(`invalid response: ${results.length} results for ${items.length} checks`, "DATA_LOSS");
-      }
-      for (const [index, result] of results.entries()) {
-        // BulkCheck reports an item's error as a denial with a count of 1. Check tells the two apart.
-        const isDoubtful = !decode.verdict(result) && result.get("metadata").get("check_count").integer() === 1;
-        const reply = isDoubtful ? await this.#connection.send("read", call("check", { ...items[index] })) : result;
-        verdicts.push(decode.verdict(reply));
-      }
+    return verdicts(this.#connection, [...checks].map(encode.question), call);
+  }
+
+  /** Returns the verdict of each permission of the entity's type. Relations are left out. */
+  async permissions<E extends Entity<S>>(
+    subject: Subject<S>,
+    entity: E,
+    options: CheckOptions<S> = {},
+  ): Promise<Permissions<S, TypeOf<S, E>>> {
+    const references = [encode.subject(subject), encode.entity(entity)];
+    const isDenied = deniesMissing(references);
+    // Only the node knows the names, and it accepts `undefined` but not `[object Object]`.
+    const [who, what] = references.map((each) => (isMissing(each.id) ? { ...each, id: "undefined" } : each));
+    const call = this.#questions(options)(
+      "subject-permission",
+      { subject: who, entity: what },
+      { only_permission: true },
+    );
+    const found = Object.create(null);
+    for (const [name, can] of (await this.#connection.send("read", call)).get("results").entries()) {
+      found[name] = decode.isAllowed(can) && !isDenied;
     }
-    return verdicts;
+    return found;
   }
 
   /** Returns the permitted items, in order. `key` returns an item's `type:id`. */
@@ -126,8 +145,8 @@ export class Client<S extends Schema = Schema> {
   ): Promise<unknown[]> {
     const candidates = [...items];
     const checks = candidates.map((item) => [subject, permission, key(item)] as const);
-    const verdicts = await this.checkMany(checks as Check<S>[], options);
-    return candidates.filter((_, index) => verdicts[index]);
+    const allowed = await this.checkMany(checks as Check<S>[], options);
+    return candidates.filter((_, index) => allowed[index]);
   }
 
   /** Yields the ids of the entities on which the subject has the permission. */
@@ -139,8 +158,10 @@ export class Client<S extends Schema = Schema> {
   ): AsyncGenerator<string, void> {
     const body = { subject: encode.subject(subject), permission, entity_type: type };
     const limit = atLeast(0, options.limit ?? Infinity, "limit");
+    const call = this.#questions(options, "limit")("lookup-entity", body);
+    if (deniesMissing([body.subject])) return;
     let count = 0;
-    for await (const page of this.#connection.pages(this.#questions(options, "limit")("lookup-entity", body))) {
+    for await (const page of this.#connection.pages(call)) {
       const ids = page.get("entity_ids").strings();
       count += ids.length;
       if (count > limit) {
@@ -151,6 +172,20 @@ export class Client<S extends Schema = Schema> {
     }
   }
 
+  /** Returns one page of `lookupEntities`. The cursor keeps the snapshot, and any client of the tenant can use it. */
+  async entitiesPage<T extends EntityType<S>>(
+    subject: Subject<S>,
+    permission: Permission<S, T>,
+    type: T,
+    options: PageOptions<S>,
+  ): Promise<Page> {
+    const call = this.#questions(options, "size", "cursor");
+    const body = { subject: encode.subject(subject), permission, entity_type: type, ...encode.page(options) };
+    if (deniesMissing([body.subject])) return { ids: [], cursor: "" };
+    const page = await this.#connection.send("read", call("lookup-entity", body));
+    return { ids: page.get("entity_ids").strings(), cursor: page.get("continuous_token").string() };
+  }
+
   /** Returns the condition for the permitted rows of a table that has the given columns. */
   async lookupFilter<T extends EntityType<S>>(
     subject: Subject<S>,
@@ -159,7 +194,9 @@ export class Client<S extends Schema = Schema> {
     options: CheckOptions<S> & { columns?: readonly NoInfer<ColumnName<S, T>>[] } = {},
   ): Promise<Condition & { snapToken: string }> {
     const body = { subject: encode.subject(subject), permission, entity_type: type, columns: options.columns };
-    const reply = await this.#connection.send("read", this.#questions(options, "columns")("filter", body));
+    const call = this.#questions(options, "columns")("filter", body);
+    if (deniesMissing([body.subject])) return { operator: "any", operands: [], snapToken: options.snapToken ?? "" };
+    const reply = await this.#connection.send("read", call);
     return { ...decode.condition(reply.get("condition")), snapToken: reply.get("snap_token").string() };
   }
 
@@ -172,6 +209,7 @@ export class Client<S extends Schema = Schema> {
   ): Promise<Subjects> {
     const body = { entity: encode.entity(entity), permission, subject_reference: { type, relation: options.relation } };
     const call = this.#questions(options, "relation")("subjects", body);
+    if (deniesMissing([body.entity])) return new Subjects(type, new Set(), false, new Set());
     for (let attempt = 0; attempt < LIST_ATTEMPTS; attempt++) {
       const pages: decode.Reply[] = [];
       try {
@@ -188,6 +226,34 @@ export class Client<S extends Schema = Schema> {
     throw new Unavailable(message, "ABORTED");
   }
 
+  /** Returns one page of `lookupSubjects`, with a cursor as in `entitiesPage`. */
+  async subjectsPage<T extends EntityType<S>, E extends Entity<S>>(
+    type: T,
+    permission: Permission<S, TypeOf<S, E>>,
+    entity: E,
+    options: PageOptions<S> & { relation?: Permission<S, T> },
+  ): Promise<SubjectsPage> {
+    const call = this.#questions(options, "relation", "size", "cursor");
+    const reference = { type, relation: options.relation };
+    const body = { entity: encode.entity(entity), permission, subject_reference: reference, ...encode.page(options) };
+    if (deniesMissing([body.entity])) return { ids: [], everyone: false, excluded: [], cursor: "" };
+    return decode.subjectsPage(await this.#connection.send("read", call("subjects", body)));
+  }
+
+  /** Returns the tree of a permission or relation, with the subjects and attribute values at its leaves. */
+  async expand<E extends Entity<S>>(
+    permission: Permission<S, TypeOf<S, E>>,
+    entity: E,
+    options: CheckOptions<S> = {},
+  ): Promise<Expansion<S>> {
+    const call = this.#questions(options)(
+      "expand",
+      { entity: encode.entity(entity), permission },
+      { depth: undefined },
+    );
+    return decode.expansion((await this.#connection.send("read", call)).get("tree")) as Expansion<S>;
+  }
+
   /** Returns why a check is allowed or denied. Needs the role `insight`. */
   async explain<E extends Entity<S>>(
     subject: Subject<S>,
@@ -195,7 +261,12 @@ export class Client<S extends Schema = Schema> {
     entity: E,
     options: CheckOptions<S> = {},
   ): Promise<Explanation<S>> {
-    const call = this.#questions(options)("explain", encode.question([subject, permission, entity]));
+    const question = encode.question([subject, permission, entity]);
+    const call = this.#questions(options)("explain", question);
+    if (deniesMissing([question.subject, question.entity])) {
+      const sentence = `${subject} does not have ${permission} on ${entity}: the client denies a missing id.`;
+      return { allowed: false, sentence, text: sentence, evidence: [] };
+    }
     const reply = await this.#connection.send("read", call);
     return {
       allowed: decode.verdict(reply),
@@ -206,23 +277,54 @@ export class Client<S extends Schema = Schema> {
   }
 
   /** Yields the stored relationships with their times; those that have not started come last. */
-  async *relationships(match: Match<S> = {}, options: CallOptions = {}): AsyncGenerator<Relationship<S>, void> {
-    const call = this.#calls(options)("relationships/list", { filter: encode.tupleFilter(match) });
-    for await (const page of this.#connection.pages(call)) {
+  relationships(filter?: ReadFilter<S>, options?: ReadOptions): AsyncGenerator<Relationship<S>, void>;
+  /** The same for a `Match`, which `delete` also takes. */
+  relationships(match?: Match<S>, options?: ReadOptions): AsyncGenerator<Relationship<S>, void>;
+  async *relationships(filter: ReadFilter<S> = {}, options: ReadOptions = {}): AsyncGenerator<Relationship<S>, void> {
+    const call = this.#reads(options);
+    const body = { ...encode.readFilter(filter), snap_token: options.snapToken };
+    for await (const page of this.#connection.pages(call("relationships/list", body))) {
+      if ((body.entity_id_prefix || body.relations) && !page.optional("is_narrowed")?.boolean()) {
+        throw nodeTooOld("read by a prefix or by several relations");
+      }
       yield* page.get("relationships").list().map(decode.relationship) as Relationship<S>[];
     }
   }
 
+  /** Counts the relationships that hold, exactly and at one snapshot. Those that have not started are left out. */
+  async count(filter: ReadFilter<S> = {}, options: ReadOptions = {}): Promise<number> {
+    const call = this.#reads(options);
+    const body = { ...encode.readFilter(filter), snap_token: options.snapToken };
+    const reply = await this.#connection.send("read", call("relationships/count", body)).catch((error) => {
+      throw isMissingRoute(error) ? nodeTooOld("count relationships", error) : error;
+    });
+    if (!reply.get("snap_token").string()) reply.get("snap_token").refuse("a snap token");
+    return reply.get("count").uint64();
+  }
+
+  /** Returns the snap token of the present state, to read at and then watch from. The key need not be able to write. */
+  async currentToken(options: Omit<ReadOptions, "snapToken"> = {}): Promise<string> {
+    withKeys(options, ["signal", "maxStalenessMs"]);
+    const call = this.#reads(options)("relationships/list", { ...encode.readFilter({ entity: "_:_" }), page_size: 1 });
+    const token = (await this.#connection.send("read", call)).optional("snap_token")?.string();
+    if (!token) throw nodeTooOld("return the current snap token");
+    return token;
+  }
+
   /** Yields the stored attributes of an entity, or of all entities of a type. */
-  async *attributes(entity: Entity<S> | EntityType<S>, options: CallOptions = {}): AsyncGenerator<Attribute<S>, void> {
-    const body = { metadata: {}, filter: { entity: encode.tupleFilter({ entity }).entity } };
-    for await (const page of this.#connection.pages(this.#calls(options)("data/attributes/read", body))) {
+  async *attributes(entity: Entity<S> | EntityType<S>, options: ReadOptions = {}): AsyncGenerator<Attribute<S>, void> {
+    const call = this.#reads(options);
+    const body = {
+      metadata: { snap_token: options.snapToken },
+      filter: { entity: encode.tupleFilter({ entity }).entity },
+    };
+    for await (const page of this.#connection.pages(call("data/attributes/read", body))) {
       yield* page.get("attributes").list().map(decode.attribute) as Attribute<S>[];
     }
   }
 
   /** Writes relationships and attributes in one transaction. */
-  write(facts: OneOrMany<Fact<S>>, options: ChangeOptions = {}): Promise<ChangeResult> {
+  write(facts: OneOrMany<Fact<S>>, options: ApplyOptions = {}): Promise<ChangeResult> {
     return this.apply({ write: facts }, options);
   }
 
@@ -233,24 +335,34 @@ export class Client<S extends Schema = Schema> {
   }
 
   /** Deletes relationships, and everything that a `{ match }` selects, in one transaction. */
-  delete(selections: OneOrMany<Selection<S>>, options: ChangeOptions = {}): Promise<ChangeResult> {
+  delete(selections: OneOrMany<Selection<S>>, options: ApplyOptions = {}): Promise<ChangeResult> {
     return this.apply({ delete: selections }, options);
   }
 
   /** Tests the preconditions, deletes, then writes, in one transaction. Throws PreconditionFailed. */
-  async apply(change: Change<S>, options: ChangeOptions = {}): Promise<ChangeResult> {
-    const body = encode.change(change, this.#options.schema);
-    const reply = await this.#change(`${this.#tenant}/changes/apply`, body, options);
+  async apply(change: Change<S>, options: ApplyOptions = {}): Promise<ChangeResult> {
+    const { notAfter, ...others } = withKeys(options, ["signal", "reason", "notAfter"]);
+    const body = {
+      ...encode.change(change, this.#options.schema),
+      not_after: notAfter === undefined ? undefined : encode.timestamp(notAfter, "notAfter"),
+    };
+    const reply = await this.#change(`${this.#tenant}/changes/apply`, body, others);
     const deleted = body.deletes.length > 0 ? reply.get("deleted").integer() : 0;
     return { snapToken: reply.get("snap_token").string(), deleted };
   }
 
   /** Yields each commit once and in order. Reconnects without end once it has a snap token to resume from. */
-  async *watch(options: WatchOptions = {}): AsyncGenerator<Commit<S>, void> {
+  async *watch(options: WatchOptions & WatchFilter<S> = {}): AsyncGenerator<Commit<S>, void> {
     yield* commits(this.#connection, {
-      call: this.#calls(options, "snapToken", "idleTimeoutMs"),
+      call: this.#calls(options, "snapToken", "idleTimeoutMs", "heartbeats", "schemas", "entityTypes", "relations"),
       snapToken: wellFormed(options.snapToken ?? "", "snapToken"),
       idleTimeoutMs: atLeast(1, options.idleTimeoutMs ?? 45_000, "idleTimeoutMs"),
+      heartbeats: flag(options.heartbeats, "heartbeats"),
+      wanted: {
+        entity_types: options.entityTypes === undefined ? undefined : encode.names(options.entityTypes, "entityTypes"),
+        relations: options.relations === undefined ? undefined : encode.names(options.relations, "relations"),
+        with_schemas: flag(options.schemas, "schemas"),
+      },
     }) as AsyncGenerator<Commit<S>, void>;
   }
 
@@ -302,13 +414,23 @@ export class Client<S extends Schema = Schema> {
     });
   }
 
-  /** As `#calls`, for checks and lookups, which share their metadata and context. */
-  #questions(options: CheckOptions<S>, ...otherKeys: string[]): (path: string, body: object) => Call {
-    const call = this.#calls(options, ...CHECK_OPTIONS, ...otherKeys);
+  /** As `#calls`, with a staleness bound. */
+  #reads(options: ReadOptions, ...otherKeys: string[]): (path: string, body: object) => Call {
+    const call = this.#calls(options, "snapToken", "maxStalenessMs", ...otherKeys);
+    const maxStaleness = options.maxStalenessMs === undefined ? undefined : encode.staleness(options.maxStalenessMs);
+    return (path, body) => ({ ...call(path, body), maxStaleness });
+  }
+
+  /** As `#reads`, for checks and lookups, which share their metadata and context. */
+  #questions(
+    options: CheckOptions<S>,
+    ...otherKeys: string[]
+  ): (path: string, body: object, ownMetadata?: object) => Call {
+    const call = this.#reads(options, ...CHECK_OPTIONS, ...otherKeys);
     const { depth, schema } = this.#options;
     const metadata = { depth, snap_token: options.snapToken, schema_version: options.schemaVersion };
     const hasContext = options.context !== undefined || options.contextual !== undefined;
     const context = hasContext ? encode.context(options.context ?? {}, options.contextual ?? [], schema) : undefined;
-    return (path, body) => call(`permissions/${path}`, { metadata, context, ...body });
+    return (path, body, own) => call(`permissions/${path}`, { metadata: { ...metadata, ...own }, context, ...body });
   }
 }

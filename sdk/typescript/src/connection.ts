@@ -1,13 +1,17 @@
 // Sends calls to the REST API with fetch, and reads their responses, pages and streams.
 
-import { wellFormed } from "./arguments.js";
+import { Addresses, isUnsent } from "./addresses.js";
+import { isPlainObject, wellFormed } from "./arguments.js";
 import { Reply } from "./decode.js";
 import { CallFailed, nodeError, proxyError, Unavailable } from "./errors.js";
 import type { ClientOptions, FetchResponse } from "./options.js";
-import { abortable, RetryBudget, retried } from "./retries.js";
+import { abortable, onAbort, RetryBudget, retried } from "./retries.js";
 
 const MAX_TIMEOUT_MS = 99_999_999; // Grpc-Timeout has eight digits. A longer timeout counts as none.
 const PAGE_SIZE = 1000;
+
+let requestCount = 0;
+let cacheOption: object | undefined;
 
 export interface Call {
   /** Below `/v1/tenants/`. */
@@ -17,22 +21,20 @@ export interface Call {
   timeoutMs: number;
   signal: AbortSignal | undefined;
   reason?: string | undefined;
+  /** The value of the header `ringward-max-staleness`. */
+  maxStaleness?: string | undefined;
 }
 
-/** The address, credentials and retry budgets that the clients from `using` share. */
+/** The addresses, credentials and retry budgets that the clients from `using` share. */
 export class Connection {
-  readonly #address: string;
+  readonly #addresses: Addresses;
   readonly #token: ClientOptions["token"];
   readonly #fetch: ClientOptions["fetch"];
   // Separate, so that a flood of checks does not fail a revocation.
   readonly #budgets = { read: new RetryBudget(), change: new RetryBudget(), watch: undefined };
 
-  constructor({ address = "http://localhost:3476", token = "", fetch }: ClientOptions) {
-    if (!/^https?:\/\/[^@?#]+$/i.test(address)) {
-      // The address is not quoted, since it may hold a password.
-      throw new TypeError("address must be a URL such as http://localhost:3476, without credentials or a query");
-    }
-    this.#address = new URL(address).href.replace(/\/$/, "");
+  constructor({ token = "", fetch, ...options }: ClientOptions) {
+    this.#addresses = new Addresses(options);
     this.#token = typeof token === "function" || token === "" ? token : validToken(token);
     this.#fetch = fetch;
   }
@@ -44,11 +46,14 @@ export class Connection {
   /** Sends a call, with the retries of its kind. */
   send(kind: "read" | "change" | "watch", call: Call): Promise<Reply> {
     const once = async (leftMs: number) => {
-      const attempt = new Attempt(this.#address, call.signal);
+      const attempt = new Attempt(this.#addresses, call.signal);
       const headers = leftMs <= MAX_TIMEOUT_MS ? { "grpc-timeout": `${leftMs}m` } : {};
-      const read = async () => Reply.parse(await this.#io((await this.#open(call, attempt.signal, headers)).text()));
+      const read = async () => Reply.parse(await attempt.io((await this.#open(call, attempt, headers)).text()));
       try {
         return await attempt.within(leftMs, read, call.timeoutMs);
+      } catch (error) {
+        attempt.recordError(error);
+        throw error;
       } finally {
         attempt.release();
       }
@@ -62,7 +67,7 @@ export class Connection {
       const body = { ...call.body, page_size: PAGE_SIZE, continuous_token: token };
       const page = await this.send("read", { ...call, body });
       const next = page.get("continuous_token").string();
-      if (next && next === token) throw new CallFailed(`${this.#address} repeats a page of ${call.path}`, "DATA_LOSS");
+      if (next && next === token) throw new CallFailed(`the node repeats a page of ${call.path}`, "DATA_LOSS");
       yield page;
       token = next;
     } while (token);
@@ -70,17 +75,17 @@ export class Connection {
 
   /** Yields the messages of an endless stream. Throws Unavailable if it ends, or is silent for `idleTimeoutMs`. */
   async *stream(call: Call, idleTimeoutMs: number): AsyncGenerator<Reply, never> {
-    const attempt = new Attempt(this.#address, call.signal);
+    const attempt = new Attempt(this.#addresses, call.signal);
     try {
-      const open = () => this.#open(call, attempt.signal, {});
+      const open = () => this.#open(call, attempt, {});
       const response = await attempt.within(Math.min(call.timeoutMs, idleTimeoutMs), open);
       const type = response.headers.get("content-type");
       if (!response.body || !type?.includes("json")) return new Reply(type, "content type").refuse("a stream of JSON");
       const [reader, decoder] = [response.body.getReader(), new TextDecoder()];
       let partial = "";
       while (true) {
-        const { done, value } = await attempt.within(idleTimeoutMs, () => this.#io(reader.read()));
-        if (done) throw new Unavailable(`${this.#address} ended the stream`, "UNAVAILABLE");
+        const { done, value } = await attempt.within(idleTimeoutMs, () => attempt.io(reader.read()));
+        if (done) throw new Unavailable(`${attempt.address} ended the stream`, "UNAVAILABLE");
         const lines = decoder.decode(value, { stream: true }).split("\n");
         lines[0] = partial + lines[0];
         partial = lines.pop() ?? "";
@@ -91,29 +96,43 @@ export class Connection {
           yield line.get("result");
         }
       }
+    } catch (error) {
+      attempt.recordError(error);
+      throw error;
     } finally {
       attempt.abort();
       attempt.release();
     }
   }
 
-  async #open(call: Call, signal: AbortSignal, extraHeaders: Record<string, string>): Promise<FetchResponse> {
+  async #open(call: Call, attempt: Attempt, extraHeaders: Record<string, string>): Promise<FetchResponse> {
     const reason = encodeURIComponent(wellFormed(call.reason ?? "", "reason").trim()).replaceAll("%20", " ");
     const token = await this.#currentToken();
+    const { signal } = attempt;
     signal.throwIfAborted();
     const headers = {
       "content-type": "application/json",
+      // No two requests are equal, for caches that ignore the rest, as Next.js does with `fetchCache = "force-cache"`.
+      "cache-control": `no-cache, no-store, request=${performance.timeOrigin + performance.now()}-${requestCount++}`,
+      ...(call.maxStaleness && { "ringward-max-staleness": call.maxStaleness }),
       ...(token && { authorization: `Bearer ${token}` }),
       ...(reason && { "ringward-change-reason": reason }),
       ...extraHeaders,
     };
     const content = call.body ? { method: "POST", body: JSON.stringify(call.body) } : { method: "DELETE" };
     const send = this.#fetch ?? fetch; // Some runtimes refuse to run fetch as a method of another object.
-    const url = `${this.#address}/v1/tenants/${call.path}`;
-    const response = await this.#io(send(url, { ...content, headers, signal, redirect: "manual" }));
-    if (response.status === 200) return response;
-    const text = await this.#io(response.text());
-    throw nodeError(Reply.parse(text).value) ?? proxyError(this.#address, response.status, text);
+    cacheOption ??= supportedCacheOption();
+    const init = { ...content, ...cacheOption, headers, signal, redirect: "manual" } as const;
+    const response = await attempt.connect((address) => send(`${address}/v1/tenants/${call.path}`, init));
+    if (response.status === 200) {
+      this.#addresses.recordAnswer(attempt.address);
+      return response;
+    }
+    const text = await attempt.io(response.text());
+    const body = Reply.parse(text).value;
+    // The refusal of a stream is its only line, `{"error": …}`.
+    const refusal = nodeError(body) ?? nodeError(isPlainObject(body) && body.error);
+    throw refusal ?? proxyError(attempt.address, response.status, text);
   }
 
   async #currentToken(): Promise<string | undefined> {
@@ -127,31 +146,51 @@ export class Connection {
     }
     return validToken(token);
   }
-
-  /** Turns a network error into Unavailable. */
-  async #io<T>(pending: Promise<T>): Promise<T> {
-    try {
-      return await pending;
-    } catch (cause) {
-      // The message of Node.js is always "fetch failed"; its cause says why.
-      const detail = (cause instanceof Error && cause.cause instanceof Error && cause.cause.message) || cause;
-      throw new Unavailable(`${this.#address} cannot be reached: ${detail}`, "UNAVAILABLE", { cause });
-    }
-  }
 }
 
-/** Aborts one request on a timeout or on the caller's signal. AbortSignal.any would leak with a long-lived signal. */
+/** One request, which a timeout or the caller's signal aborts. AbortSignal.any would leak with a long-lived signal. */
 class Attempt {
   readonly #controller = new AbortController();
   readonly signal = this.#controller.signal;
   readonly abort = () => this.#controller.abort(this.parent?.reason);
+  /** Stops following the caller's signal. */
+  readonly release: () => void;
+  address: string;
 
   constructor(
-    readonly address: string,
+    readonly addresses: Addresses,
     readonly parent: AbortSignal | undefined,
   ) {
     parent?.throwIfAborted();
-    parent?.addEventListener("abort", this.abort);
+    this.release = onAbort(parent, this.abort);
+    this.address = addresses.take(performance.now());
+  }
+
+  /** Goes on to another address only if no connection was made, so that even a change is sent once at most. */
+  async connect(send: (address: string) => Promise<FetchResponse>): Promise<FetchResponse> {
+    for (let others = this.addresses.size - 1; ; others--) {
+      try {
+        return await this.io(send(this.address));
+      } catch (error) {
+        if (others === 0 || this.signal.aborted || !(error instanceof Unavailable && isUnsent(error.cause)))
+          throw error;
+        this.recordError(error);
+        this.address = this.addresses.take(performance.now());
+      }
+    }
+  }
+
+  /** Turns a network error into Unavailable. */
+  async io<T>(pending: Promise<T>): Promise<T> {
+    try {
+      return await pending;
+    } catch (cause) {
+      // Next.js throws an error with a digest from fetch to stop prerendering a page, and must get it back.
+      if (typeof Object(cause).digest === "string") throw cause;
+      // The message of Node.js is always "fetch failed"; its cause says why.
+      const detail = (cause instanceof Error && cause.cause instanceof Error && cause.cause.message) || cause;
+      throw new Unavailable(`${this.address} cannot be reached: ${detail}`, "UNAVAILABLE", { cause });
+    }
   }
 
   async within<T>(leftMs: number, work: () => Promise<T>, totalMs = leftMs): Promise<T> {
@@ -167,8 +206,19 @@ class Attempt {
     }
   }
 
-  release(): void {
-    this.parent?.removeEventListener("abort", this.abort);
+  recordError(error: unknown): void {
+    this.addresses.recordError(this.address, error, performance.now());
+  }
+}
+
+/** Returns the option that turns off the runtime's cache. workerd throws on it before the compatibility date 2024-11-11. */
+function supportedCacheOption(): object {
+  const option = { method: "POST", cache: "no-store" } as const;
+  try {
+    new Request("http://localhost", option);
+    return { cache: option.cache };
+  } catch {
+    return {};
   }
 }
 

@@ -9,13 +9,16 @@ import {
   type Attribute,
   type Condition,
   Everyone,
+  type Expansion,
   type Relationship,
   type Subject,
   SubjectSet,
+  type SubjectsPage,
   type Tenant,
 } from "./values.js";
 
 const VALUE_TYPE = /\/base\.v1\.(Boolean|String|Integer|Double)(Array)?Value$/;
+const COMBINATIONS = ["union", "intersection", "exclusion"] as const;
 
 /** A part of a response. Each accessor throws CallFailed if the part has another type. */
 export class Reply {
@@ -46,6 +49,12 @@ export class Reply {
     return Array.isArray(this.value) ? this.value.map((item) => new Reply(item, this.path)) : this.refuse("a list");
   }
 
+  entries(): [string, Reply][] {
+    return isPlainObject(this.value)
+      ? Object.keys(this.value).map((key) => [key, this.get(key)])
+      : this.refuse("an object");
+  }
+
   string(): string {
     return typeof this.value === "string" ? this.value : this.refuse("a string");
   }
@@ -60,6 +69,11 @@ export class Reply {
 
   integer(): number {
     return Number.isSafeInteger(this.value) ? Number(this.value) : this.refuse("a safe integer");
+  }
+
+  /** JSON has a 64-bit integer as a string. */
+  uint64(): number {
+    return /^\d{1,15}$/.test(this.string()) ? Number(this.value) : this.refuse("a safe integer");
   }
 
   double(): number {
@@ -81,7 +95,10 @@ export class Reply {
 }
 
 export function verdict(reply: Reply): boolean {
-  const can = reply.get("can");
+  return isAllowed(reply.get("can"));
+}
+
+export function isAllowed(can: Reply): boolean {
   if (can.value === "CHECK_RESULT_ALLOWED") return true;
   return can.value === "CHECK_RESULT_DENIED" ? false : can.refuse("a verdict");
 }
@@ -104,14 +121,36 @@ export function relationship(reply: Reply): Relationship {
 }
 
 export function attribute(reply: Reply): Attribute {
-  const [type, data] = [reply.get("value").get("@type"), reply.get("value").get("data")];
-  const [, message = "", isList] = VALUE_TYPE.exec(type.string()) ?? type.refuse("a known type");
-  const scalar = message.toLowerCase() as "boolean" | "string" | "integer" | "double";
+  return { entity: entity(reply.get("entity")), name: reply.get("attribute").string(), ...typed(reply.get("value")) };
+}
+
+export function subjectsPage(reply: Reply): SubjectsPage {
   return {
-    entity: entity(reply.get("entity")),
-    name: reply.get("attribute").string(),
-    value: isList ? (data.list().map((item) => item[scalar]()) as Attribute["value"]) : data[scalar](),
-    kind: isList ? `${scalar}[]` : scalar,
+    ids: reply.get("subject_ids").strings(),
+    everyone: reply.get("everyone").boolean(),
+    excluded: reply.get("excluded_ids").strings(),
+    cursor: reply.get("continuous_token").string(),
+  };
+}
+
+export function expansion(reply: Reply): Expansion {
+  const head = { entity: entity(reply.get("entity")), permission: reply.get("permission").string() };
+  const branch = reply.optional("expand");
+  if (branch) {
+    const operation = branch.get("operation");
+    const operator = COMBINATIONS.find((each) => operation.value === `OPERATION_${each.toUpperCase()}`);
+    const children = branch.get("children").list().map(expansion);
+    return { ...head, operator: operator ?? operation.refuse("a known operation"), children };
+  }
+  const leaf = reply.get("leaf");
+  const [subjects, value] = [leaf.optional("subjects"), leaf.optional("value")];
+  if (subjects) return { ...head, operator: "subjects", subjects: subjects.get("subjects").list().map(subject) };
+  if (value) return { ...head, operator: "attribute", values: { [head.permission]: typed(value).value } };
+  const values = leaf.get("values").get("values").entries();
+  return {
+    ...head,
+    operator: "rule",
+    values: Object.fromEntries(values.map(([key, each]) => [key, typed(each).value])),
   };
 }
 
@@ -138,6 +177,17 @@ export function condition(reply: Reply): Condition {
 
 export function tenant(reply: Reply): Tenant {
   return { id: reply.get("id").string(), name: reply.get("name").string(), createdAt: reply.get("created_at").date() };
+}
+
+/** Reads the value of an attribute. */
+function typed(reply: Reply): Pick<Required<Attribute>, "value" | "kind"> {
+  const [type, data] = [reply.get("@type"), reply.get("data")];
+  const [, message = "", isList] = VALUE_TYPE.exec(type.string()) ?? type.refuse("a known type");
+  const scalar = message.toLowerCase() as "boolean" | "string" | "integer" | "double";
+  return {
+    value: isList ? (data.list().map((item) => item[scalar]()) as Attribute["value"]) : data[scalar](),
+    kind: isList ? `${scalar}[]` : scalar,
+  };
 }
 
 function entity(reply: Reply): string {

@@ -2,12 +2,14 @@
 
 import { isPlainObject, listed, show, wellFormed, withKeys } from "./arguments.js";
 import { InvalidReference } from "./errors.js";
+import { OBJECT_ID, refuseMissing } from "./missing-ids.js";
 import type { Schema } from "./schema.js";
 import { Everyone, SubjectSet } from "./values.js";
 
 // Refuses what has a meaning in text forms. The node checks lengths and the remaining characters.
-const REFERENCE = /^([A-Za-z_]\w*):([^#$* \p{Control}\p{Surrogate}]+)$/u;
+const REFERENCE = /^([A-Za-z_]\w*):([^#$* \p{Control}\p{Surrogate}]+|\[object Object\])$/u;
 const MAX_NESTING = 100;
+const MAX_STALENESS_S = 999_999_999; // The header has nine digits.
 
 const SCALARS = [
   { kind: "boolean", message: "Boolean", fits: (value: unknown) => typeof value === "boolean" },
@@ -27,6 +29,12 @@ export function name(text: unknown): string {
   throw new InvalidReference(`expected the name of a type, relation or attribute, got ${show(text)}`);
 }
 
+/** An empty list is an error, since the node would take it for all names. */
+export function names(list: unknown, key: string): string[] {
+  if (Array.isArray(list) && list.length > 0) return listed(list).map(name);
+  throw new TypeError(`${key} must be a non-empty array of names; omit it to select all`);
+}
+
 export function entity(text: unknown): { type: string; id: string } {
   const [, type, id] = (typeof text === "string" && REFERENCE.exec(text)) || [];
   if (type && id) return { type, id };
@@ -40,6 +48,8 @@ export function subject(value: unknown): { type: string; id: string; relation?: 
   return entity(value);
 }
 
+export type Question = ReturnType<typeof question>;
+
 export function question([who, permission, what, ...more]: readonly unknown[]) {
   if (more.length > 0) throw new TypeError(`a check has three parts, got a fourth: ${show(more[0])}`);
   return { subject: subject(who), permission: wellFormed(permission, "permission"), entity: entity(what) };
@@ -48,10 +58,11 @@ export function question([who, permission, what, ...more]: readonly unknown[]) {
 export function facts(items: unknown, schema: Schema | undefined) {
   const all = listed(items);
   const isAttribute = (item: unknown) => isPlainObject(item) && ("name" in item || "value" in item);
-  return {
-    relationships: all.filter((item) => !isAttribute(item)).map(relationship),
-    attributes: all.filter(isAttribute).map((item) => attribute(item, schema)),
-  };
+  const relationships = all.filter((item) => !isAttribute(item)).map(relationship);
+  const attributes = all.filter(isAttribute).map((item) => attribute(item, schema));
+  for (const { tuple } of relationships) refuseMissing(tuple.entity, tuple.subject);
+  for (const each of attributes) refuseMissing(each.entity);
+  return { relationships, attributes };
 }
 
 /** Returns the fields of an `ApplyRequest`. */
@@ -76,6 +87,34 @@ export function tupleFilter(match: unknown) {
   };
 }
 
+/** Returns the fields that select relationships in a read or a count. */
+export function readFilter(filter: unknown) {
+  const parts = withKeys(filter, ["entity", "relation", "subject", "idPrefix", "relations"]);
+  const { idPrefix, relations, ...match } = parts;
+  if ("relations" in parts && "relation" in parts) throw new TypeError("expected relation or relations, got both");
+  if (idPrefix === "") throw new TypeError("idPrefix must not be empty; omit it to select all ids");
+  return {
+    filter: tupleFilter(match),
+    entity_id_prefix: "idPrefix" in parts ? wellFormed(idPrefix, "idPrefix") : undefined,
+    relations: "relations" in parts ? names(relations, "relations") : undefined,
+  };
+}
+
+export function page({ size, cursor }: { size?: unknown; cursor?: unknown }) {
+  if (typeof size !== "number" || size < 1 || size !== size >>> 0) {
+    throw new RangeError(`size must be a positive 32-bit integer, got ${show(size)}`);
+  }
+  return { page_size: size, continuous_token: wellFormed(cursor ?? "", "cursor") };
+}
+
+/** Returns a staleness bound in seconds, rounded down to a millisecond. */
+export function staleness(ms: unknown): string {
+  if (typeof ms === "number" && Number.isFinite(ms) && ms >= 0) {
+    return String(Math.min(Math.floor(ms) / 1000, MAX_STALENESS_S));
+  }
+  throw new RangeError(`maxStalenessMs must be a finite number of at least 0, got ${show(ms)}`);
+}
+
 export function context(data: unknown, contextual: unknown, schema: Schema | undefined) {
   if (!isPlainObject(data)) throw new TypeError(`context must be a plain object, got ${show(data)}`);
   const { relationships, attributes } = facts(contextual, schema);
@@ -87,7 +126,7 @@ export function context(data: unknown, contextual: unknown, schema: Schema | und
 
 /** Returns each `DataFilter` of a selection, the one for relationships first. */
 function dataFilters(selection: unknown): object[] {
-  if (!isPlainObject(selection) || !("match" in selection)) return [{ tuple: relationship(selection).tuple }];
+  if (!isPlainObject(selection) || !("match" in selection)) return [exactFilter(relationship(selection).tuple)];
   const match = withKeys(withKeys(selection, ["match"]).match, ["entity", "relation", "subject", "attribute"]);
   const isEntityAlone = !("relation" in match || "subject" in match);
   if ("attribute" in match) {
@@ -98,9 +137,17 @@ function dataFilters(selection: unknown): object[] {
   return [{ tuple_filter: filter }, ...(isEntityAlone ? [{ attribute_filter: { entity: filter.entity } }] : [])];
 }
 
+/** The node refuses the id `[object Object]` in a tuple, but not in a filter, where it matches nothing. */
+function exactFilter(tuple: ReturnType<typeof relationship>["tuple"]): object {
+  if (tuple.entity.id !== OBJECT_ID && tuple.subject.id !== OBJECT_ID) return { tuple };
+  return { tuple_filter: { ...tuple, entity: withIds(tuple.entity), subject: withIds(tuple.subject) } };
+}
+
 function side(part: unknown, parse: typeof subject): object {
-  if (typeof part === "string" && !part.includes(":")) return { type: name(part) };
-  const { id, ...rest } = parse(part);
+  return typeof part === "string" && !part.includes(":") ? { type: name(part) } : withIds(parse(part));
+}
+
+function withIds({ id, ...rest }: { id: string }): object {
   return { ...rest, ids: [id] };
 }
 
@@ -117,7 +164,7 @@ function relationship(item: unknown) {
   };
 }
 
-function timestamp(time: unknown, path: string): string {
+export function timestamp(time: unknown, path: string): string {
   if (time instanceof Date && time.getUTCFullYear() >= 1 && time.getUTCFullYear() <= 9999) return time.toISOString();
   throw new TypeError(`${path} must be a Date in the years 1 to 9999, got ${show(time)}`);
 }

@@ -1,6 +1,7 @@
 // Defines the client's errors, and translates the statuses of nodes and proxies into them.
 
 import { isPlainObject, listed, show } from "./arguments.js";
+import { shareClasses } from "./copies.js";
 
 /** In order of their numbers. */
 export const CODES = [
@@ -98,9 +99,24 @@ export class TooLarge extends CallFailed {
   override name = "TooLarge";
 }
 
+shareClasses({ Denied, TooMany, InvalidReference, CallFailed, Unavailable, PreconditionFailed, TooLarge });
+
 /** Whether the schema lacks the type or permission of a check, lookup or filter. False if there is no schema. */
 export function isOutsideSchema(error: unknown): boolean {
   return error instanceof CallFailed && error.detailCode === "OUTSIDE_SCHEMA";
+}
+
+/** Whether a node or a proxy does not know the route. Any other NOT_FOUND of a node has a reason. */
+export function isMissingRoute(error: unknown): boolean {
+  return (
+    error instanceof CallFailed && (error.code === "UNIMPLEMENTED" || (error.code === "NOT_FOUND" && !error.reason))
+  );
+}
+
+/** Returns the error for a node that lacks a feature, such as "count relationships". */
+export function nodeTooOld(feature: string, cause?: unknown): CallFailed {
+  const message = `the node cannot ${feature}; upgrade all nodes to a version after 0.4.0`;
+  return new CallFailed(message, "UNIMPLEMENTED", cause ? { cause } : {});
 }
 
 /** Returns the snap token in the message with which a node ended a watch; empty for any other message. */
@@ -128,6 +144,7 @@ export function nodeError(status: unknown): Error | undefined {
   if (code === "RESOURCE_EXHAUSTED" && info && retryAfterMs === undefined && !resumeToken(message)) {
     return new TooLarge(message, code, details);
   }
+  if (details.reason === "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED") return new TooLarge(message, code, details);
   if (TRANSIENT.includes(code)) return new Unavailable(message, code, details);
   const cause = new CallFailed(message, code, details);
   return code === "INVALID_ARGUMENT" && MALFORMED_REFERENCE.test(message)

@@ -1,6 +1,6 @@
 // Declares the options of the client and its methods.
 
-import type { Schema } from "./schema.js";
+import type { EntityType, Relation, Schema } from "./schema.js";
 import type { Fact, OneOrMany } from "./values.js";
 
 export interface Scope {
@@ -10,7 +10,7 @@ export interface Scope {
   timeoutMs?: number | undefined;
 }
 
-/** The part of `RequestInit` that the client sets. */
+/** The part of `RequestInit` that the client always sets. It adds `cache: "no-store"` if the runtime accepts that. */
 export interface FetchInit {
   method: string;
   headers: Record<string, string>;
@@ -30,6 +30,8 @@ export interface FetchResponse {
 export interface ClientOptions<S extends Schema = Schema> extends Scope {
   /** The URL of the REST API. Default `http://localhost:3476`. */
   address?: string | undefined;
+  /** In place of `address`: the URLs of several nodes. Calls are spread over them, and avoid one that is down. */
+  addresses?: readonly string[] | undefined;
   /** The constant from `ringward schema types`. */
   schema?: S;
   /** A key or an OIDC token. A function is called before each attempt, so it should cache its token. */
@@ -50,12 +52,23 @@ export interface ChangeOptions extends CallOptions {
   reason?: string | undefined;
 }
 
-export interface CheckOptions<S extends Schema = Schema> extends CallOptions {
+export interface ApplyOptions extends ChangeOptions {
+  /** If the commit has not begun by this time of the node's clock, nothing is written: DEADLINE_EXCEEDED. */
+  notAfter?: Date | undefined;
+}
+
+export interface ReadOptions extends CallOptions {
+  /** The state to read; by default the newest. */
+  snapToken?: string | undefined;
+  /** Accepts an answer that misses the writes of this last period. 0 overrides a node's default with an exact answer. */
+  maxStalenessMs?: number | undefined;
+}
+
+export interface CheckOptions<S extends Schema = Schema> extends ReadOptions {
   /** What rules read as `context.data`: JSON values, Dates and Sets. */
   context?: object | undefined;
   /** Relationships and attributes that apply to this request only. */
   contextual?: OneOrMany<Fact<S>> | undefined;
-  snapToken?: string | undefined;
   schemaVersion?: string | undefined;
 }
 
@@ -64,9 +77,27 @@ export interface LookupOptions<S extends Schema = Schema> extends CheckOptions<S
   limit?: number | undefined;
 }
 
+export interface PageOptions<S extends Schema = Schema> extends CheckOptions<S> {
+  /** The most ids that the page may have. */
+  size: number;
+  /** From the previous page of the same question; empty for the first. */
+  cursor?: string | undefined;
+}
+
 export interface WatchOptions extends CallOptions {
   /** The commit to continue after. Without it, the watch starts when the iteration begins. */
   snapToken?: string | undefined;
   /** Reconnects after this much silence. Default 45 000; keep it above the node's heartbeat interval. */
   idleTimeoutMs?: number | undefined;
+  /** Also yields commits without changes, at the start and at each heartbeat, so that a quiet watcher can save a token. */
+  heartbeats?: boolean | undefined;
+  /** Also yields a commit with `schemaVersion` and no changes, at the start and whenever the latest version changes. */
+  schemas?: boolean | undefined;
+}
+
+/** Limits a watch. An empty list is an error. */
+export interface WatchFilter<S extends Schema = Schema> {
+  entityTypes?: readonly EntityType<S>[] | undefined;
+  /** Only relationships with these relations, and no attributes. */
+  relations?: readonly { [T in EntityType<S>]: Relation<S, T> }[EntityType<S>][] | undefined;
 }

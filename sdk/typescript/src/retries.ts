@@ -8,6 +8,8 @@ const OVERLOAD_WINDOW_MS = 5000;
 const CALLS_PER_RETRY = 10;
 const MAX_SAVED_RETRIES = 10;
 
+const abortListeners = new WeakMap<AbortSignal, { listeners: Set<() => void>; notify(): void }>();
+
 /**
  * Limits the retries after refusals to a tenth of the calls, while refused calls keep failing.
  * Refusals alone don't start the limit: a job that a rate limit paces needs many retries, and all its calls succeed.
@@ -89,10 +91,24 @@ export async function pause(ms: number, signal: AbortSignal | undefined): Promis
 export function abortable<T>(work: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   return new Promise((resolve, reject) => {
     signal?.throwIfAborted();
-    const abort = () => reject(signal?.reason);
-    signal?.addEventListener("abort", abort, { once: true });
-    work()
-      .finally(() => signal?.removeEventListener("abort", abort))
-      .then(resolve, reject);
+    const release = onAbort(signal, () => reject(signal?.reason));
+    work().finally(release).then(resolve, reject);
   });
+}
+
+/** Returns a function that removes the listener. All calls share one on the signal: Node.js warns of a leak at eleven. */
+export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
+  if (!signal) return () => {};
+  const { listeners, notify } = abortListeners.get(signal) ?? {
+    listeners: new Set<() => void>(),
+    notify() {
+      for (const each of listeners) each();
+    },
+  };
+  abortListeners.set(signal, { listeners, notify });
+  if (listeners.size === 0) signal.addEventListener("abort", notify);
+  listeners.add(listener);
+  return () => {
+    if (listeners.delete(listener) && listeners.size === 0) signal.removeEventListener("abort", notify);
+  };
 }

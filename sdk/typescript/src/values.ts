@@ -1,7 +1,9 @@
 // Defines the values that the client takes and returns.
 
 import { show } from "./arguments.js";
+import { shareClasses } from "./copies.js";
 import { InvalidReference } from "./errors.js";
+import { deniesMissing } from "./missing-ids.js";
 import type {
   AttributeKind,
   AttributeName,
@@ -102,18 +104,34 @@ type RelationshipText<S extends Schema> = IfTyped<S, RelationForms<S>["text"], s
 /** An attribute, or a relationship as an object or as `type:id#relation@type:id`. */
 export type Fact<S extends Schema = Schema> = Relationship<S> | RelationshipText<S> | Attribute<S>;
 
-/** Selects relationships. An omitted part matches everything; an undefined or empty part is an error. */
-export type Match<S extends Schema = Schema> = { attribute?: never } & (
+type MatchParts<S extends Schema> = { attribute?: never } & (
   | RelationForms<S>["match"]
   | { entity?: Entity<S> | EntityType<S>; relation?: never; subject?: Subject<S> | EntityType<S> }
 );
+
+/** The parts of a `ReadFilter` that a deletion must not have, even in a variable. */
+type NotNarrowed = { idPrefix?: never; relations?: never };
+
+/** Selects relationships. An omitted part matches everything; an undefined or empty part is an error. */
+export type Match<S extends Schema = Schema> = MatchParts<S> & NotNarrowed;
+
+/** A `Match` for reading and counting, which may also have a prefix of the entity's id, or several relations. */
+export type ReadFilter<S extends Schema = Schema> =
+  | Match<S>
+  | {
+      [T in EntityType<S>]: { attribute?: never; subject?: Subject<S> | EntityType<S> } & (
+        | { entity: T; idPrefix: string }
+        | { entity?: T | Entity<S, T>; idPrefix?: never }
+      ) &
+        ({ relation?: Relation<S, T>; relations?: never } | { relation?: never; relations: readonly Relation<S, T>[] });
+    }[EntityType<S>];
 
 /**
  * One relationship, or everything that fits `match`, where the entity or the subject needs an id.
  * An entity alone also matches its attributes, except in `mustExist`.
  */
 export type Selection<S extends Schema = Schema> =
-  Relationship<S> | RelationshipText<S> | { match: Match<S> | AttributeForms<S>["match"] };
+  Relationship<S> | RelationshipText<S> | { match: Match<S> | (AttributeForms<S>["match"] & NotNarrowed) };
 
 export type Check<S extends Schema = Schema> = {
   [T in EntityType<S>]: readonly [subject: Subject<S>, permission: Permission<S, T>, entity: Entity<S, T>];
@@ -150,7 +168,33 @@ export interface Commit<S extends Schema = Schema> {
   deleted: (Relationship<S> | Attribute<S>)[];
   /** Relationships that were stored and start later. */
   pending: Relationship<S>[];
+  /** The tenant's latest schema version. Only with the option `schemas`, in a commit without changes. */
+  schemaVersion?: string;
 }
+
+/** A page of a lookup. `cursor` leads to the next page, and is empty on the last. */
+export interface Page {
+  ids: string[];
+  cursor: string;
+}
+
+/** With `everyone`, the page lists the exceptions in `excluded`, and `ids` is empty. */
+export interface SubjectsPage extends Page {
+  everyone: boolean;
+  excluded: string[];
+}
+
+/** The verdict of each permission of a type. The object has no prototype, so that `constructor` is not truthy. */
+export type Permissions<S extends Schema = Schema, T extends keyof S = keyof S> = {
+  [Each in T]: Record<S[Each]["permissions"][number], boolean>;
+}[T];
+
+/** The tree of a permission. An exclusion holds for its first child, except for the others. */
+export type Expansion<S extends Schema = Schema> = { entity: Entity<S>; permission: string } & (
+  | { operator: "union" | "intersection" | "exclusion"; children: Expansion<S>[] }
+  | { operator: "subjects"; subjects: Subject<S>[] }
+  | { operator: "attribute" | "rule"; values: Record<string, AttributeValues[AttributeKind]> }
+);
 
 /** A condition on rows. An empty `column` is the row's id. Without operands, `any` is false and `all` is true. */
 export type Condition =
@@ -184,6 +228,7 @@ export class Subjects implements Iterable<string> {
     }
     const text = String(id);
     const bare = text.startsWith(`${this.type}:`) ? text.slice(this.type.length + 1) : text;
+    if (deniesMissing([{ type: this.type, id: bare }])) return false;
     if (this.everyone) return !this.excluded.has(text) && !this.excluded.has(bare);
     if (this.ids.has(bare) && !this.ids.has(text)) {
       throw new InvalidReference(`expected an id without its type, such as ${show(bare)}, got ${show(text)}`);
@@ -199,3 +244,5 @@ export class Subjects implements Iterable<string> {
     return this.ids.values();
   }
 }
+
+shareClasses({ SubjectSet, Everyone, Subjects });

@@ -2,13 +2,16 @@
 
 import type { Call, Connection } from "./connection.js";
 import * as decode from "./decode.js";
-import { CallFailed, resumeToken, Unavailable } from "./errors.js";
+import { CallFailed, nodeTooOld, resumeToken, Unavailable } from "./errors.js";
 import { backoffMs, pause } from "./retries.js";
 import type { Commit } from "./values.js";
 
 interface Feed {
   snapToken: string;
   idleTimeoutMs: number;
+  heartbeats: boolean;
+  /** The fields of the request that nodes up to 0.4.0 ignore. */
+  wanted: { entity_types: string[] | undefined; relations: string[] | undefined; with_schemas: boolean };
   /** Returns a call below the tenant's path. */
   call(path: string, body: object): Call;
 }
@@ -17,18 +20,35 @@ export async function* commits(connection: Connection, feed: Feed): AsyncGenerat
   let snapToken = feed.snapToken || (await presentToken(connection, feed));
   let failures = 0;
   let silences = 0; // Each doubles the idle timeout, since a huge commit may take longer.
+  let reportedVersion = "";
+  const warned = new Set<string>();
+  const needsStart = Object.values(feed.wanted).some(Boolean);
   while (true) {
-    const call = feed.call("feed/watch", { snap_token: snapToken });
+    const call = feed.call("feed/watch", { snap_token: snapToken, send_start: true, ...feed.wanted });
     let changes: decode.Reply[] = [];
+    let hasStarted = false;
     try {
       for await (const message of connection.stream(call, feed.idleTimeoutMs * 2 ** silences)) {
+        const start = message.optional("start");
+        if (start) hasStarted = true;
+        if (needsStart && !hasStarted) throw nodeTooOld("filter a watch or report schemas");
+        for (const warning of start?.get("warnings").strings() ?? []) {
+          if (!warned.has(warning)) console.warn(`ringward: ${warning}`);
+          warned.add(warning);
+        }
         const part = message.get("changes");
         // An incomplete message has the token from before its transaction, so a new stream repeats all parts.
         snapToken = part.get("snap_token").string();
         changes = changes.concat(part.get("data_changes").list());
         if (part.get("incomplete").boolean()) continue;
-        if (changes.length > 0) yield commitOf(snapToken, changes);
+        const schemaVersion = feed.wanted.with_schemas ? message.get("schema_version").string() : "";
+        const isNewVersion = schemaVersion !== "" && schemaVersion !== reportedVersion;
+        if (isNewVersion) {
+          reportedVersion = schemaVersion;
+          yield { ...commitOf(snapToken, changes), schemaVersion };
+        } else if (changes.length > 0 || feed.heartbeats) yield commitOf(snapToken, changes);
         changes = [];
+        if (start) continue; // Every connection has a start, even one that then fails at the same commit.
         failures = 0;
         silences = 0;
       }

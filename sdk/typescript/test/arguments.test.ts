@@ -90,3 +90,37 @@ test("everyone as a list, or a missing id as a member", () => {
 test("options inside an item of a bulk check", async () => {
   await assert.rejects(client.checkMany([["user:a", "view", "doc:1", { contextual: GRANT }] as never]), /fourth/);
 });
+
+test("a filter for reading in a deletion or a precondition", async () => {
+  for (const part of [{ idPrefix: "a" }, { relations: ["owner"] }, { idPrefix: undefined }]) {
+    const match = { entity: "doc", subject: "user:ann" };
+    for (const selection of [{ match: { ...match, ...part } }, { match, ...part }, { ...GRANT, ...part }]) {
+      for (const key of ["delete", "mustExist", "mustNotExist"])
+        await assert.rejects(client.apply({ [key]: selection }), /unknown key/);
+    }
+  }
+});
+
+test("an empty or missing filter, which would select everything", async () => {
+  const lists = [[], [""], [undefined], "owner", null];
+  const prefixes = ["", undefined, null, 1].map((idPrefix) => ({ idPrefix }));
+  const relations = [...lists, undefined].map((relations) => ({ relations }));
+  for (const part of [...prefixes, ...relations, { relation: "owner", relations: ["viewer"] }]) {
+    await assert.rejects(client.count({ entity: "doc", ...part } as never), REFUSED);
+    await assert.rejects(all(client.relationships({ entity: "doc", ...part } as never)), REFUSED);
+  }
+  for (const list of lists) {
+    for (const key of ["entityTypes", "relations"]) await assert.rejects(all(client.watch({ [key]: list })), REFUSED);
+  }
+});
+
+test("a bound, a size or a time that cannot be sent", async () => {
+  for (const maxStalenessMs of [-1, NaN, Infinity, "5", null] as number[]) {
+    await assert.rejects(client.check("user:a", "view", "doc:1", { maxStalenessMs }), /maxStalenessMs/);
+  }
+  for (const size of [0, 1.5, 2 ** 32, undefined] as number[]) {
+    await assert.rejects(client.entitiesPage("user:a", "view", "doc", { size }), /size/);
+  }
+  await assert.rejects(client.write(GRANT, { notAfter: new Date(NaN) }), /notAfter/);
+  await assert.rejects(client.add(GRANT, { notAfter: new Date() } as never), /notAfter/);
+});

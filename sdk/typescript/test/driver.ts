@@ -51,26 +51,39 @@ const operations: Record<string, (request: Json) => unknown> = {
     const found = await client.explain(subject(r.subject), r.permission, r.entity, options(r));
     return { ...found, evidence: found.evidence.map(plainFact) };
   },
-  relationships: async (r) => (await all(client.relationships(withSubject(r)))).map(plainFact),
-  attributes: async (r) => (await all(client.attributes(r.entity))).map(plainFact),
-  write: ({ facts, reason }) => client.write(facts.map(value), { reason }).then(plainChange),
+  entities_page: (r) =>
+    client.entitiesPage(subject(r.subject), r.permission, r.entity_type, {
+      ...options(r),
+      size: r.size,
+      cursor: r.cursor,
+    }),
+  subjects_page: (r) =>
+    client.subjectsPage(r.subject_type, r.permission, r.entity, { ...options(r), size: r.size, cursor: r.cursor }),
+  permissions: (r) => client.permissions(subject(r.subject), r.entity, options(r)),
+  expand: (r) => client.expand(r.permission, r.entity, options(r)).then(plainExpansion),
+  relationships: async (r) => (await all(client.relationships(readFilter(r), readOptions(r)))).map(plainFact),
+  count: (r) => client.count(readFilter(r), readOptions(r)),
+  attributes: async (r) => (await all(client.attributes(r.entity, readOptions(r)))).map(plainFact),
+  current_token: () => client.currentToken(),
+  write: (r) => client.write(r.facts.map(value), applyOptions(r)).then(plainChange),
   add: ({ facts, reason }) => client.add(facts.map(value), { reason }).then(plainChange),
-  delete: ({ selections, reason }) => client.delete(selections.map(value), { reason }).then(plainChange),
+  delete: (r) => client.delete(r.selections.map(value), applyOptions(r)).then(plainChange),
   apply(r) {
     const part = (name: string) => r[name]?.map(value) ?? [];
     const preconditions = { mustExist: part("must_exist"), mustNotExist: part("must_not_exist") };
     const change = { ...preconditions, delete: part("delete"), write: part("write") };
-    return client.apply(change, { reason: r.reason }).then(plainChange);
+    return client.apply(change, applyOptions(r)).then(plainChange);
   },
-  async watch(r) {
+  async watch({ snap_token, entity_types, ...others }) {
     await commits?.return();
-    commits = client.watch({ snapToken: r.snap_token });
+    commits = client.watch({ snapToken: snap_token, entityTypes: entity_types, ...others });
   },
   async next_commit() {
     const commit = (await commits?.next())?.value;
     if (!commit) throw new Error("no watch is running");
     return {
       snap_token: commit.snapToken,
+      schema_version: commit.schemaVersion ?? "",
       written: commit.written.map(plainFact),
       deleted: commit.deleted.map(plainFact),
       pending: commit.pending.map(plainFact),
@@ -98,12 +111,32 @@ function value({ starts_at, ends_at, ...given }: Json): Json {
     const kind = given.kind + (Array.isArray(given.value) ? "[]" : "");
     return { entity: given.entity, name: given.attribute, value: given.value, kind };
   }
-  const date = (seconds?: number) => (seconds === undefined ? undefined : new Date(seconds * 1000));
   return { ...withSubject(given), startsAt: date(starts_at), endsAt: date(ends_at) };
 }
 
-function options({ context, contextual, snap_token, schema_version }: Json): rw.CheckOptions {
-  return { context, contextual: contextual?.map(value), snapToken: snap_token, schemaVersion: schema_version };
+function date(seconds?: number): Date | undefined {
+  return seconds === undefined ? undefined : new Date(seconds * 1000);
+}
+
+function readFilter({ id_prefix, snap_token, max_staleness, ...match }: Json): rw.ReadFilter {
+  return { ...withSubject(match), ...(id_prefix !== undefined && { idPrefix: id_prefix }) };
+}
+
+function readOptions({ snap_token, max_staleness }: Json): rw.ReadOptions {
+  return { snapToken: snap_token, maxStalenessMs: max_staleness && max_staleness * 1000 };
+}
+
+function options({ context, contextual, schema_version, ...others }: Json): rw.CheckOptions {
+  return { ...readOptions(others), context, contextual: contextual?.map(value), schemaVersion: schema_version };
+}
+
+function applyOptions({ reason, not_after }: Json): rw.ApplyOptions {
+  return { reason, notAfter: date(not_after) };
+}
+
+function plainExpansion(found: rw.Expansion): object {
+  if ("children" in found) return { ...found, children: found.children.map(plainExpansion) };
+  return "subjects" in found ? { ...found, subjects: found.subjects.map(plainSubject) } : found;
 }
 
 function plainFact(fact: rw.Relationship | rw.Attribute): object {

@@ -14,6 +14,7 @@ export default {
     const commits = authz.watch({ snapToken, signal: controller.signal });
     const found = [
       await authz.filter("user:ann", "owner", ["doc:a", "doc:é"]),
+      await authz.count({ entity: "doc", idPrefix: "é" }, { maxStalenessMs: 0 }),
       await authz.check("user:ann", "veiw", "doc:a").catch((error) => error.detailCode),
       (await commits.next()).value?.written[0]?.entity,
     ];

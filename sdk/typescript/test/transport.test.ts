@@ -5,8 +5,9 @@ import { getEventListeners, once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
-import { Client, type ClientOptions } from "../src/index.js";
+import { Client, type ClientOptions, type FetchInit } from "../src/index.js";
 import { RetryBudget } from "../src/retries.js";
+import { JSON_TYPE, scripted, trickle } from "./scripted.js";
 import { all } from "./support.js";
 
 const ALLOWED = { can: "CHECK_RESULT_ALLOWED" };
@@ -15,7 +16,6 @@ const BUSY = {
   message: "busy",
   details: [{ "@type": "type.googleapis.com/google.rpc.RetryInfo", retry_delay: "0.001s" }],
 };
-const JSON_TYPE = { "content-type": "application/json" };
 const QUESTION = ["user:ann", "view", "doc:1"] as const;
 const GRANT = "doc:1#owner@user:ann";
 
@@ -26,27 +26,9 @@ async function served(t: TestContext, listener: RequestListener): Promise<Client
   return new Client({ address: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, timeoutMs: Infinity });
 }
 
-function scripted(respond: (body: Record<string, unknown>) => Response, options: ClientOptions = {}): Client {
-  return new Client({
-    timeoutMs: Infinity,
-    ...options,
-    fetch: async (_, init) => respond(JSON.parse(init.body ?? "{}")),
-  });
-}
-
 function feedLine(snap_token: string, id: string, { incomplete = false, operation = "OPERATION_CREATE" } = {}): string {
   const tuple = { entity: { type: "doc", id }, relation: "owner", subject: { type: "user", id, relation: "" } };
   return `${JSON.stringify({ result: { changes: { snap_token, incomplete, data_changes: [{ operation, tuple }] } } })}\n`;
-}
-
-/** Sends the text byte by byte, then stays silent. */
-function trickle(text: string): Response {
-  const body = new ReadableStream({
-    start(controller) {
-      for (const byte of new TextEncoder().encode(text)) controller.enqueue(Uint8Array.of(byte));
-    },
-  });
-  return new Response(body, { headers: JSON_TYPE });
 }
 
 test("no method takes a foreign 200 response for an answer", async () => {
@@ -58,6 +40,11 @@ test("no method takes a foreign 200 response for an answer", async () => {
       client.explain(...QUESTION),
       client.lookupFilter("user:ann", "view", "doc"),
       client.lookupSubjects("user", "view", "doc:1"),
+      client.entitiesPage("user:ann", "view", "doc", { size: 1 }),
+      client.subjectsPage("user", "view", "doc:1", { size: 1 }),
+      client.permissions("user:ann", "doc:1"),
+      client.expand("view", "doc:1"),
+      client.count(),
       client.write(GRANT),
       client.add(GRANT),
       client.delete(GRANT),
@@ -221,4 +208,60 @@ test("a list of subjects starts again if it changes between pages", async () => 
   ];
   const client = scripted(() => responses.shift() ?? assert.fail());
   assert.deepEqual([...(await client.lookupSubjects("user", "view", "doc:1"))], ["b"]);
+});
+
+test("no cache may answer, and no two requests are equal", async () => {
+  const sent: (FetchInit & { cache?: string })[] = [];
+  const client = new Client({ fetch: async (_, init) => Response.json(sent.push(init) && ALLOWED) });
+  await Promise.all([client.check(...QUESTION), client.check(...QUESTION)]);
+  const [first, second] = sent.map((each) => each.headers["cache-control"]);
+  assert.equal(sent[0]?.cache, "no-store");
+  assert.match(String(first), /no-cache, no-store/);
+  assert.notEqual(first, second);
+});
+
+test("the error with which Next.js stops prerendering is passed on", async () => {
+  const dynamic = Object.assign(new Error("Dynamic server usage"), { digest: "DYNAMIC_SERVER_USAGE" });
+  await assert.rejects(new Client({ fetch: () => Promise.reject(dynamic) }).check(...QUESTION), dynamic);
+});
+
+test("calls in flight and in a backoff share one listener on a signal", async () => {
+  const refusal = { ...BUSY, details: [{ ...BUSY.details[0], retry_delay: "3600s" }] };
+  const clients = [scripted(() => Response.json(refusal, { status: 429 })), scripted(() => trickle(""))];
+  const controller = new AbortController();
+  const { signal } = controller;
+  const calls = clients.flatMap((client) => Array.from({ length: 12 }, () => client.check(...QUESTION, { signal })));
+  await scripted(() => Response.json(ALLOWED)).check(...QUESTION, { signal });
+  await new Promise(setImmediate);
+  const listeners = getEventListeners(signal, "abort").length;
+  controller.abort(new Error("gone"));
+  await Promise.all(calls.map((call) => assert.rejects(call, /gone/)));
+  assert.equal(listeners, 1);
+});
+
+test("a batch falls back to BulkCheck once in a call, and needs a verdict or an error", async () => {
+  for (const status of [403, 404]) {
+    const routes: unknown[] = [];
+    const client = scripted(({ items }, url) => {
+      routes.push(url.split("/").at(-1));
+      if (url.endsWith("decide")) return new Response("no such route", { status });
+      return Response.json({ results: (items as unknown[]).map(() => ALLOWED) });
+    });
+    assert.equal((await client.filter("user:ann", "view", Array(101).fill("doc:1"))).length, 101);
+    await client.checkMany([QUESTION]);
+    assert.deepEqual(routes, ["decide", "bulk-check", "bulk-check", "decide", "bulk-check"]);
+  }
+  const answering = (result: object) => scripted(({ items }) => Response.json(items ? { results: [result] } : ALLOWED));
+  const can = "CHECK_RESULT_UNSPECIFIED";
+  assert.deepEqual(await answering({ can, error: { code: 14 } }).checkMany([QUESTION]), [true]);
+  await assert.rejects(answering({ can, error: null }).checkMany([QUESTION]), { code: "DATA_LOSS" });
+});
+
+test("a count needs a snap token", async () => {
+  await assert.rejects(scripted(() => Response.json({ count: "0", snap_token: "" })).count(), { code: "DATA_LOSS" });
+});
+
+test("an inherited name is no permission", async () => {
+  const found = await scripted(() => Response.json({ results: {} })).permissions("user:ann", "doc:1");
+  assert.equal(found.constructor, undefined);
 });

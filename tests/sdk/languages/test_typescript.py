@@ -1,19 +1,31 @@
 """Runs the tests of the TypeScript client; those in ``test/project`` as an application that depends on it."""
 
 import json
+import os
 import platform
 import shutil
+import socket
+import subprocess
 
 import pytest
+import requests
 import trustme
+import yaml
 
 from ringward.schema.codegen.typescript import render
 from ringward.schema.compiler import compile_schema
+from ringward_client import Client
+from tests.sdk.languages import test_scenarios as scenarios
+from tests.sdk.languages.proxies import Faults, rest_proxy
 from tests.sdk.languages.toolchains import TYPESCRIPT, TYPESCRIPT_DRIVER, built, run
 from tests.support.certificates import Files, issue
+from tests.support.patience import PATIENCE_S
+from tests.support.programs import read_until
+from tests.support.releases import RELEASE_0_4, source_of
 from tests.support.running_node import running_node
 
 pytestmark = pytest.mark.slow
+secured_node = scenarios.secured_node
 
 TOOLS = TYPESCRIPT / "node_modules" / ".bin"
 TSC = TOOLS / "tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node"
@@ -22,15 +34,28 @@ OFFLINE = {"PRISMA_SCHEMA_ENGINE_BINARY": shutil.which("true"), "CHECKPOINT_DISA
 RUNTIMES = {
     "bun": ("@oven/bun-linux-x64", "1.5.0", "bin/bun --no-install main.js"),
     "deno": ("@deno/linux-x64-glibc", "2.9.10", "deno run --allow-net=127.0.0.1 main.js"),
-    "workerd": ("@cloudflare/workerd-linux-64", "1.20261211.1", "bin/workerd test worker.capnp"),
+    "workerd": ("@cloudflare/workerd-linux-64", "1.20261211.1", "bin/workerd test 2025-01-01.capnp"),
+    "workerd without cache option": (
+        "@cloudflare/workerd-linux-64",
+        "1.20261211.1",
+        "bin/workerd test 2024-09-01.capnp",
+    ),
 }
 WORKER = """
 using Workerd = import "/workerd/workerd.capnp";
 const config :Workerd.Config = (services = [
   (name = "node", external = (address = "{host}", http = ())),
-  (name = "main", worker = (modules = [{modules}], compatibilityDate = "2025-01-01", globalOutbound = "node",
+  (name = "main", worker = (modules = [{modules}], compatibilityDate = "{date}", globalOutbound = "node",
                             bindings = [(name = "address", text = "http://{host}")])),
 ]);
+"""
+PAGE = """
+import {{ Client }} from "ringward-client";
+{setting}
+const authz = new Client({{ address: "{address}", tenant: "next", timeoutMs: 60000 }});
+export default async function Page({{ params }}) {{
+  return (await authz.check(`link:${{params.id ?? "a"}}`, "guest", "room:lab")) ? "[shown]" : "[denied]";
+}}
 """
 
 
@@ -39,19 +64,54 @@ def build():
     return built(TYPESCRIPT_DRIVER).parents[1]
 
 
+@pytest.fixture(scope="module")
+def packed(tmp_path_factory):
+    """The packed file, made with the compiler that is installed."""
+    built(TYPESCRIPT_DRIVER)
+    folder = copy_of_the_package(tmp_path_factory.mktemp("packed"))
+    (folder / "node_modules").symlink_to(TOOLS.parent)
+    return pack(folder)
+
+
 @pytest.fixture
-def project(build, tmp_path):
+def project(packed, tmp_path):
+    return application(tmp_path, packed=packed, tests=TYPESCRIPT / "test")
+
+
+def copy_of_the_package(folder):
+    ignored = shutil.ignore_patterns("node_modules", "build", "dist", "*.tgz")
+    return shutil.copytree(TYPESCRIPT, folder / "package", ignore=ignored)
+
+
+def pack(folder):
+    run("npm", "pack", cwd=folder)
+    [file] = folder.glob("*.tgz")
+    return file
+
+
+def application(folder, *, packed, tests):
     """An application with the client, the client's development dependencies, and generated types."""
-    shutil.copytree(TYPESCRIPT / "test" / "project", tmp_path, dirs_exist_ok=True)
-    shutil.copy(TYPESCRIPT / "test" / "support.ts", tmp_path)
-    package = tmp_path / "node_modules" / "ringward-client"
-    shutil.copytree(build / "src", package / "dist")
-    shutil.copy(TYPESCRIPT / "package.json", package)
+    shutil.copytree(tests / "project", folder, dirs_exist_ok=True)
+    shutil.copy(tests / "support.ts", folder)
+    package = folder / "node_modules" / "ringward-client"
+    package.mkdir(parents=True)
+    run("tar", "-xf", packed, "--strip-components=1", cwd=package)
     for each in TOOLS.parent.glob("[!.]*"):
         (package.parent / each.name).symlink_to(each)
-    (tmp_path / "package.json").write_text('{"type": "module"}')
-    (tmp_path / "schema.ts").write_text(render(compile_schema((tmp_path / "schema.perm").read_text())))
-    return tmp_path
+    (folder / "package.json").write_text('{"type": "module"}')
+    (folder / "schema.ts").write_text(render(compile_schema((folder / "schema.perm").read_text())))
+    return folder
+
+
+def install(folder, *packages, kind="module"):
+    shutil.copy(TYPESCRIPT / ".npmrc", folder)
+    (folder / "package.json").write_text(json.dumps({"type": kind}))
+    run("npm", "install", "--ignore-scripts", *packages, cwd=folder)
+
+
+def unused_port():
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        return probe.getsockname()[1]
 
 
 def generate_prisma(project, provider):
@@ -60,14 +120,32 @@ def generate_prisma(project, provider):
     run(TOOLS / "prisma", "generate", "--no-hints", f"--schema={provider}.prisma", cwd=project, env=OFFLINE)
 
 
+def play(steps, *, driver, node):
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
+    with rest_proxy(node, faults := Faults()) as address, subprocess.Popen(["node", driver], **pipes) as process:
+        player = scenarios.Player(process, node, address, faults)
+        try:
+            for step in [{"connect": {}}, *steps]:
+                for each in step.get("each", [None]):
+                    player.saved["$each"] = scenarios.expanded(each, {})
+                    rest = {key: value for key, value in step.items() if key not in {"each", "save"}}
+                    player.play(save=step.get("save"), **scenarios.expanded(rest, player.saved))
+        finally:
+            process.kill()
+
+
 def assert_passes(project, name, **env):
     run(*TSC, f"{name}.test.ts", cwd=project)
-    assert "# fail 0" in run("node", "--test-reporter=tap", f"{name}.test.js", cwd=project, env=env).stdout
+    assert_file_passes(project / f"{name}.test.js", **env)
 
 
-@pytest.mark.parametrize("name", ["arguments", "transport"])
+def assert_file_passes(file, **env):
+    assert "# fail 0" in run("node", "--test-reporter=tap", file, cwd=file.parent, env=env).stdout
+
+
+@pytest.mark.parametrize("name", ["addresses", "arguments", "transport", "watch"])
 def test_without_a_node(build, name):
-    assert "# fail 0" in run("node", "--test-reporter=tap", build / "test" / f"{name}.test.js").stdout
+    assert_file_passes(build / "test" / f"{name}.test.js")
 
 
 def test_only_what_fits_the_schema_compiles(project):
@@ -81,6 +159,15 @@ def test_biome_accepts_the_generated_file(project):
 
 def test_generated_schema_at_run_time(project, node):
     assert_passes(project, "schema", ADDRESS=node.http)
+
+
+def test_ids_from_missing_values(project, node):
+    assert_passes(project, "missing-ids", ADDRESS=node.http)
+
+
+def test_require_beside_import(project):
+    run(*TSC, "copies.test.cts", cwd=project)
+    assert_file_passes(project / "copies.test.cjs")
 
 
 def test_list_filters_agree_with_check(project, node, database):
@@ -100,19 +187,90 @@ def test_private_ca_and_client_certificate(project):
 
 
 @pytest.mark.extended
+def test_the_programs_of_0_4_compile_and_pass(packed, node, secured_node, database, tmp_path):
+    released = source_of(RELEASE_0_4) / "sdk" / "typescript"
+    project = application(tmp_path, packed=packed, tests=released / "test")
+    generate_prisma(project, "postgresql")
+    generate_prisma(project, "sqlite")
+    run(*TSC, "--noEmit", "types.ts", cwd=project)
+    assert_passes(project, "schema", ADDRESS=node.http)
+    assert_passes(project, "lists", ADDRESS=node.http, DATABASE=database, SQLITE=str(project / "rows.db"))
+
+    shutil.copytree(released / "test", project / "test")
+    (project / "src").symlink_to("node_modules/ringward-client/dist")
+    run(*TSC, "--exactOptionalPropertyTypes", "--noUncheckedIndexedAccess", *project.glob("test/*.ts"), cwd=project)
+    for name in "arguments", "transport":
+        assert_file_passes(project / "test" / f"{name}.test.js")
+    file = yaml.safe_load((source_of(RELEASE_0_4) / "tests/sdk/languages/scenarios.yaml").read_text("utf-8"))
+    for steps in file["scenarios"].values():
+        play(steps, driver=project / "test" / "driver.js", node=secured_node)
+
+
+@pytest.mark.extended
+def test_packing_needs_no_installed_packages(tmp_path):
+    folder = copy_of_the_package(tmp_path)
+    assert "package/dist/cjs/drizzle.d.ts" in run("tar", "-tf", pack(folder)).stdout
+    assert not (folder / "node_modules").exists()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("kind", "compiler", "modules"),
+    [
+        ("commonjs", "5.4.5", ["commonjs", "node16"]),  # the first implies the resolution node10
+        ("commonjs", "7.1.2", ["commonjs", "nodenext"]),
+        ("module", "5.4.5", ["node16", "esnext --moduleResolution bundler"]),
+    ],
+)
+def test_both_kinds_of_module_beside_drizzle_0_44(packed, tmp_path, kind, compiler, modules):
+    install(tmp_path, packed, f"typescript@{compiler}", "drizzle-orm@0.44.7", kind=kind)
+    shutil.copy(TYPESCRIPT / "test" / "project" / "modules.ts", tmp_path)
+    for module in modules:
+        options = f"--strict --skipLibCheck --target es2022 --module {module}".split()
+        run("node_modules/.bin/tsc", *options, "modules.ts", cwd=tmp_path)
+        assert run("node", "modules.js", cwd=tmp_path).stdout == '[7] {"AND":[{"id":{"in":[7]}}]} Unavailable\n'
+
+
+@pytest.mark.extended
+def test_next_14_shows_no_page_after_a_revocation(packed, node, tmp_path):
+    install(tmp_path, packed, "next@14.2.35", "react@18.3.1", "react-dom@18.3.1")
+    pages = {"share/[id]": "", "forced/[id]": 'export const fetchCache = "force-cache";', "static": ""}
+    for route, setting in pages.items():
+        (tmp_path / "app" / route).mkdir(parents=True)
+        (tmp_path / "app" / route / "page.js").write_text(PAGE.format(setting=setting, address=node.http))
+    (tmp_path / "app" / "layout.js").write_text("export default ({ children }) => <html><body>{children}</body></html>")
+    command, grant = ["node", "node_modules/next/dist/bin/next"], "room:lab#guest@link:a"
+    quiet = {"NEXT_TELEMETRY_DISABLED": "1", "NEXT_IGNORE_INCORRECT_LOCKFILE": "1"}
+    with Client(node.grpc, tenant="next", timeout=PATIENCE_S) as client:
+        client.write_schema("entity link {}\nentity room { relation guest @link }")
+        client.write(grant)
+        run(*command, "build", cwd=tmp_path, env=quiet)
+        command += ["start", "--hostname=127.0.0.1", f"--port={(port := unused_port())}"]
+        with subprocess.Popen(command, cwd=tmp_path, env=os.environ | quiet, stdout=subprocess.PIPE, text=True) as app:
+            try:
+                read_until(app, "Ready")
+                urls = [f"http://127.0.0.1:{port}/{route.replace('[id]', 'a')}" for route in pages]
+                assert [url for url in urls if "[shown]" not in requests.get(url).text] == []
+                client.delete(grant)
+                assert [url for url in urls if "[denied]" not in requests.get(url).text] == []
+            finally:
+                app.kill()
+
+
+@pytest.mark.extended
 @pytest.mark.skipif((platform.system(), platform.machine()) != ("Linux", "x86_64"), reason="installs x86-64 binaries")
 @pytest.mark.parametrize("runtime", RUNTIMES)
 def test_other_runtimes(build, node, tmp_path, runtime):
     package, version, command = RUNTIMES[runtime]
     shutil.copytree(build, tmp_path, dirs_exist_ok=True)
-    shutil.copy(TYPESCRIPT / ".npmrc", tmp_path)
-    (tmp_path / "package.json").write_text(json.dumps({"type": "module", "dependencies": {package: version}}))
-    run("npm", "install", "--ignore-scripts", cwd=tmp_path)
+    install(tmp_path, f"{package}@{version}")
     main = f'import worker from "./test/runtimes.js"; await worker.test(null, {{ address: "{node.http}" }});'
     (tmp_path / "main.js").write_text(main)
     names = ["test/runtimes.js", *(each.relative_to(build) for each in build.glob("src/*.js"))]
     modules = ", ".join(f'(name = "{name}", esModule = embed "{name}")' for name in names)
-    (tmp_path / "worker.capnp").write_text(WORKER.format(modules=modules, host=node.http.removeprefix("http://")))
+    for date in "2024-09-01", "2025-01-01":
+        config = WORKER.format(modules=modules, host=node.http.removeprefix("http://"), date=date)
+        (tmp_path / f"{date}.capnp").write_text(config)
     quiet = {"DO_NOT_TRACK": "1", "DENO_NO_UPDATE_CHECK": "1", "DENO_DIR": str(tmp_path / "deno")}
     done = run(*f"node_modules/{package}/{command}".split(), cwd=tmp_path, env=quiet)
-    assert "doc:a OUTSIDE_SCHEMA doc:é cancelled" in done.stdout
+    assert "doc:a 1 OUTSIDE_SCHEMA doc:é cancelled" in done.stdout

@@ -1,6 +1,6 @@
 // Must compile, except for the marked lines. It is never run.
 
-import { type Check, Client, type Entity, Everyone, SubjectSet } from "ringward-client";
+import { type Check, Client, type Entity, Everyone, SubjectSet, type WatchOptions } from "ringward-client";
 import * as drizzle from "ringward-client/drizzle";
 import * as prisma from "ringward-client/prisma";
 import type { PrismaClient } from "./postgresql/client.js";
@@ -37,8 +37,22 @@ drizzle.permitted(authz, user, "review", "document", { id: column, columns: { ow
 db.integers.findMany({
   where: await prisma.permitted(authz, user, "review", "document", { ...model, columns: { owner } }),
 });
+authz.permissions(user, doc).then((can) => can.review satisfies boolean);
+authz.permissions(user, either).then((can) => can.view);
+authz.expand("review", doc, { maxStalenessMs: 500 });
+authz.entitiesPage(user, "review", "document", { size: 10, cursor: id });
+authz.subjectsPage("team", "review", doc, { size: 10, relation: "member" });
+authz.count({ entity: "document", idPrefix: id, relations: ["owner", "viewer"], subject: user }, { snapToken: id });
+authz.count({ entity: doc, relations: ["owner", "viewer"] });
+authz.relationships({ entity: "document", idPrefix: id, relation: "owner" });
+authz.watch({ entityTypes: ["document", "team"], relations: ["owner", "member"], schemas: true, heartbeats: true });
+authz.watch({} as WatchOptions);
+authz.delete({ match: { entity: doc } }, { notAfter: new Date() });
 
 const untyped = new Client();
+untyped.count({ entity: id, idPrefix: id, relations: [id] });
+untyped.watch({ entityTypes: [id], relations: [id] });
+untyped.permissions(id, id).then((can) => can[id]);
 untyped.check(id, id, id);
 untyped.filter(id, id, [1], { key: String });
 untyped.write([id, { entity: id, relation: id, subject: team }, { entity: id, name: id, value: [1] }]);
@@ -106,3 +120,29 @@ prisma.permitted(authz, user, "browse", "document", model);
 prisma.permitted(authz, user, "view", "document", { ...model, id: { field: db.texts.fields.id } });
 // @ts-expect-error: no await
 db.integers.findMany({ where: prisma.permitted(authz, user, "view", "document", model) });
+// @ts-expect-error: a relation
+authz.permissions(user, doc).then((can) => can.owner);
+// @ts-expect-error: only one of the types has it
+authz.permissions(user, either).then((can) => can.browse);
+// @ts-expect-error: a folder's permission
+authz.expand("browse", doc);
+// @ts-expect-error: a folder's permission
+authz.entitiesPage(user, "browse", "document", { size: 10 });
+// @ts-expect-error: a folder's permission
+authz.subjectsPage("user", "browse", doc, { size: 10 });
+// @ts-expect-error: a team's relation
+authz.count({ entity: "document", relations: ["owner", "member"] });
+// @ts-expect-error: a prefix needs a type without an id
+authz.count({ entity: doc, idPrefix: id });
+// @ts-expect-error: misspelt
+authz.watch({ entityTypes: ["documnet"] });
+// @ts-expect-error: a permission is not stored
+authz.watch({ relations: ["review"] });
+// @ts-expect-error: Add has no such field
+authz.add("class:1#a_b@user:a", { notAfter: new Date() });
+const prefixed = { entity: "document", idPrefix: id, subject: user } as const;
+// @ts-expect-error: for reading only
+authz.delete({ match: prefixed });
+const several = { entity: doc, relations: ["owner"] } as const;
+// @ts-expect-error: for reading only
+untyped.apply({ mustNotExist: { match: several } });

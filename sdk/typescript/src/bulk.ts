@@ -1,0 +1,56 @@
+// Decides any number of checks in batches.
+
+import type { Call, Connection } from "./connection.js";
+import * as decode from "./decode.js";
+import type { Question } from "./encode.js";
+import { CallFailed, isMissingRoute } from "./errors.js";
+import { deniesMissing, isMissing } from "./missing-ids.js";
+
+const BULK_ITEMS = 100; // the API's limit
+
+/** Returns the verdicts in order. An item that fails is sent to Check, so its error and retries are those of a check. */
+export async function verdicts(
+  connection: Connection,
+  questions: Question[],
+  call: (path: string, body: object) => Call,
+): Promise<boolean[]> {
+  const send = (path: string, body: object) => connection.send("read", call(path, body));
+  const hasMissing = deniesMissing(questions.flatMap((each) => [each.subject, each.entity]));
+  const asked = hasMissing ? questions.filter((each) => ![each.subject.id, each.entity.id].some(isMissing)) : questions;
+  const allowed = new Set<Question>();
+  let hasDecide = true;
+
+  async function resultsOf(items: Question[]): Promise<decode.Reply[]> {
+    try {
+      return (await send(hasDecide ? "decide" : "bulk-check", { items })).get("results").list();
+    } catch (error) {
+      if (!hasDecide || !(isMissingRoute(error) || isBlockedByProxy(error))) throw error;
+      hasDecide = false;
+      return resultsOf(items);
+    }
+  }
+
+  for (let start = 0; start < asked.length; start += BULK_ITEMS) {
+    const items = asked.slice(start, start + BULK_ITEMS);
+    const results = await resultsOf(items);
+    if (results.length !== items.length) {
+      throw new CallFailed(`invalid response: ${results.length} results for ${items.length} checks`, "DATA_LOSS");
+    }
+    for (const [index, result] of results.entries()) {
+      const item = items[index] as Question;
+      const needsCheck = hasDecide ? result.optional("error") : isDoubtful(result);
+      if (decode.verdict(needsCheck ? await send("check", item) : result)) allowed.add(item);
+    }
+  }
+  return questions.map((each) => allowed.has(each));
+}
+
+/** BulkCheck reports an item's error as a denial with a count of 1. */
+function isDoubtful(result: decode.Reply): boolean {
+  return !decode.verdict(result) && result.get("metadata").get("check_count").integer() === 1;
+}
+
+/** A gateway with a list of routes may admit only BulkCheck. */
+function isBlockedByProxy(error: unknown): boolean {
+  return error instanceof CallFailed && error.code === "PERMISSION_DENIED" && !error.reason;
+}

@@ -1,0 +1,19 @@
+// Uses each entry point of the packed file. It is compiled as CommonJS and as an ES module, by old compilers too.
+
+import { integer, SQLiteSyncDialect, sqliteTable } from "drizzle-orm/sqlite-core";
+import { Client, Unavailable } from "ringward-client";
+import * as drizzle from "ringward-client/drizzle";
+import * as prisma from "ringward-client/prisma";
+
+const ids = { entity_ids: ["7"], continuous_token: "" };
+const authz = new Client({ fetch: async () => new Response(JSON.stringify(ids)) });
+const table = sqliteTable("documents", { id: integer("id") });
+const field = { name: "id", typeName: "Int" } as const;
+
+async function main(): Promise<void> {
+  const where = await drizzle.permitted(authz, "user:ann", "view", "document", { id: table.id });
+  const filter = await prisma.permitted(authz, "user:ann", "view", "document", { provider: "sqlite", id: { field } });
+  console.log(new SQLiteSyncDialect().sqlToQuery(where).params.join(), JSON.stringify(filter), Unavailable.name);
+}
+
+main();
