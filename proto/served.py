@@ -7,6 +7,7 @@ from ringward.proto.ringward.v1 import (
     backup_pb2,
     bundles_pb2,
     changes_pb2,
+    checks_pb2,
     erasure_pb2,
     feed_pb2,
     insight_pb2,
@@ -18,6 +19,7 @@ from ringward.proto.ringward.v1 import (
 
 SERVICE_FILES = (
     service_pb2.DESCRIPTOR,
+    checks_pb2.DESCRIPTOR,
     lookup_pb2.DESCRIPTOR,
     insight_pb2.DESCRIPTOR,
     bundles_pb2.DESCRIPTOR,

@@ -29,6 +29,7 @@ from ringward.model.periods import Period, Relationship
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Precondition
+from ringward.storage.key_scans import KeyScanner
 from ringward.storage.reads import DataFilter, Page, PageRequest, SnapshotReader, TupleFilter
 from ringward.storage.versions import VersionReader
 
@@ -431,6 +432,7 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
     """An open store. It reads and writes relationships and attributes itself, and has a part for everything else."""
 
     schedule: ScheduleStore
+    keys: KeyScanner
     feed: ChangeFeed
     times: TimeReader
     schemas: SchemaStore

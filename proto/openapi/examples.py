@@ -125,6 +125,13 @@ EXAMPLES: Mapping[str, Any] = {
         "relationships": [{"tuple": _tuple("document:draft#owner@user:max"), "ends_at": "2099-01-01T00:00:00Z"}],
     },
     "ringward.v1.Changes.Delete": {"filters": [{"tuple_filter": {"entity": {"type": "document", "ids": ["draft"]}}}]},
+    "ringward.v1.Checks.Decide": {
+        "metadata": _WALK,
+        "items": [
+            {"entity": _PLAN, "permission": "view", "subject": _ANA},
+            {"entity": _PLAN, "permission": "edit", "subject": _ANA},
+        ],
+    },
     "ringward.v1.Lookup.Subjects": {
         "metadata": _WALK,
         "entity": _entity("document:handbook"),
@@ -140,6 +147,7 @@ EXAMPLES: Mapping[str, Any] = {
         "columns": ["folder"],
     },
     "ringward.v1.Relationships.Read": {"filter": {"entity": {"type": "document", "ids": ["plan"]}}, "page_size": 50},
+    "ringward.v1.Relationships.Count": {"filter": {"entity": {"type": "document"}}, "relations": ["owner", "folder"]},
     "ringward.v1.Bundles.List": {"page_size": 50},
     "ringward.v1.Insight.Explain": {
         "metadata": _WALK,

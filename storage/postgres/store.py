@@ -27,6 +27,7 @@ from ringward.storage.base import (
 )
 from ringward.storage.encoding import attribute_of
 from ringward.storage.erasure import SubjectEraser
+from ringward.storage.key_scans import KeyScanner
 from ringward.storage.postgres import pages
 from ringward.storage.postgres.catalog import PostgresBundles, PostgresSchemas, PostgresTenants
 from ringward.storage.postgres.collection import Collector
@@ -39,6 +40,7 @@ from ringward.storage.postgres.groups import GroupCommitter
 from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.history import PostgresHistory
 from ringward.storage.postgres.horizon import HORIZON
+from ringward.storage.postgres.key_scans import PostgresKeyScanner
 from ringward.storage.postgres.lists import PostgresListReader
 from ringward.storage.postgres.pools import PoolCounts, Pools
 from ringward.storage.postgres.readiness import ensure_ready, open_connection
@@ -100,6 +102,7 @@ class PostgresStorage:
         versions, schedule = PostgresVersionReader(pools.writer, reads, heads), PostgresSchedule(pools.writer, reads)
 
         self.schedule: ScheduleStore = schedule
+        self.keys: KeyScanner = PostgresKeyScanner(reads)
         self.feed: ChangeFeed = PostgresChangeReader(heads, pools.writer, self._notifier)
         self.times: TimeReader = PostgresTimeReader(pools.writer, reads)
         self.schemas: SchemaStore = PostgresSchemas(pools, heads, writer, clock)

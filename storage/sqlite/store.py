@@ -28,6 +28,7 @@ from ringward.storage.base import (
 )
 from ringward.storage.encoding import attribute_of
 from ringward.storage.erasure import SubjectEraser
+from ringward.storage.key_scans import KeyScanner
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
 from ringward.storage.sqlite import changes, pages
 from ringward.storage.sqlite.catalog import SqliteBundles, SqliteSchemas, SqliteTenants
@@ -36,6 +37,7 @@ from ringward.storage.sqlite.connection import FileOwnership, SqliteConnections,
 from ringward.storage.sqlite.entities import SqliteEntityReader
 from ringward.storage.sqlite.feed import SqliteChangeReader, SqliteCommitNotifier
 from ringward.storage.sqlite.history import SqliteHistory
+from ringward.storage.sqlite.key_scans import SqliteKeyScanner
 from ringward.storage.sqlite.layout import microseconds
 from ringward.storage.sqlite.lists import SqliteListReader
 from ringward.storage.sqlite.reader import Reader
@@ -90,6 +92,7 @@ class SqliteStorage:
         schedule = SqliteSchedule(reader, commit_range, feed, clock)
 
         self.schedule: ScheduleStore = schedule
+        self.keys: KeyScanner = SqliteKeyScanner(reader, commit_range, feed)
         self.feed: ChangeFeed = feed
         self.times: TimeReader = SqliteTimeReader(reader, commit_range, feed)
         self.schemas: SchemaStore = self._schemas

@@ -75,7 +75,7 @@ async def test_a_large_transaction_takes_several_messages_and_is_repeated_on_res
     assert (commit.snap_token, len(commit.deleted)) == (after, len(IDS))
     with connected(NodeAccess(address)) as node:
         transactions = follow(node, before)
-        transaction = await asyncio.to_thread(next, transactions)
+        transaction = (await asyncio.to_thread(next, transactions)).changes
         transactions.close()
     assert (transaction.snap_token, len(transaction.data_changes)) == (after, len(IDS))
 

@@ -6,10 +6,11 @@ import grpc
 
 from ringward.api.errors import code_of, rich_status
 from ringward.model.errors import LimitExceeded
+from ringward.proto.ringward.v1.feed_pb2 import FeedResponse
 
 
 class Relay(grpc.GenericRpcHandler):
-    """Fails the next ``failures`` calls, and ends each stream after one message. on_stream runs as a stream opens.
+    """Fails the next ``failures`` calls, and ends each stream after one commit. on_stream runs as a stream opens.
 
     stream_errors: the node's errors with which the next streams end. on_apply: gets a function that passes a change
     on; it raises ConnectionError to lose the reply.
@@ -45,7 +46,7 @@ class Relay(grpc.GenericRpcHandler):
             if self.stream_errors:
                 _abort(context, self.stream_errors.pop(0))
             if not self.failures:
-                yield next(self.channel.unary_stream(details.method)(request))
+                yield from _up_to_first_commit(self.channel.unary_stream(details.method)(request))
             self.failures = 0
             context.abort(grpc.StatusCode.UNAVAILABLE, "restarting")
 
@@ -62,6 +63,13 @@ class Relay(grpc.GenericRpcHandler):
         except grpc.RpcError as error:
             context.set_trailing_metadata(error.trailing_metadata())
             context.abort(error.code(), error.details())
+
+
+def _up_to_first_commit(replies):
+    for reply in replies:
+        yield reply
+        if not FeedResponse.FromString(reply).HasField("start"):
+            return
 
 
 def _abort(context, error):

@@ -103,7 +103,7 @@ async def test_commands_that_follow_changes_leave_a_silent_connection(
         await next_of(commits)
         relay.silence()
         token = ringward_client.write(OWNER)
-        assert (await next_of(commits)).snap_token == token
+        assert (await next_of(commits)).changes.snap_token == token
         commits.close()
 
 

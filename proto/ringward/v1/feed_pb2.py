@@ -23,28 +23,34 @@ _sym_db = _symbol_database.Default()
 
 
 from ringward.proto.base.v1 import base_pb2 as base_dot_v1_dot_base__pb2
-from ringward.proto.base.v1 import service_pb2 as base_dot_v1_dot_service__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
+from ringward.proto.validate import validate_pb2 as validate_dot_validate__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16ringward/v1/feed.proto\x12\x0bringward.v1\x1a\x12\x62\x61se/v1/base.proto\x1a\x15\x62\x61se/v1/service.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"8\n\x0c\x46\x65\x65\x64Response\x12(\n\x07\x63hanges\x18\x01 \x01(\x0b\x32\x17.ringward.v1.FeedCommit\"}\n\nFeedCommit\x12\x1e\n\nsnap_token\x18\x01 \x01(\tR\nsnap_token\x12;\n\x0c\x64\x61ta_changes\x18\x02 \x03(\x0b\x32\x17.ringward.v1.FeedChangeR\x0c\x64\x61ta_changes\x12\x12\n\nincomplete\x18\x03 \x01(\x08\"\xf0\x02\n\nFeedChange\x12\x34\n\toperation\x18\x01 \x01(\x0e\x32!.ringward.v1.FeedChange.Operation\x12\x1f\n\x05tuple\x18\x02 \x01(\x0b\x32\x0e.base.v1.TupleH\x00\x12\'\n\tattribute\x18\x03 \x01(\x0b\x32\x12.base.v1.AttributeH\x00\x12\x38\n\tstarts_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tstarts_at\x12\x34\n\x07\x65nds_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x07\x65nds_at\"j\n\tOperation\x12\x19\n\x15OPERATION_UNSPECIFIED\x10\x00\x12\x14\n\x10OPERATION_CREATE\x10\x01\x12\x14\n\x10OPERATION_DELETE\x10\x02\x12\x16\n\x12OPERATION_SCHEDULE\x10\x03\x42\x06\n\x04type2r\n\x04\x46\x65\x65\x64\x12j\n\x05Watch\x12\x15.base.v1.WatchRequest\x1a\x19.ringward.v1.FeedResponse\"-\x82\xd3\xe4\x93\x02\'\"\"/v1/tenants/{tenant_id}/feed/watch:\x01*0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16ringward/v1/feed.proto\x12\x0bringward.v1\x1a\x12\x62\x61se/v1/base.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17validate/validate.proto\"\xf3\x01\n\x0b\x46\x65\x65\x64Request\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12\x1e\n\nsnap_token\x18\x02 \x01(\tR\nsnap_token\x12\x1e\n\nsend_start\x18\x03 \x01(\x08R\nsend_start\x12\"\n\x0c\x65ntity_types\x18\x04 \x03(\tR\x0c\x65ntity_types\x12\x11\n\trelations\x18\x05 \x03(\t\x12\"\n\x0cwith_schemas\x18\x06 \x01(\x08R\x0cwith_schemas\"\x87\x01\n\x0c\x46\x65\x65\x64Response\x12(\n\x07\x63hanges\x18\x01 \x01(\x0b\x32\x17.ringward.v1.FeedCommit\x12%\n\x05start\x18\x02 \x01(\x0b\x32\x16.ringward.v1.FeedStart\x12&\n\x0eschema_version\x18\x03 \x01(\tR\x0eschema_version\"\x1d\n\tFeedStart\x12\x10\n\x08warnings\x18\x01 \x03(\t\"}\n\nFeedCommit\x12\x1e\n\nsnap_token\x18\x01 \x01(\tR\nsnap_token\x12;\n\x0c\x64\x61ta_changes\x18\x02 \x03(\x0b\x32\x17.ringward.v1.FeedChangeR\x0c\x64\x61ta_changes\x12\x12\n\nincomplete\x18\x03 \x01(\x08\"\xf0\x02\n\nFeedChange\x12\x34\n\toperation\x18\x01 \x01(\x0e\x32!.ringward.v1.FeedChange.Operation\x12\x1f\n\x05tuple\x18\x02 \x01(\x0b\x32\x0e.base.v1.TupleH\x00\x12\'\n\tattribute\x18\x03 \x01(\x0b\x32\x12.base.v1.AttributeH\x00\x12\x38\n\tstarts_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tstarts_at\x12\x34\n\x07\x65nds_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x07\x65nds_at\"j\n\tOperation\x12\x19\n\x15OPERATION_UNSPECIFIED\x10\x00\x12\x14\n\x10OPERATION_CREATE\x10\x01\x12\x14\n\x10OPERATION_DELETE\x10\x02\x12\x16\n\x12OPERATION_SCHEDULE\x10\x03\x42\x06\n\x04type2u\n\x04\x46\x65\x65\x64\x12m\n\x05Watch\x12\x18.ringward.v1.FeedRequest\x1a\x19.ringward.v1.FeedResponse\"-\x82\xd3\xe4\x93\x02\'\"\"/v1/tenants/{tenant_id}/feed/watch:\x01*0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'ringward.proto.ringward.v1.feed_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_FEEDREQUEST'].fields_by_name['tenant_id']._loaded_options = None
+  _globals['_FEEDREQUEST'].fields_by_name['tenant_id']._serialized_options = b'\372B(r&(\200\0012!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$'
   _globals['_FEED'].methods_by_name['Watch']._loaded_options = None
   _globals['_FEED'].methods_by_name['Watch']._serialized_options = b'\202\323\344\223\002\'\"\"/v1/tenants/{tenant_id}/feed/watch:\001*'
-  _globals['_FEEDRESPONSE']._serialized_start=145
-  _globals['_FEEDRESPONSE']._serialized_end=201
-  _globals['_FEEDCOMMIT']._serialized_start=203
-  _globals['_FEEDCOMMIT']._serialized_end=328
-  _globals['_FEEDCHANGE']._serialized_start=331
-  _globals['_FEEDCHANGE']._serialized_end=699
-  _globals['_FEEDCHANGE_OPERATION']._serialized_start=585
-  _globals['_FEEDCHANGE_OPERATION']._serialized_end=691
-  _globals['_FEED']._serialized_start=701
-  _globals['_FEED']._serialized_end=815
+  _globals['_FEEDREQUEST']._serialized_start=148
+  _globals['_FEEDREQUEST']._serialized_end=391
+  _globals['_FEEDRESPONSE']._serialized_start=394
+  _globals['_FEEDRESPONSE']._serialized_end=529
+  _globals['_FEEDSTART']._serialized_start=531
+  _globals['_FEEDSTART']._serialized_end=560
+  _globals['_FEEDCOMMIT']._serialized_start=562
+  _globals['_FEEDCOMMIT']._serialized_end=687
+  _globals['_FEEDCHANGE']._serialized_start=690
+  _globals['_FEEDCHANGE']._serialized_end=1058
+  _globals['_FEEDCHANGE_OPERATION']._serialized_start=944
+  _globals['_FEEDCHANGE_OPERATION']._serialized_end=1050
+  _globals['_FEED']._serialized_start=1060
+  _globals['_FEED']._serialized_end=1177
 # @@protoc_insertion_point(module_scope)

@@ -11,11 +11,37 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class FeedRequest(_message.Message):
+    __slots__ = ("tenant_id", "snap_token", "send_start", "entity_types", "relations", "with_schemas")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    SEND_START_FIELD_NUMBER: _ClassVar[int]
+    ENTITY_TYPES_FIELD_NUMBER: _ClassVar[int]
+    RELATIONS_FIELD_NUMBER: _ClassVar[int]
+    WITH_SCHEMAS_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    snap_token: str
+    send_start: bool
+    entity_types: _containers.RepeatedScalarFieldContainer[str]
+    relations: _containers.RepeatedScalarFieldContainer[str]
+    with_schemas: bool
+    def __init__(self, tenant_id: _Optional[str] = ..., snap_token: _Optional[str] = ..., send_start: _Optional[bool] = ..., entity_types: _Optional[_Iterable[str]] = ..., relations: _Optional[_Iterable[str]] = ..., with_schemas: _Optional[bool] = ...) -> None: ...
+
 class FeedResponse(_message.Message):
-    __slots__ = ("changes",)
+    __slots__ = ("changes", "start", "schema_version")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     changes: FeedCommit
-    def __init__(self, changes: _Optional[_Union[FeedCommit, _Mapping[str, object]]] = ...) -> None: ...
+    start: FeedStart
+    schema_version: str
+    def __init__(self, changes: _Optional[_Union[FeedCommit, _Mapping[str, object]]] = ..., start: _Optional[_Union[FeedStart, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ...) -> None: ...
+
+class FeedStart(_message.Message):
+    __slots__ = ("warnings",)
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class FeedCommit(_message.Message):
     __slots__ = ("snap_token", "data_changes", "incomplete")

@@ -28,7 +28,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from ringward.proto.validate import validate_pb2 as validate_dot_validate__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fringward/v1/relationships.proto\x12\x0bringward.v1\x1a\x12\x62\x61se/v1/base.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17validate/validate.proto\"\xf5\x01\n\x18ReadRelationshipsRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12\x1e\n\nsnap_token\x18\x02 \x01(\tR\nsnap_token\x12$\n\x06\x66ilter\x18\x03 \x01(\x0b\x32\x14.base.v1.TupleFilter\x12\x1c\n\tpage_size\x18\x04 \x01(\rR\tpage_size\x12*\n\x10\x63ontinuous_token\x18\x05 \x01(\tR\x10\x63ontinuous_token\"y\n\x19ReadRelationshipsResponse\x12\x30\n\rrelationships\x18\x01 \x03(\x0b\x32\x19.ringward.v1.Relationship\x12*\n\x10\x63ontinuous_token\x18\x02 \x01(\tR\x10\x63ontinuous_token\"\xae\x01\n\x0cRelationship\x12\x1d\n\x05tuple\x18\x01 \x01(\x0b\x32\x0e.base.v1.Tuple\x12\x38\n\tstarts_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tstarts_at\x12\x34\n\x07\x65nds_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x07\x65nds_at\x12\x0f\n\x07pending\x18\x04 \x01(\x08\x32\x9e\x01\n\rRelationships\x12\x8c\x01\n\x04Read\x12%.ringward.v1.ReadRelationshipsRequest\x1a&.ringward.v1.ReadRelationshipsResponse\"5\x82\xd3\xe4\x93\x02/\"*/v1/tenants/{tenant_id}/relationships/list:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fringward/v1/relationships.proto\x12\x0bringward.v1\x1a\x12\x62\x61se/v1/base.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17validate/validate.proto\"\xb4\x02\n\x18ReadRelationshipsRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12\x1e\n\nsnap_token\x18\x02 \x01(\tR\nsnap_token\x12$\n\x06\x66ilter\x18\x03 \x01(\x0b\x32\x14.base.v1.TupleFilter\x12\x1c\n\tpage_size\x18\x04 \x01(\rR\tpage_size\x12*\n\x10\x63ontinuous_token\x18\x05 \x01(\tR\x10\x63ontinuous_token\x12*\n\x10\x65ntity_id_prefix\x18\x06 \x01(\tR\x10\x65ntity_id_prefix\x12\x11\n\trelations\x18\x07 \x03(\t\"\xbb\x01\n\x19ReadRelationshipsResponse\x12\x30\n\rrelationships\x18\x01 \x03(\x0b\x32\x19.ringward.v1.Relationship\x12*\n\x10\x63ontinuous_token\x18\x02 \x01(\tR\x10\x63ontinuous_token\x12\x1e\n\nsnap_token\x18\x03 \x01(\tR\nsnap_token\x12 \n\x0bis_narrowed\x18\x04 \x01(\x08R\x0bis_narrowed\"\xeb\x01\n\x19\x43ountRelationshipsRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12\x1e\n\nsnap_token\x18\x02 \x01(\tR\nsnap_token\x12$\n\x06\x66ilter\x18\x03 \x01(\x0b\x32\x14.base.v1.TupleFilter\x12*\n\x10\x65ntity_id_prefix\x18\x04 \x01(\tR\x10\x65ntity_id_prefix\x12\x11\n\trelations\x18\x05 \x03(\t\"K\n\x1a\x43ountRelationshipsResponse\x12\r\n\x05\x63ount\x18\x01 \x01(\x04\x12\x1e\n\nsnap_token\x18\x02 \x01(\tR\nsnap_token\"\xae\x01\n\x0cRelationship\x12\x1d\n\x05tuple\x18\x01 \x01(\x0b\x32\x0e.base.v1.Tuple\x12\x38\n\tstarts_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tstarts_at\x12\x34\n\x07\x65nds_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x07\x65nds_at\x12\x0f\n\x07pending\x18\x04 \x01(\x08\x32\xb1\x02\n\rRelationships\x12\x8c\x01\n\x04Read\x12%.ringward.v1.ReadRelationshipsRequest\x1a&.ringward.v1.ReadRelationshipsResponse\"5\x82\xd3\xe4\x93\x02/\"*/v1/tenants/{tenant_id}/relationships/list:\x01*\x12\x90\x01\n\x05\x43ount\x12&.ringward.v1.CountRelationshipsRequest\x1a\'.ringward.v1.CountRelationshipsResponse\"6\x82\xd3\xe4\x93\x02\x30\"+/v1/tenants/{tenant_id}/relationships/count:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,14 +37,22 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_READRELATIONSHIPSREQUEST'].fields_by_name['tenant_id']._loaded_options = None
   _globals['_READRELATIONSHIPSREQUEST'].fields_by_name['tenant_id']._serialized_options = b'\372B(r&(\200\0012!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$'
+  _globals['_COUNTRELATIONSHIPSREQUEST'].fields_by_name['tenant_id']._loaded_options = None
+  _globals['_COUNTRELATIONSHIPSREQUEST'].fields_by_name['tenant_id']._serialized_options = b'\372B(r&(\200\0012!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$'
   _globals['_RELATIONSHIPS'].methods_by_name['Read']._loaded_options = None
   _globals['_RELATIONSHIPS'].methods_by_name['Read']._serialized_options = b'\202\323\344\223\002/\"*/v1/tenants/{tenant_id}/relationships/list:\001*'
+  _globals['_RELATIONSHIPS'].methods_by_name['Count']._loaded_options = None
+  _globals['_RELATIONSHIPS'].methods_by_name['Count']._serialized_options = b'\202\323\344\223\0020\"+/v1/tenants/{tenant_id}/relationships/count:\001*'
   _globals['_READRELATIONSHIPSREQUEST']._serialized_start=157
-  _globals['_READRELATIONSHIPSREQUEST']._serialized_end=402
-  _globals['_READRELATIONSHIPSRESPONSE']._serialized_start=404
-  _globals['_READRELATIONSHIPSRESPONSE']._serialized_end=525
-  _globals['_RELATIONSHIP']._serialized_start=528
-  _globals['_RELATIONSHIP']._serialized_end=702
-  _globals['_RELATIONSHIPS']._serialized_start=705
-  _globals['_RELATIONSHIPS']._serialized_end=863
+  _globals['_READRELATIONSHIPSREQUEST']._serialized_end=465
+  _globals['_READRELATIONSHIPSRESPONSE']._serialized_start=468
+  _globals['_READRELATIONSHIPSRESPONSE']._serialized_end=655
+  _globals['_COUNTRELATIONSHIPSREQUEST']._serialized_start=658
+  _globals['_COUNTRELATIONSHIPSREQUEST']._serialized_end=893
+  _globals['_COUNTRELATIONSHIPSRESPONSE']._serialized_start=895
+  _globals['_COUNTRELATIONSHIPSRESPONSE']._serialized_end=970
+  _globals['_RELATIONSHIP']._serialized_start=973
+  _globals['_RELATIONSHIP']._serialized_end=1147
+  _globals['_RELATIONSHIPS']._serialized_start=1150
+  _globals['_RELATIONSHIPS']._serialized_end=1455
 # @@protoc_insertion_point(module_scope)

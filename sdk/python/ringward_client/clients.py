@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, cast
 from warnings import warn
 
-from . import administration, operations
+from . import administration, data, operations, watching
 from .connection import (
     DEFAULT_ADDRESS,
     DEFAULT_TENANT,
@@ -145,20 +145,26 @@ class Client(_Base):
     lookup_entities = _iterating(operations.lookup_entities)
     lookup_filter = _blocking(operations.lookup_filter)
     lookup_subjects = _blocking(operations.lookup_subjects)
-    relationships = _iterating(operations.relationships)
-    attributes = _iterating(operations.attributes)
+    relationships = _iterating(data.relationships)
+    attributes = _iterating(data.attributes)
+    count = _blocking(data.count)
+    current_token = _blocking(data.current_token)
+    entities_page = _blocking(operations.entities_page)
+    subjects_page = _blocking(operations.subjects_page)
+    permissions = _blocking(operations.permissions)
+    expand = _blocking(operations.expand)
     explain = _blocking(operations.explain)
-    write = _blocking(operations.write)
-    add = _blocking(operations.add)
-    delete = _blocking(operations.delete)
-    apply = _blocking(operations.apply)
+    write = _blocking(data.write)
+    add = _blocking(data.add)
+    delete = _blocking(data.delete)
+    apply = _blocking(data.apply)
     write_schema = _blocking(administration.write_schema)
     read_schema = _blocking(administration.read_schema)
     create_tenant = _blocking(administration.create_tenant)
     delete_tenant = _blocking(administration.delete_tenant)
     tenants = _iterating(administration.tenants)
     erase = _blocking(administration.erase)
-    watch = _iterating(operations.watch)
+    watch = _iterating(watching.watch)
 
     def close(self) -> None:
         """Close the connections, and cancel the calls on them."""
@@ -181,20 +187,26 @@ class AsyncClient(_Base):
     lookup_entities = _async_iterating(operations.lookup_entities)
     lookup_filter = _awaited(operations.lookup_filter)
     lookup_subjects = _awaited(operations.lookup_subjects)
-    relationships = _async_iterating(operations.relationships)
-    attributes = _async_iterating(operations.attributes)
+    relationships = _async_iterating(data.relationships)
+    attributes = _async_iterating(data.attributes)
+    count = _awaited(data.count)
+    current_token = _awaited(data.current_token)
+    entities_page = _awaited(operations.entities_page)
+    subjects_page = _awaited(operations.subjects_page)
+    permissions = _awaited(operations.permissions)
+    expand = _awaited(operations.expand)
     explain = _awaited(operations.explain)
-    write = _awaited(operations.write)
-    add = _awaited(operations.add)
-    delete = _awaited(operations.delete)
-    apply = _awaited(operations.apply)
+    write = _awaited(data.write)
+    add = _awaited(data.add)
+    delete = _awaited(data.delete)
+    apply = _awaited(data.apply)
     write_schema = _awaited(administration.write_schema)
     read_schema = _awaited(administration.read_schema)
     create_tenant = _awaited(administration.create_tenant)
     delete_tenant = _awaited(administration.delete_tenant)
     tenants = _async_iterating(administration.tenants)
     erase = _awaited(administration.erase)
-    watch = _async_iterating(operations.watch)
+    watch = _async_iterating(watching.watch)
 
     async def close(self) -> None:
         """Close the connections of the running loop, and cancel the calls on them."""

@@ -179,9 +179,10 @@ class _Caller:
         return tuple((name, value) for name, value in headers.items() if value)
 
     def _metadata_of(self, call: Call, token: str) -> tuple[tuple[str, str], ...]:
+        metadata = self._metadata
         if token or call.reason:
-            return self._metadata_with(token or self.access.token, call.reason or self.access.reason)
-        return self._metadata
+            metadata = self._metadata_with(token or self.access.token, call.reason or self.access.reason)
+        return (*metadata, ("ringward-max-staleness", call.max_staleness)) if call.max_staleness else metadata
 
     def _timeout_of(self, call: Call) -> float:
         return self.access.timeout_s if call.timeout_s is None else call.timeout_s

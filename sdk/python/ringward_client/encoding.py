@@ -2,22 +2,27 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
+from functools import cache
 from typing import Any
 from uuid import UUID
 
 from .contract import message
 from .errors import InvalidReference
-from .values import Attribute, Condition, Everyone, Fact, Match, Relationship, Selection, Subject, SubjectSet
+from .values import Attribute, Condition, Everyone, Expansion, Fact, Match, Relationship, Selection, Subject, SubjectSet
+
+log = logging.getLogger("ringward_client")
 
 Fields = dict[str, Any]
 
 # Refuses what has a meaning in text forms. The node checks lengths and the remaining characters.
 _reference = re.compile(r"([A-Za-z_][A-Za-z0-9_]*):([^#$*\x00-\x20\ud800-\udfff]+)").fullmatch
 _KINDS: dict[type, str] = {bool: "Boolean", int: "Integer", float: "Double", str: "String"}
+_COMBINATIONS = {1: "union", 2: "intersection", 3: "exclusion"}
 _OPERATORS = {1: "any", 2: "all", 3: "not", 4: "in", 5: "is_true"}
 _LARGEST_EXACT = 2**53
 
@@ -25,6 +30,8 @@ _LARGEST_EXACT = 2**53
 def entity_fields(text: str) -> Fields:
     """Read ``type:id``. Raises InvalidReference."""
     if found := _reference(text):
+        if found[2] == "None":
+            _warn_of_none()
         return {"type": found[1], "id": found[2]}
     hint = "; for a group of subjects use SubjectSet or Everyone" if "#" in text or "*" in text else ""
     raise InvalidReference(f"expected type:id, without blanks or any of #$* in the id, got {text!r}{hint}")
@@ -87,11 +94,7 @@ def fact_of(holder: Any) -> Relationship | Attribute:
     if not holder.HasField("tuple"):
         return attribute_of(holder.attribute)
     row = holder.tuple
-    owner = f"{row.subject.type}:{row.subject.id}"
-    subject: Subject = Everyone(row.subject.type) if row.subject.id == "*" else owner
-    if row.subject.relation:
-        subject = SubjectSet(owner, row.subject.relation)
-    return Relationship(f"{row.entity.type}:{row.entity.id}", row.relation, subject)
+    return Relationship(f"{row.entity.type}:{row.entity.id}", row.relation, _subject_of(row.subject))
 
 
 def attribute_of(item: Any) -> Attribute:
@@ -101,8 +104,7 @@ def attribute_of(item: Any) -> Attribute:
 
 def value_of(attribute: Any) -> Any:
     """Return the value of a ``base.v1.Attribute``."""
-    data = message(attribute.value.type_url.rpartition("/")[2]).FromString(attribute.value.value).data
-    return data if isinstance(data, bool | int | float | str) else list(data)
+    return _unpacked(attribute.value)
 
 
 def changed_fact_of(change: Any) -> Any:
@@ -116,6 +118,49 @@ def condition_of(found: Any) -> Condition:
     """Return the value of a ``ringward.v1.Condition``."""
     operator = _OPERATORS.get(found.operator, str(found.operator))
     return Condition(operator, tuple(map(condition_of, found.operands)), found.column, tuple(found.values))
+
+
+def expansion_of(node: Any) -> Expansion:
+    """Return the value of a ``base.v1.Expand``."""
+    of, leaf = (f"{node.entity.type}:{node.entity.id}", node.permission), node.leaf
+    if node.HasField("expand"):
+        operator = _COMBINATIONS.get(node.expand.operation, str(node.expand.operation))
+        return Expansion(*of, operator, tuple(map(expansion_of, node.expand.children)))
+    if leaf.HasField("value"):
+        return Expansion(*of, "attribute", values={node.permission: _unpacked(leaf.value)})
+    if leaf.HasField("values"):
+        return Expansion(*of, "rule", values={name: _unpacked(each) for name, each in leaf.values.values.items()})
+    return Expansion(*of, "subjects", subjects=tuple(map(_subject_of, leaf.subjects.subjects)))
+
+
+def names_of(names: Iterable[str], argument: str) -> list[str]:
+    """Return the names of a filter. Raises InvalidReference for none, which the node would take for all."""
+    if not (found := [*map(_named, listed(names))]):
+        raise InvalidReference(f"{argument} is empty; leave it out to match all")
+    return found
+
+
+def exact_timestamp(time: datetime | timedelta) -> Fields:
+    """Return the fields of a time with its fraction of a second. A timedelta counts from now."""
+    time = datetime.now(UTC) + time if isinstance(time, timedelta) else time
+    return {"seconds": int(_zoned(time).timestamp()), "nanos": time.microsecond * 1000}
+
+
+@cache
+def _warn_of_none() -> None:
+    """It may be a real id, so it is not refused."""
+    log.warning("an id is 'None'. If that stands for a missing value, all callers without one share its permissions")
+
+
+def _subject_of(found: Any) -> Subject:
+    if found.relation:
+        return SubjectSet(f"{found.type}:{found.id}", found.relation)
+    return Everyone(found.type) if found.id == "*" else f"{found.type}:{found.id}"
+
+
+def _unpacked(value: Any) -> Any:
+    data = message(value.type_url.rpartition("/")[2]).FromString(value.value).data
+    return data if isinstance(data, bool | int | float | str) else list(data)
 
 
 def _named(name: str) -> str:
@@ -146,8 +191,7 @@ def _write_fields(item: str | Relationship) -> Fields:
 
 
 def _timestamp(time: datetime | timedelta) -> Fields:
-    time = datetime.now(UTC) + time if isinstance(time, timedelta) else time
-    return {"seconds": int(_zoned(time).timestamp())}
+    return {"seconds": exact_timestamp(time)["seconds"]}
 
 
 def _zoned(time: datetime) -> datetime:

@@ -92,6 +92,7 @@ def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallF
         retry_after_s = retry.retry_delay.seconds + retry.retry_delay.nanos / 1e9 if retry else None
         text = info.metadata["explanation"] or text
         is_over_limit = code is grpc.StatusCode.RESOURCE_EXHAUSTED and not retry and not _resume_point(text)
+        is_over_limit |= info.reason == "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED"
         failure = (TooLarge if is_over_limit else _class_of(code, text))(text, code, info.reason, retry_after_s)
         failure.detail_code = info.metadata["code"]
         return failure
@@ -104,6 +105,11 @@ def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallF
             text = f"{address} does not have this call: {text or 'it runs another release'}"
     is_reason = text.startswith("ERROR_CODE_") and text.isidentifier()  # Permify sends the name alone
     return _class_of(code, text)(text or code.name, code, text if is_reason else "")
+
+
+def too_old(address: str, feature: str) -> CallFailed:
+    """Return the error for a node that has ignored a part of the request."""
+    return CallFailed(f"{address} cannot {feature}; upgrade it from 0.4.0", grpc.StatusCode.UNIMPLEMENTED)
 
 
 def is_outside_schema(error: CallFailed) -> bool:

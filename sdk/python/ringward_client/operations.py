@@ -1,11 +1,12 @@
-"""Implements the methods of both clients, as generators of steps."""
+"""Implements the checks and lookups of both clients, as generators of steps, and what all their calls share."""
 
 from __future__ import annotations
 
-import logging
+import math
 import random
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any, NamedTuple, TypedDict, TypeVar, Unpack
 
 import grpc
@@ -13,36 +14,28 @@ import grpc
 from . import encoding
 from .contract import message
 from .encoding import Fields
-from .errors import CallFailed, Denied, TooLarge, TooMany, Unavailable, resume_token
+from .errors import CallFailed, Denied, TooLarge, TooMany, Unavailable
 from .keys import LIMIT
 from .listeners import listeners
-from .steps import Call, Items, Pause, Receive, RetryBudget, Steps, collected, retried, turn_page
+from .steps import Call, Items, Pause, RetryBudget, Steps, collected, retried, turn_page
 from .values import (
-    Attribute,
-    Commit,
     Condition,
+    EntityPage,
+    Expansion,
     Explanation,
     Fact,
-    Match,
-    Relationship,
-    Selection,
-    SnapToken,
     Subject,
+    SubjectPage,
     Subjects,
 )
-
-log = logging.getLogger("ringward_client")
 
 T = TypeVar("T")
 
 _ALLOWED, _DENIED = 1, 2  # of CheckResult
-_CHANGES_PER_TURN = 500
-_OPERATIONS = (1, 2, 3)  # of FeedChange: create, delete, schedule
-_FEED, _WATCH = "/ringward.v1.Feed/Watch", "/base.v1.Watch/Watch"  # the messages of the first extend the second's
+_LOOKUP_ENTITY = "/base.v1.Permission/LookupEntity", "base.v1.PermissionLookupEntity"
 _BULK_ITEMS = 100  # the contract's limit
 _PAGE_SIZE = 1000
 _LIST_ATTEMPTS = 5
-_IDLE_S = 45.0  # heartbeats come every 30 s. Pings miss a frozen node behind a proxy, which answers them itself
 _PAUSES_S = (0.05, 0.2, 0.5, 1.0)
 
 
@@ -56,20 +49,25 @@ class Scope(NamedTuple):
     renews_token: bool = False
     read_budget: RetryBudget | None = None
     write_budget: RetryBudget | None = None  # separate, so that a flood of checks does not fail a revocation
+    max_staleness: str = ""  # of one operation, as the header has it
 
 
 class Options(TypedDict, total=False):
-    """What every question takes. context: ``context.data`` of rules. contextual: facts for this request only."""
+    """What every question takes. context: ``context.data`` of rules. contextual: facts for this request only.
+
+    max_staleness: how old the answer may be, in seconds; by default as the node's settings say.
+    """
 
     context: Mapping[str, object] | None
     contextual: Iterable[Fact]
     snap_token: str
     schema_version: str
+    max_staleness: float | timedelta | None
 
 
 def check(scope: Scope, subject: Subject, permission: str, entity: str, **options: Unpack[Options]) -> Steps[bool]:
     """Return whether the subject has the permission on the entity. Raises CallFailed if that cannot be decided."""
-    return _check(scope, _shared(scope, **options), encoding.question_fields(subject, permission, entity))
+    return _check(*_shared(scope, **options), encoding.question_fields(subject, permission, entity))
 
 
 def require(scope: Scope, subject: Subject, permission: str, entity: str, **options: Unpack[Options]) -> Steps[None]:
@@ -82,21 +80,46 @@ def check_many(
     scope: Scope, checks: Iterable[tuple[Subject, str, str]], **options: Unpack[Options]
 ) -> Steps[list[bool]]:
     """Answer any number of ``(subject, permission, entity)`` in order. Raises CallFailed if one cannot be decided."""
-    shared = _shared(scope, **options)
+    scope, shared = _shared(scope, **options)
     questions = [encoding.question_fields(*each) for each in checks]
-    verdicts = []
+    verdicts, results_of = [], _decided
     for start in range(0, len(questions), _BULK_ITEMS):
         items = questions[start : start + _BULK_ITEMS]
         call = new_call(scope, "/base.v1.Permission/BulkCheck", "base.v1.PermissionBulkCheck", items=items, **shared)
-        response = yield from retried(call, read_policy, scope.read_budget)
-        _ensure_complete(scope, len(response.results) == len(items), "a result for each check")
-        for question, result in zip(items, response.results, strict=True):
-            # BulkCheck reports an item's error as a denial with a count of 1. Check tells the two apart.
-            is_doubtful = result.can != _ALLOWED and result.metadata.check_count == 1
+        try:
+            results = yield from results_of(scope, call)
+        except CallFailed as error:
+            if error.code is not grpc.StatusCode.UNIMPLEMENTED or results_of is _bulk_checked:
+                raise
+            results = yield from (results_of := _bulk_checked)(scope, call)
+        ensure_complete(scope, len(results) == len(items), "a result for each check")
+        for question, result in zip(items, results, strict=True):
+            # Check raises an item's error with all its details, or retries it.
             verdicts.append(
-                (yield from _check(scope, shared, question)) if is_doubtful else _reported(scope, question, result.can)
+                (yield from _check(scope, shared, question)) if result is None else _reported(scope, question, result)
             )
     return verdicts
+
+
+def permissions(scope: Scope, subject: Subject, entity: str, **options: Unpack[Options]) -> Steps[dict[str, bool]]:
+    """Return the verdict of each permission of the entity's type. Raises CallFailed if one cannot be decided."""
+    scope, fields = _shared(scope, **options)
+    fields |= {"subject": encoding.subject_fields(subject), "entity": encoding.entity_fields(entity)}
+    call = new_call(scope, "/base.v1.Permission/SubjectPermission", "base.v1.PermissionSubjectPermission", **fields)
+    call.request.metadata.only_permission = True
+    results = (yield from retried(call, read_policy, scope.read_budget)).results
+    return {name: _reported(scope, fields | {"permission": name}, results[name]) for name in sorted(results)}
+
+
+def expand(scope: Scope, permission: str, entity: str, **options: Unpack[Options]) -> Steps[Expansion]:
+    """Return how a permission on an entity comes about, as a tree. The key needs the role ``read``."""
+    scope, fields = _shared(scope, **options)
+    del fields["metadata"]["depth"]
+    fields |= {"permission": permission, "entity": encoding.entity_fields(entity)}
+    call = new_call(scope, "/base.v1.Permission/Expand", "base.v1.PermissionExpand", **fields)
+    response = yield from retried(call, read_policy, scope.read_budget)
+    ensure_complete(scope, response.HasField("tree"), "a tree")
+    return encoding.expansion_of(response.tree)
 
 
 def filter_items(
@@ -124,10 +147,9 @@ def lookup_entities(
     **options: Unpack[Options],
 ) -> Items[str]:
     """Yield the ids of the entities on which the subject has the permission. Raises TooMany beyond the limit."""
-    fields = {"subject": encoding.subject_fields(subject), "permission": permission, "entity_type": entity_type}
-    fields |= _shared(scope, **options)
-    method = "/base.v1.Permission/LookupEntity"
-    call = new_call(scope, method, "base.v1.PermissionLookupEntity", page_size=_PAGE_SIZE, **fields)
+    scope, fields = _shared(scope, **options)
+    fields |= _lookup_fields(subject, permission, entity_type)
+    call = new_call(scope, *_LOOKUP_ENTITY, page_size=_PAGE_SIZE, **fields)
     count = 0
     while True:
         page = yield from retried(call, read_policy, scope.read_budget)
@@ -143,6 +165,25 @@ def lookup_entities(
             return
 
 
+def entities_page(
+    scope: Scope,
+    subject: Subject,
+    permission: str,
+    entity_type: str,
+    *,
+    size: int = 100,
+    cursor: str = "",
+    **options: Unpack[Options],
+) -> Steps[EntityPage]:
+    """Return up to ``size`` ids of ``lookup_entities``. cursor: of the previous page, with the same question."""
+    scope, fields = _shared(scope, **options)
+    fields |= _lookup_fields(subject, permission, entity_type)
+    call = new_call(scope, *_LOOKUP_ENTITY, **_position(size, cursor), **fields)
+    page = yield from retried(call, read_policy, scope.read_budget)
+    _reported(scope, fields)
+    return EntityPage(tuple(page.entity_ids), page.continuous_token)
+
+
 def lookup_filter(
     scope: Scope,
     subject: Subject,
@@ -156,13 +197,13 @@ def lookup_filter(
 
     columns: the relations and attributes that the rows have.
     """
-    fields = {"subject": encoding.subject_fields(subject), "permission": permission, "entity_type": entity_type}
-    fields |= _shared(scope, **options)
+    scope, fields = _shared(scope, **options)
+    fields |= _lookup_fields(subject, permission, entity_type)
     call = new_call(
         scope, "/ringward.v1.Lookup/Filter", "ringward.v1.Filter", columns=encoding.listed(columns), **fields
     )
     response = yield from retried(call, read_policy, scope.read_budget)
-    _ensure_complete(scope, response.HasField("condition"), "a condition")
+    ensure_complete(scope, response.HasField("condition"), "a condition")
     _reported(scope, fields)
     return replace(encoding.condition_of(response.condition), snap_token=response.snap_token)
 
@@ -202,16 +243,10 @@ def lookup_subjects(
     scope: Scope, subject_type: str, permission: str, entity: str, *, relation: str = "", **options: Unpack[Options]
 ) -> Steps[Subjects]:
     """Return all subjects of a type that have the permission on the entity; with a relation, the subject sets."""
-    request = message("base.v1.PermissionLookupSubjectRequest")(
-        entity=encoding.entity_fields(entity),
-        permission=permission,
-        subject_reference={"type": subject_type, "relation": relation},
-        page_size=_PAGE_SIZE,
-        **_shared(scope, **options),
-    )
-    call = Call("/ringward.v1.Lookup/Subjects", request, message("ringward.v1.LookupSubjectsResponse"), scope.timeout_s)
+    call = _subjects_call(scope, (subject_type, relation), permission, entity, options)
+    call.request.page_size = _PAGE_SIZE
     for _ in range(_LIST_ATTEMPTS):
-        request.continuous_token = ""
+        call.request.continuous_token = ""
         if pages := (yield from _subject_pages(scope, call)):
             ids = frozenset(each for page in pages for each in page.subject_ids)
             excluded = frozenset(each for page in pages for each in page.excluded_ids)
@@ -220,156 +255,67 @@ def lookup_subjects(
     raise Unavailable(text, grpc.StatusCode.ABORTED)
 
 
-def relationships(
-    scope: Scope, entity: str | None = None, relation: str | None = None, subject: Subject | None = None
-) -> Items[Relationship]:
-    """Yield the stored relationships that match as in ``Match``, with their times; those that start later come last."""
-    where = encoding.filters_of(Match(entity, relation, subject))[0]["tuple_filter"]
-    fields = {"tenant_id": scope.tenant, "filter": where}
-    call = new_call(scope, "/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", **fields)
-    yield from paged(scope, call, lambda page: map(encoding.changed_fact_of, page.relationships))
-
-
-def attributes(scope: Scope, entity: str) -> Items[Attribute]:
-    """Yield the stored attributes of an entity, or of all entities of a type."""
-    fields = {"tenant_id": scope.tenant, "filter": encoding.filters_of(Match(entity))[1]["attribute_filter"]}
-    call = new_call(scope, "/base.v1.Data/ReadAttributes", "base.v1.AttributeRead", metadata={}, **fields)
-    yield from paged(scope, call, lambda page: map(encoding.attribute_of, page.attributes))
+def subjects_page(
+    scope: Scope,
+    subject_type: str,
+    permission: str,
+    entity: str,
+    *,
+    relation: str = "",
+    size: int = 100,
+    cursor: str = "",
+    **options: Unpack[Options],
+) -> Steps[SubjectPage]:
+    """Return up to ``size`` ids of ``lookup_subjects``. cursor: of the previous page, with the same question."""
+    call = _subjects_call(scope, (subject_type, relation), permission, entity, options)
+    call.request.MergeFrom(type(call.request)(**_position(size, cursor)))
+    page = yield from retried(call, read_policy, scope.read_budget)
+    return SubjectPage(tuple(page.subject_ids), page.everyone, tuple(page.excluded_ids), page.continuous_token)
 
 
 def explain(
     scope: Scope, subject: Subject, permission: str, entity: str, **options: Unpack[Options]
 ) -> Steps[Explanation]:
     """Return why a check is allowed or denied. The key needs the role ``insight``."""
-    fields = _shared(scope, **options) | encoding.question_fields(subject, permission, entity)
+    scope, fields = _shared(scope, **options)
+    fields |= encoding.question_fields(subject, permission, entity)
     call = new_call(scope, "/ringward.v1.Insight/Explain", "ringward.v1.Explain", **fields)
     answer = yield from retried(call, read_policy, scope.read_budget)
-    _ensure_complete(scope, answer.can in (_ALLOWED, _DENIED), "a verdict")
+    ensure_complete(scope, answer.can in (_ALLOWED, _DENIED), "a verdict")
     evidence = tuple(map(encoding.fact_of, answer.evidence))
     return Explanation(answer.can == _ALLOWED, answer.sentence, answer.text, evidence)
 
 
-def write(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
-    """Write relationships and attributes in one transaction; return its snap token."""
-    return apply(scope, write=facts, reason=reason)
+def _decided(scope: Scope, call: Call) -> Steps[list[int | None]]:
+    """Send the request of a BulkCheck to Decide. Return the result of each item; None for one that has an error."""
+    call = call._replace(method="/ringward.v1.Checks/Decide", response=message("ringward.v1.DecideResponse"))
+    response = yield from retried(call, read_policy, scope.read_budget)
+    return [None if each.HasField("error") else each.can for each in response.results]
 
 
-def add(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
-    """As ``write``, but the times of a relationship are joined with those it has: nothing is shortened.
-
-    Raises PreconditionFailed if a gap would lie between them.
-    """
-    written, attributes = encoding.fact_fields(facts)
-    request = message("ringward.v1.AddRequest")(tenant_id=scope.tenant, relationships=written, attributes=attributes)
-    call = Call("/ringward.v1.Changes/Add", request, message("ringward.v1.ApplyResponse"), scope.timeout_s, reason)
-    _announce(scope, request)
-    token = SnapToken((yield from retried(call, write_policy, scope.write_budget)).snap_token)
-    _ensure_complete(scope, bool(token), "a snap token")
-    token.deleted = 0
-    return token
+def _bulk_checked(scope: Scope, call: Call) -> Steps[list[int | None]]:
+    """As ``_decided``, for nodes up to 0.4.0. They report an error as a denial with a count of 1, like some denials."""
+    response = yield from retried(call, read_policy, scope.read_budget)
+    return [None if each.can != _ALLOWED and each.metadata.check_count == 1 else each.can for each in response.results]
 
 
-def delete(scope: Scope, *selections: Selection, reason: str = "") -> Steps[SnapToken]:
-    """Delete relationships, and everything that a ``Match`` selects, in one transaction; return its snap token.
-
-    The token's attribute ``deleted`` says how many rows were removed.
-    """
-    return apply(scope, delete=selections, reason=reason)
+def _lookup_fields(subject: Subject, permission: str, entity_type: str) -> Fields:
+    return {"subject": encoding.subject_fields(subject), "permission": permission, "entity_type": entity_type}
 
 
-def apply(
-    scope: Scope,
-    *,
-    must_exist: Iterable[Selection] = (),
-    must_not_exist: Iterable[Selection] = (),
-    delete: Iterable[Selection] = (),
-    write: Iterable[Fact] = (),
-    reason: str = "",
-) -> Steps[SnapToken]:
-    """Test the preconditions, delete, then write, in one transaction; return its snap token.
-
-    Raises PreconditionFailed. reason: recorded in the history.
-    """
-    required = [{"must_exist": encoding.filters_of(each)[0]} for each in encoding.listed(must_exist)]
-    forbidden = [
-        {"must_not_exist": where} for each in encoding.listed(must_not_exist) for where in encoding.filters_of(each)
-    ]
-    written, attributes = encoding.fact_fields(write)
-    call = new_call(
-        scope,
-        "/ringward.v1.Changes/Apply",
-        "ringward.v1.Apply",
-        tenant_id=scope.tenant,
-        preconditions=required + forbidden,
-        deletes=[where for each in encoding.listed(delete) for where in encoding.filters_of(each)],
-        relationships=written,
-        attributes=attributes,
-    )
-    _announce(scope, call.request)
-    response = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
-    token = SnapToken(response.snap_token)
-    _ensure_complete(scope, bool(token), "a snap token")
-    if response.HasField("deleted") or not call.request.deletes:
-        token.deleted = response.deleted
-    return token
+def _position(size: int, cursor: str) -> Fields:
+    if size < 1:
+        raise ValueError(f"the size of a page must be at least 1, got {size!r}")
+    return {"page_size": size, "continuous_token": cursor}
 
 
-def watch(scope: Scope, snap_token: str = "") -> Items[Commit]:
-    """Yield each commit after the token, or after the first iteration begins, once and in order.
-
-    Reconnects without end, also when the token of a token function expires.
-    Raises Unavailable only while it has no snap token to resume from.
-    """
-    snap_token = snap_token or (yield from _present_token(scope))
-    failures, method, idle_s = 0, _FEED, _IDLE_S
-    while True:
-        request = message("base.v1.WatchRequest")(tenant_id=scope.tenant, snap_token=snap_token)
-        step = Receive(Call(method, request, message("ringward.v1.FeedResponse"), scope.timeout_s))
-        step.idle_s = idle_s if snap_token else None
-        changes: list[Any] = []
-        try:
-            while response := (yield step):
-                snap_token, step.idle_s = response.changes.snap_token, idle_s
-                changes += response.changes.data_changes
-                if not response.changes.incomplete:
-                    if changes:
-                        yield [(yield from _commit_of(snap_token, changes))]
-                    changes, failures, idle_s = [], 0, _IDLE_S
-            raise Unavailable(f"{scope.address} ended the stream", grpc.StatusCode.UNAVAILABLE)
-        except CallFailed as error:
-            if method == _FEED and error.code is grpc.StatusCode.UNIMPLEMENTED and not error.reason:
-                log.warning("%s reports no times of relationships; upgrade it if it stores any", scope.address)
-                method = _WATCH
-                continue
-            snap_token = snap_token or resume_token(error)
-            if not snap_token or not _can_resume(scope, error):
-                raise
-            log.log(logging.WARNING if failures else logging.INFO, "resuming a watch: %s", error)
-            method = _FEED
-            idle_s *= 2 if error.code is grpc.StatusCode.DEADLINE_EXCEEDED else 1  # a huge commit may take longer
-        finally:
-            step.cancel()
-        yield Pause(_jittered(_PAUSES_S[min(failures, len(_PAUSES_S) - 1)]))
-        failures += 1
-
-
-def _can_resume(scope: Scope, error: CallFailed) -> bool:
-    if error.code is grpc.StatusCode.UNAUTHENTICATED:  # the token has expired, unless it was refused from the start
-        return scope.renews_token and bool(resume_token(error))
-    if error.code is grpc.StatusCode.CANCELLED:  # by a proxy, unless the client was closed
-        return "RST_STREAM" in str(error)
-    return isinstance(error, Unavailable)
-
-
-def _commit_of(snap_token: str, changes: list[Any]) -> Steps[Commit]:
-    facts: dict[int, list[Any]] = {operation: [] for operation in _OPERATIONS}
-    for number, change in enumerate(changes, 1):
-        if change.operation not in facts:
-            raise CallFailed(f"a change has the unknown operation {change.operation}", grpc.StatusCode.DATA_LOSS)
-        facts[change.operation].append(encoding.changed_fact_of(change))
-        if number % _CHANGES_PER_TURN == 0:
-            yield Pause(0)  # a million deletions would block the application's event loop for seconds
-    return Commit(snap_token, *map(tuple, facts.values()))
+def _subjects_call(scope: Scope, subjects: tuple[str, str], permission: str, entity: str, options: Options) -> Call:
+    """subjects: their type and relation."""
+    scope, fields = _shared(scope, **options)
+    fields |= {"entity": encoding.entity_fields(entity), "permission": permission}
+    fields["subject_reference"] = dict(zip(("type", "relation"), subjects, strict=True))
+    call = new_call(scope, "/ringward.v1.Lookup/Subjects", "base.v1.PermissionLookupSubject", **fields)
+    return call._replace(response=message("ringward.v1.LookupSubjectsResponse"))
 
 
 def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
@@ -387,17 +333,6 @@ def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
     return pages
 
 
-def _present_token(scope: Scope) -> Steps[str]:
-    """Return the token of the present state, from an empty write; empty if the key may not write."""
-    call = new_call(scope, "/base.v1.Data/Write", "base.v1.DataWrite", tenant_id=scope.tenant, metadata={})
-    try:
-        return str((yield from retried(call, read_policy)).snap_token)
-    except CallFailed as error:
-        if isinstance(error, Unavailable):
-            raise
-        return ""
-
-
 def _check(scope: Scope, shared: Fields, question: Fields) -> Steps[bool]:
     call = new_call(scope, "/base.v1.Permission/Check", "base.v1.PermissionCheck", **shared, **question)
     return _reported(scope, question, (yield from retried(call, read_policy, scope.read_budget)).can)
@@ -405,7 +340,7 @@ def _check(scope: Scope, shared: Fields, question: Fields) -> Steps[bool]:
 
 def _reported(scope: Scope, question: Fields, result: int = _ALLOWED) -> bool:
     """Report a check or a lookup to the request's guards; return whether it allows."""
-    _ensure_complete(scope, result in (_ALLOWED, _DENIED), "a verdict")
+    ensure_complete(scope, result in (_ALLOWED, _DENIED), "a verdict")
     for listener in listeners():
         subject = ":".join(question["subject"].values())
         entity = question.get("entity_type") or ":".join(question["entity"].values())
@@ -413,21 +348,26 @@ def _reported(scope: Scope, question: Fields, result: int = _ALLOWED) -> bool:
     return result == _ALLOWED
 
 
-def _announce(scope: Scope, request: Any) -> None:
-    """Report a write to the request's guards before it is sent."""
-    for listener in listeners():
-        written = (*(each.tuple for each in request.relationships), *request.attributes)
-        listener.before_write(scope.tenant, {each.entity.type for each in written})
-
-
-def _ensure_complete(scope: Scope, is_complete: bool, part: str) -> None:
+def ensure_complete(scope: Scope, is_complete: bool, part: str) -> None:
+    """Raise CallFailed if a response lacks a part, as an empty message of a proxy does."""
     if not is_complete:
         raise CallFailed(f"the response of {scope.address} lacks {part}", grpc.StatusCode.DATA_LOSS)
 
 
 def new_call(scope: Scope, method: str, stem: str, /, **fields: Any) -> Call:
     """Return the call of a method whose messages are named ``stem`` with Request and Response."""
-    return Call(method, message(stem + "Request")(**fields), message(stem + "Response"), scope.timeout_s)
+    request, response = message(stem + "Request")(**fields), message(stem + "Response")
+    return Call(method, request, response, scope.timeout_s, max_staleness=scope.max_staleness)
+
+
+def with_staleness(scope: Scope, bound: float | timedelta | None) -> Scope:
+    """Return the scope for an operation that accepts stale answers. Raises ValueError for a negative bound."""
+    if bound is None:
+        return scope
+    seconds = bound.total_seconds() if isinstance(bound, timedelta) else bound
+    if not 0 <= seconds < math.inf:
+        raise ValueError(f"max_staleness must be a finite number of seconds from 0 on, got {bound!r}")
+    return scope._replace(max_staleness=f"{abs(seconds):.6f}".rstrip("0").rstrip("."))
 
 
 def paged(scope: Scope, call: Call, items_of: Callable[[Any], Iterable[T]]) -> Items[T]:
@@ -447,10 +387,14 @@ def _shared(
     contextual: Iterable[Fact] = (),
     snap_token: str = "",
     schema_version: str = "",
-) -> Fields:
+    max_staleness: float | timedelta | None = None,
+) -> tuple[Scope, Fields]:
+    """Return the scope of a question, and the fields that all questions have."""
     metadata = {"depth": scope.depth, "snap_token": snap_token, "schema_version": schema_version}
     fields = {"tenant_id": scope.tenant, "metadata": metadata}
-    return fields | {"context": encoding.context_of(context, contextual)} if context or contextual else fields
+    if context or contextual:
+        fields["context"] = encoding.context_of(context, contextual)
+    return with_staleness(scope, max_staleness), fields
 
 
 def write_policy(error: CallFailed, retries: int) -> float | None:
@@ -465,6 +409,11 @@ def read_policy(error: CallFailed, retries: int) -> float | None:
     if error.code is grpc.StatusCode.UNAVAILABLE and retries < len(_PAUSES_S):
         return _jittered(_PAUSES_S[retries])
     return write_policy(error, retries)
+
+
+def reconnection_pause(failures: int) -> Pause:
+    """Return the pause before a stream is opened again."""
+    return Pause(_jittered(_PAUSES_S[min(failures, len(_PAUSES_S) - 1)]))
 
 
 def _jittered(pause_s: float) -> float:

@@ -28,7 +28,7 @@ _MAX_SAVED_RETRIES = 10
 class Call(NamedTuple):
     """Call a method such as ``/base.v1.Permission/Check``; the result is its response.
 
-    timeout_s, reason: in place of the connection's.
+    timeout_s, reason: in place of the connection's. max_staleness: the value of that header, if any.
     """
 
     method: str
@@ -36,6 +36,7 @@ class Call(NamedTuple):
     response: Any
     timeout_s: float | None = None
     reason: str = ""
+    max_staleness: str = ""
 
 
 class Pause(NamedTuple):

@@ -18,7 +18,19 @@ from .errors import InvalidReference
 from .keys import id_text
 from .operations import Options
 from .pending import Pending
-from .values import Attribute, Condition, Everyone, Explanation, Match, Relationship, Subjects, SubjectSet
+from .values import (
+    Attribute,
+    Condition,
+    EntityPage,
+    Everyone,
+    Expansion,
+    Explanation,
+    Match,
+    Relationship,
+    SubjectPage,
+    Subjects,
+    SubjectSet,
+)
 
 T = TypeVar("T")
 Result_co = TypeVar("Result_co", covariant=True)
@@ -148,6 +160,39 @@ class _LookupSubjects(Protocol[Result_co]):
     ) -> Result_co: ...
 
 
+class _EntitiesPage(Protocol[Result_co]):
+    def __call__(
+        self,
+        subject: Subject,
+        permission: PermissionOfThisType,
+        entity_type: TypeName[PermissionOfThisType],
+        *,
+        size: int = 100,
+        cursor: str = "",
+        **options: Unpack[Options],
+    ) -> Result_co: ...
+
+
+class _SubjectsPage(Protocol[Result_co]):
+    def __call__(
+        self,
+        subject_type: TypeName[Any],
+        permission: PermissionOfThisType,
+        entity: Reference[PermissionOfThisType],
+        *,
+        relation: str = "",
+        size: int = 100,
+        cursor: str = "",
+        **options: Unpack[Options],
+    ) -> Result_co: ...
+
+
+class _Expand(Protocol[Result_co]):
+    def __call__(
+        self, permission: PermissionOfThisType, entity: Reference[PermissionOfThisType], **options: Unpack[Options]
+    ) -> Result_co: ...
+
+
 class _Filter(Protocol):
     def __call__(
         self,
@@ -183,6 +228,9 @@ class TypedClient(clients.Client, Generic[T]):
     lookup_entities: _LookupEntities[Generator[str, None, None]]
     lookup_filter: _LookupFilter[Condition]
     lookup_subjects: _LookupSubjects[Subjects]
+    entities_page: _EntitiesPage[EntityPage]
+    subjects_page: _SubjectsPage[SubjectPage]
+    expand: _Expand[Expansion]
 
 
 class TypedAsyncClient(clients.AsyncClient, Generic[T]):
@@ -196,6 +244,9 @@ class TypedAsyncClient(clients.AsyncClient, Generic[T]):
     lookup_entities: _LookupEntities[AsyncGenerator[str, None]]
     lookup_filter: _LookupFilter[Pending[Condition]]
     lookup_subjects: _LookupSubjects[Pending[Subjects]]
+    entities_page: _EntitiesPage[Pending[EntityPage]]
+    subjects_page: _SubjectsPage[Pending[SubjectPage]]
+    expand: _Expand[Pending[Expansion]]
 
 
 def _match(entity: str, parts: Mapping[str, Any]) -> Match:

@@ -6,7 +6,7 @@ An entity or a subject is the text ``type:id``. Such a text always names one ent
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
 from typing import NoReturn
@@ -121,6 +121,46 @@ class Subjects:
 
 
 @dataclass(frozen=True, slots=True)
+class EntityPage:
+    """Some ids of a lookup, in order. cursor: for the next page; empty on the last."""
+
+    ids: tuple[str, ...]
+    cursor: str
+
+
+@dataclass(frozen=True, slots=True)
+class SubjectPage:
+    """Some ids of a lookup; with ``everyone``, some of its exceptions. cursor: for the next page; empty on the last.
+
+    It has no test with ``in``, since a subject may be excluded on another page.
+    """
+
+    ids: tuple[str, ...]
+    everyone: bool
+    excluded: tuple[str, ...]
+    cursor: str
+
+
+@dataclass(frozen=True, slots=True)
+class Expansion:
+    """What a permission, relation or rule of an entity consists of.
+
+    operator: ``union``, ``intersection`` or ``exclusion`` of the children; ``subjects`` of a relation; or the
+    ``values`` of an ``attribute`` or of the arguments of a ``rule``.
+    """
+
+    entity: str
+    permission: str
+    operator: str
+    children: tuple[Expansion, ...] = ()
+    subjects: tuple[Subject, ...] = ()
+    values: Mapping[str, object] = field(default_factory=dict)
+
+    def __bool__(self) -> NoReturn:
+        raise TypeError("an Expansion is no answer; use check")
+
+
+@dataclass(frozen=True, slots=True)
 class Explanation:
     """Why a check is allowed or denied; false if denied. text: all details, for people. evidence: what decided."""
 
@@ -137,13 +177,15 @@ class Explanation:
 class Commit:
     """What one transaction changed. Pass ``snap_token`` to ``watch`` to continue after it.
 
-    written: what holds now, with its times. pending: relationships that were stored and start later.
+    written: what holds now, with its times. pending: relationships that were stored and start later. schema_version:
+    only in a commit without changes, if the watch asked for schemas.
     """
 
     snap_token: str
     written: tuple[Relationship | Attribute, ...]
     deleted: tuple[Relationship | Attribute, ...]
     pending: tuple[Relationship, ...] = ()
+    schema_version: str = field(default="", kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)

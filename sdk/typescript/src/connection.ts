@@ -113,7 +113,8 @@ export class Connection {
     const headers = {
       "content-type": "application/json",
       // No two requests are equal, for caches that ignore the rest, as Next.js does with `fetchCache = "force-cache"`.
-      "cache-control": `no-cache, no-store, request=${performance.timeOrigin + performance.now()}-${requestCount++}`,
+      // Unlike other headers, this one needs no entry in a node's `cors_allowed_headers`.
+      accept: `application/json, */*; request=${performance.timeOrigin + performance.now()}-${requestCount++}`,
       ...(call.maxStaleness && { "ringward-max-staleness": call.maxStaleness }),
       ...(token && { authorization: `Bearer ${token}` }),
       ...(reason && { "ringward-change-reason": reason }),

@@ -1,4 +1,4 @@
-"""Handles Check and BulkCheck: submits a request to the invoker, logs the decisions and encodes the response."""
+"""Handles Check, BulkCheck and Decide: submits a request, logs the decisions and encodes the response."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from google.protobuf.message import Message
 
 from ringward.api.batches import CheckBatches
 from ringward.api.convert import RESULTS
+from ringward.api.errors import explanation_of, shorten, status_of
 from ringward.api.headers import note_reason, note_state, staleness_bound
 from ringward.api.observation import CallHead
 from ringward.cluster.invoker.results import Checked, CheckResults, Pending, completed
@@ -24,8 +25,10 @@ from ringward.proto.base.v1.service_pb2 import (
     PermissionCheckResponse,
     PermissionCheckResponseMetadata,
 )
+from ringward.proto.ringward.v1.checks_pb2 import DecideResponse, ItemError, ItemResult
 
 _ALLOWED, _DENIED = Verdict.ALLOWED, Verdict.DENIED  # members of an enum are slow to look up
+_VERDICTS = {each: DecideResponse(results=[ItemResult(can=can)]).SerializeToString() for each, can in RESULTS.items()}
 
 
 class CheckPipeline(Protocol):
@@ -125,7 +128,7 @@ class CheckHandler:
 
     def is_forwarded_as_it_is(self, request: CheckRequest) -> bool:
         """Whether a request travels to its owner as a message of this RPC; several questions go as a BulkCheck."""
-        return (len(request.questions) > 1) is (self.response_type is PermissionBulkCheckResponse)
+        return (len(request.questions) > 1) is isinstance(self, BulkCheckHandler)
 
     def encode(self, results: CheckResults) -> bytes:
         """The serialized response. Raises the error that kept the question from being decided."""
@@ -150,7 +153,7 @@ class BulkCheckHandler(CheckHandler):
     """The handler of BulkCheck: up to a hundred questions at one snapshot, answered in order."""
 
     method = "BulkCheck"
-    response_type = PermissionBulkCheckResponse
+    response_type: ClassVar[type[Message]] = PermissionBulkCheckResponse
     is_replayable = False
 
     def encode(self, results: CheckResults) -> bytes:
@@ -166,6 +169,23 @@ class BulkCheckHandler(CheckHandler):
                 _encoded_item(is_allowed, answer.check_count if is_allowed or answer.outcome is _DENIED else 1)
             )
         return b"".join(items)  # protobuf appends the repeated fields of concatenated messages
+
+
+class DecideHandler(BulkCheckHandler):
+    """The handler of Checks.Decide, which takes the request of BulkCheck, and is logged as that."""
+
+    response_type = DecideResponse
+
+    def encode(self, results: CheckResults) -> bytes:
+        """The serialized response, with the error of each item that cannot be decided."""
+        outcomes = (answer.outcome for answer in results.answers)
+        return b"".join(_encoded_error(each) if isinstance(each, AuthzError) else _VERDICTS[each] for each in outcomes)
+
+
+def _encoded_error(error: AuthzError) -> bytes:
+    reason = error.code.wire_name if error.code is not None else type(error).__name__
+    item = ItemError(code=status_of(error).grpc.value[0], reason=reason, explanation=shorten(explanation_of(error)))
+    return DecideResponse(results=[ItemResult(error=item)]).SerializeToString()
 
 
 async def _raise(errors: list[AuthzError]) -> CheckResults:

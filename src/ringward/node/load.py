@@ -14,7 +14,7 @@ from ringward.telemetry.call_metrics import CallMetrics
 from ringward.telemetry.histogram import SECONDS
 
 _MAX_TENANTS = 100
-_CHECKS_AND_LOOKUPS = ("base.v1.Permission/", "ringward.v1.Lookup/", "access/v1/")
+_CHECKS_AND_LOOKUPS = ("base.v1.Permission/", "ringward.v1.Checks/", "ringward.v1.Lookup/", "access/v1/")
 
 
 class LoadReporter:

@@ -20,6 +20,7 @@ from ringward.api.rest.host import RestHost
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
 from ringward.api.rpc.data import ChangesService, DataService
+from ringward.api.rpc.feed_options import FeedOptions
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.playground import PlaygroundService
@@ -306,9 +307,11 @@ def _services(  # noqa: PLR0913 - the composition root
 ) -> Services:
     forwarder = cluster.forwarder if cluster else None
     data = DataService(storage, invoker, settings.database.max_data_per_write)
+    permission = PermissionService(invoker, decisions.recorder, forwarder)
     return Services.of(
         {
-            "Permission": PermissionService(invoker, decisions.recorder, forwarder),
+            "Permission": permission,
+            "Checks": permission,
             "Lookup": LookupService(invoker, forwarder),
             "Schema": SchemaService(storage, invoker),
             "Data": data,
@@ -322,7 +325,7 @@ def _services(  # noqa: PLR0913 - the composition root
             "Playground": playground or PlaygroundService(is_enabled=False),
             "Tenancy": TenancyService(storage.tenants, invoker),
             "Watch": WatchService(tails, settings.watch, storage.mark),
-            "Feed": WatchService(tails, settings.watch, storage.mark, is_feed=True),
+            "Feed": WatchService(tails, settings.watch, storage.mark, partial(FeedOptions, storage, invoker)),
             "Insight": InsightService(
                 Explainer(storage, invoker),
                 Replayer(invoker, mark=storage.mark),

@@ -12,9 +12,9 @@ from ringward.api.convert import attribute_from_proto, relationship_from_proto
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem
 from ringward.node_access.retries import TRANSIENT
-from ringward.proto.base.v1.service_pb2 import WatchRequest
-from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit, FeedResponse
+from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit, FeedRequest, FeedResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
+from ringward.sdk.errors import too_old
 
 _log = logging.getLogger(__name__)
 
@@ -23,17 +23,27 @@ _MAX_ATTEMPTS = 60
 _RETRIED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED)
 
 
-def follow(node: NodeClient, snap_token: str) -> Iterator[FeedCommit]:
-    """Yield each transaction after a token, or from now on. Raises CallFailed after 60 failures in a row."""
-    failures = 0
+def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None) -> Iterator[FeedResponse]:
+    """Yield each whole transaction after a token, or from now on. Raises CallFailed after 60 failures in a row.
+
+    options: the filter, and whether to report schema versions; each is reported once.
+    """
+    failures, version, warned = 0, "", set[str]()
     while True:
-        commit = FeedCommit()
+        commit, request = FeedCommit(), FeedRequest(tenant_id=node.tenant, snap_token=snap_token, send_start=True)
+        request.MergeFrom(options or FeedRequest())
         try:
-            for response in _stream(node, WatchRequest(tenant_id=node.tenant, snap_token=snap_token)):
+            for response in _confirmed(node, request):
+                for warning in sorted({*response.start.warnings} - warned):
+                    warned.add(warning)
+                    _log.warning(warning)
                 commit.MergeFrom(response.changes)
                 if not response.changes.incomplete:
-                    yield commit
-                    commit, failures = FeedCommit(), 0
+                    new_version = "" if response.schema_version == version else response.schema_version
+                    if new_version or not (snap_token and response.HasField("start")):
+                        yield FeedResponse(changes=commit, schema_version=new_version)
+                    commit, version = FeedCommit(), new_version or version
+                    failures = failures if response.HasField("start") else 0
                 snap_token = response.changes.snap_token
         except CallFailed as error:
             failures += 1
@@ -61,7 +71,16 @@ def stores_times(node: NodeClient) -> bool:
     return True
 
 
-def _stream(node: NodeClient, request: WatchRequest) -> Iterator[FeedResponse]:
+def _confirmed(node: NodeClient, request: FeedRequest) -> Iterator[FeedResponse]:
+    """Read one stream. Raises CallFailed if the node ignores an option."""
+    is_confirmed = not (request.entity_types or request.relations or request.with_schemas)
+    for response in _stream(node, request):
+        if not (is_confirmed := is_confirmed or response.HasField("start")):
+            raise too_old(node.address, "filter a watch or report schema versions")
+        yield response
+
+
+def _stream(node: NodeClient, request: FeedRequest) -> Iterator[FeedResponse]:
     """Read the Feed service, or else Watch, whose messages it extends."""
     try:
         yield from node.stream("/ringward.v1.Feed/Watch", request, FeedResponse)

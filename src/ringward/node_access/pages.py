@@ -18,6 +18,7 @@ from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
+from ringward.sdk.errors import too_old
 from ringward.sdk.steps import Call, turn_page
 
 PAGE_SIZE = 1000
@@ -94,6 +95,23 @@ def read_items(
                 raise
             yield from _read_tuples(node, tuples, snap_token, page_size)
     yield from _read_attributes(node, pattern, snap_token, page_size)
+
+
+def read_narrowed(node: NodeClient, request: ReadRelationshipsRequest) -> Iterator[Relationship]:
+    """The relationships of a request with a prefix or several relations. Raises CallFailed, also on an old node."""
+    for page in pages(node, "/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse):
+        if not page.is_narrowed:
+            raise too_old(node.address, "read by a prefix or by several relations")
+        yield from map(relationship_from_proto, page.relationships)
+
+
+def readable_snap_token(node: NodeClient) -> str:
+    """The token of the present state, for a key that may read. Raises CallFailed."""
+    nothing = base_pb2.TupleFilter(entity=base_pb2.EntityFilter(type="_", ids=["_"]))
+    request = ReadRelationshipsRequest(tenant_id=node.tenant, filter=nothing, page_size=1)
+    if not (token := node.call("/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse).snap_token):
+        raise too_old(node.address, "tell the snap token of a read")
+    return token
 
 
 def _read_tuples(node: NodeClient, where: base_pb2.TupleFilter, snap_token: str, page_size: int) -> Iterator[DataItem]:

@@ -44,6 +44,7 @@ async def answer_to_example(rest: Rest, rpc: MethodDescriptor) -> Any:
     async with rest.session.request(binding.method, rest.url + path, json=body) as response:
         assert response.status == 200, (rpc.full_name, await response.text())
         assert response.headers["Grpc-Metadata-Content-Type"] == "application/grpc"
+        assert response.headers["Cache-Control"] == "no-store"
         if rpc.server_streaming:
             return None
         return await response.json()

@@ -26,6 +26,45 @@ def test_patterns_filter_reads(ringward: Run) -> None:
     assert found("document$public", "team") == {PLAN[2], OTHERS[0]}
 
 
+def test_relationships_are_counted_and_read_by_prefix_and_relations(ringward: Run) -> None:
+    ringward("data", "write", *PLAN, *OTHERS)
+    token = ringward("data", "token").output.strip()
+    ringward("data", "delete", OTHERS[0])
+    asked = ((), ("--at", token), ("document:plan",), ("document", "--id-prefix", "b"), ("team#member",))
+    assert [ringward("data", "count", *each).output for each in asked] == ["3\n", "4\n", "2\n", "1\n", "0\n"]
+    assert json.loads(ringward("data", "count", "--at", token, "--output", "json").output) == {
+        "count": 4,
+        "snap_token": token,
+    }
+    assert {*ringward("data", "read", "document", "--id-prefix", "pl").output.splitlines()} == {*PLAN[:2]}
+    found = ringward("data", "read", "#@user", "--relation", "member", "--relation", "owner", "--at", token).output
+    assert {*found.splitlines()} == {PLAN[0], *OTHERS}
+    for words, text in (
+        (("count", "document#ownr"), "unknown relation 'ownr'"),
+        (("count", "document$public"), "names an attribute"),
+        (("read", "document", "--id-prefix", ""), "--id-prefix needs a text"),
+        (("read", "document#owner", "--relation", "owner"), "has a relation"),
+        (("watch", "--to", "127.0.0.1:1", "--type", "team"), "--to copies all changes"),
+    ):
+        assert text in ringward("data", *words, code=2).stderr
+
+
+def test_a_watch_is_filtered_and_reports_schemas(run: Run, address: str, tmp_path: Path) -> None:
+    at = ("--address", address, "--tenant", "filtered")
+    with started("data", "watch", "--relation", "member", "--schemas", *at, home=tmp_path) as process:
+        read_until(process, "tenant 'filtered' has no schema", from_stderr=True)
+        run(
+            "schema",
+            "write",
+            "-",
+            *at,
+            stdin="entity user {}\nentity team { relation member @user relation guest @user }",
+        )
+        run("data", "write", "team:a#guest@user:ann", "team:a#member@user:bob", *at)
+        assert read_until(process, "schema version").startswith("schema version ")
+        assert read_until(process, "team:a") == "+ team:a#member@user:bob\n"
+
+
 def test_json_has_the_form_of_the_contract(ringward: Run) -> None:
     ringward("data", "write", PLAN[0])
     expected = {

@@ -10,7 +10,8 @@ client's call; an empty one is passed on. Lines may have megabytes. The runner t
                 integer or double. Results have no kind.
     selection   a relationship | {"match": {"entity"?, "relation"?, "subject"?, "attribute"?}}; there, an entity or
                 subject without a colon is a type
-    options     context, contextual (facts), snap_token, schema_version
+    options     context, contextual (facts), snap_token, schema_version, max_staleness (seconds)
+    not_after   in Unix seconds
 """
 
 import json
@@ -81,34 +82,65 @@ class Driver:
         found = self.client.explain(subject_of(subject), permission, entity, **options_of(options))
         return {"allowed": found.allowed, "sentence": found.sentence, "evidence": plain_facts(found.evidence)}
 
-    def relationships(self, entity=None, relation=None, subject=None):
-        return plain_facts(self.client.relationships(entity, relation, subject_of(subject)))
+    def entities_page(self, subject, permission, entity_type, size, cursor="", **options):
+        page = self.client.entities_page(
+            subject_of(subject), permission, entity_type, size=size, cursor=cursor, **options_of(options)
+        )
+        return {"ids": page.ids, "cursor": page.cursor}
 
-    def attributes(self, entity):
-        return plain_facts(self.client.attributes(entity))
+    def subjects_page(self, subject_type, permission, entity, size, cursor="", **options):
+        page = self.client.subjects_page(
+            subject_type, permission, entity, size=size, cursor=cursor, **options_of(options)
+        )
+        return {"ids": page.ids, "everyone": page.everyone, "excluded": page.excluded, "cursor": page.cursor}
 
-    def write(self, facts, reason=""):
-        return plain_change(self.client.write(*map(value_of, facts), reason=reason))
+    def permissions(self, subject, entity, **options):
+        return self.client.permissions(subject_of(subject), entity, **options_of(options))
+
+    def expand(self, permission, entity, **options):
+        return plain_expansion(self.client.expand(permission, entity, **options_of(options)))
+
+    def relationships(self, entity=None, relation=None, subject=None, relations=None, **options):
+        """options: id_prefix, snap_token and max_staleness."""
+        names = relation if relations is None else relations
+        return plain_facts(self.client.relationships(entity, names, subject_of(subject), **options))
+
+    def count(self, entity=None, relation=None, subject=None, relations=None, **options):
+        """options: as for ``relationships``."""
+        return self.client.count(entity, relation if relations is None else relations, subject_of(subject), **options)
+
+    def attributes(self, entity, **options):
+        """options: snap_token and max_staleness."""
+        return plain_facts(self.client.attributes(entity, **options))
+
+    def current_token(self):
+        return self.client.current_token()
+
+    def write(self, facts, reason="", not_after=None):
+        return plain_change(self.client.write(*map(value_of, facts), reason=reason, not_after=time_of(not_after)))
 
     def add(self, facts, reason=""):
         return plain_change(self.client.add(*map(value_of, facts), reason=reason))
 
-    def delete(self, selections, reason=""):
-        return plain_change(self.client.delete(*map(value_of, selections), reason=reason))
+    def delete(self, selections, reason="", not_after=None):
+        return plain_change(self.client.delete(*map(value_of, selections), reason=reason, not_after=time_of(not_after)))
 
-    def apply(self, reason="", **parts):
+    def apply(self, reason="", not_after=None, **parts):
         """parts: must_exist, must_not_exist, delete and write."""
         values = {name: [*map(value_of, items)] for name, items in parts.items()}
-        return plain_change(self.client.apply(**values, reason=reason))
+        return plain_change(self.client.apply(**values, reason=reason, not_after=time_of(not_after)))
 
-    def watch(self, snap_token=""):
-        """Make the iterator; it need not connect before ``next_commit``."""
-        self.commits = self.client.watch(snap_token)
+    def watch(self, snap_token="", **options):
+        """Make the iterator; it need not connect before ``next_commit``.
+
+        options: the lists entity_types and relations, and the flags schemas and heartbeats.
+        """
+        self.commits = self.client.watch(snap_token, **options)
 
     def next_commit(self):
         commit = next(self.commits)
         facts = {name: plain_facts(getattr(commit, name)) for name in ("written", "deleted", "pending")}
-        return {"snap_token": commit.snap_token, **facts}
+        return {"snap_token": commit.snap_token, "schema_version": commit.schema_version, **facts}
 
     def write_schema(self, schema, reason=""):
         return self.client.write_schema(schema, reason=reason)
@@ -153,13 +185,30 @@ def plain_facts(facts):
 def plain_fact(fact):
     if isinstance(fact, rw.Attribute):
         return {"entity": fact.entity, "attribute": fact.name, "value": fact.value}
-    match subject := fact.subject:
-        case rw.Everyone(kind):
-            subject = {"everyone": kind}
-        case rw.SubjectSet(entity, relation):
-            subject = {"set": entity, "relation": relation}
     times = {name: int(time.timestamp()) for name in TIMES if (time := getattr(fact, name))}
-    return {"entity": fact.entity, "relation": fact.relation, "subject": subject, **times}
+    return {"entity": fact.entity, "relation": fact.relation, "subject": plain_subject(fact.subject), **times}
+
+
+def plain_subject(subject):
+    match subject:
+        case rw.Everyone(kind):
+            return {"everyone": kind}
+        case rw.SubjectSet(entity, relation):
+            return {"set": entity, "relation": relation}
+    return subject
+
+
+def plain_expansion(found):
+    """The fields that an operator does not use may be left out."""
+    return {
+        **{name: getattr(found, name) for name in ("entity", "permission", "operator", "values")},
+        "children": [*map(plain_expansion, found.children)],
+        "subjects": [*map(plain_subject, found.subjects)],
+    }
+
+
+def time_of(seconds):
+    return None if seconds is None else datetime.fromtimestamp(seconds, UTC)
 
 
 def plain_condition(found):

@@ -6,7 +6,9 @@ busy          the node refuses the call, and says when to retry
 lose-reply    the node gets the call, and the client no reply
 hang          nothing happens
 empty         the reply is a message without fields
-cut           a stream breaks after its first message
+cut           a stream breaks after its first message, not counting one that only announces its start
+no-method     the node is of 0.4.0, and lacks the method
+old           the node is of 0.4.0, and ignores the later fields of a read or a watch
 """
 
 import json
@@ -22,21 +24,28 @@ from google.protobuf.json_format import MessageToDict
 
 from ringward.api.errors import rich_status
 from ringward.model.errors import LimitExceeded
+from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
+from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest
 
 _BUSY = rich_status(LimitExceeded("too many calls", retry_after_s=0.001))
-_HEADERS = {"authorization", "ringward-change-reason"}
+_HEADERS = {"authorization", "ringward-change-reason", "ringward-max-staleness"}
+_LATER_FIELDS = ("entity_id_prefix", "relations", "send_start", "entity_types", "with_schemas")
+_FEED = "/ringward.v1.Feed/Watch"
+_EXTENDED = {_FEED: FeedRequest, "/ringward.v1.Relationships/Read": ReadRelationshipsRequest}
+_NO_ROUTE = {"code": 5, "message": "Not Found", "details": []}
 _UNLIMITED = [("grpc.max_receive_message_length", -1)]
 
 
 @dataclass
 class Faults:
-    """planned: for the next calls. calls: how many have arrived."""
+    """planned: for the next calls. calls: how many have arrived. headers: of the last."""
 
     planned: list[str] = field(default_factory=list)
     calls: int = 0
+    headers: dict[str, str] = field(default_factory=dict)
 
-    def take(self):
-        self.calls += 1
+    def take(self, headers):
+        self.calls, self.headers = self.calls + 1, {name.lower(): value for name, value in headers}
         return self.planned.pop(0) if self.planned else "pass"
 
 
@@ -76,7 +85,7 @@ class _GrpcHandler(grpc.GenericRpcHandler):
         return grpc.unary_stream_rpc_method_handler(lambda request, context: self._answer(details, request, context))
 
     def _answer(self, details, request, context):
-        match fault := self._faults.take():
+        match fault := self._faults.take(details.invocation_metadata):
             case "unavailable":
                 context.abort(grpc.StatusCode.UNAVAILABLE, "no healthy upstream")
             case "busy":
@@ -87,6 +96,13 @@ class _GrpcHandler(grpc.GenericRpcHandler):
                     ended.wait()
             case "empty":
                 yield b""
+            case "no-method":
+                context.abort(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
+            case "old":
+                message = _EXTENDED[details.method].FromString(request)
+                for name in (each for each in _LATER_FIELDS if each in message.DESCRIPTOR.fields_by_name):
+                    message.ClearField(name)
+                yield from self._pass_on(details, message.SerializeToString(), context, "pass")
             case _:
                 yield from self._pass_on(details, request, context, fault)
 
@@ -99,7 +115,8 @@ class _GrpcHandler(grpc.GenericRpcHandler):
             for reply in replies:
                 if fault != "lose-reply":
                     yield reply
-                if fault != "pass":
+                is_start = details.method == _FEED and FeedResponse.FromString(reply).HasField("start")
+                if fault != "pass" and not (fault == "cut" and is_start):
                     context.abort(grpc.StatusCode.UNAVAILABLE, "connection reset")
         except grpc.RpcError as error:
             context.set_trailing_metadata(error.trailing_metadata())
@@ -112,7 +129,7 @@ class _RestHandler(BaseHTTPRequestHandler):
     def do_POST(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         with suppress(OSError, HTTPException):
-            match fault := self.server.faults.take():
+            match fault := self.server.faults.take(self.headers.items()):
                 case "unavailable":
                     self._begin(503, b"<h1>No healthy upstream</h1>", "text/html")
                 case "busy":
@@ -121,6 +138,13 @@ class _RestHandler(BaseHTTPRequestHandler):
                     self.rfile.read()
                 case "empty":
                     self._begin(200, b"{}")
+                case "no-method":
+                    self._begin(404, json.dumps(_NO_ROUTE).encode())
+                case "old":
+                    known = {name: value for name, value in json.loads(body).items() if name not in _LATER_FIELDS}
+                    self._pass_on(
+                        json.dumps(known, separators=(",", ":"), ensure_ascii=False).encode().ljust(len(body)), "pass"
+                    )
                 case _:
                     self._pass_on(body, fault)
 
@@ -135,7 +159,7 @@ class _RestHandler(BaseHTTPRequestHandler):
                 self._begin(response.status)
                 for line in response:
                     self.wfile.write(line)
-                    if fault == "cut":
+                    if fault == "cut" and not json.loads(line).get("result", {}).get("start"):
                         self.wfile.write(line[: len(line) // 2])
                         return
 

@@ -4,7 +4,8 @@
 #   gives   the result; fields that it leaves out are not compared
 #   fails   the kind of error, or its fields; says: a part of its text
 #   faults  what the proxy does to the calls (proxies.py); calls: how many reach it
-#   save    a variable for the snap token or version of the result
+#   sends   headers that the last call has; null for one that it lacks
+#   save    a variable for the snap token, version or cursor of the result
 #   each    the step runs once for each of these values of $each
 # {repeat: N, of: …} is a list in which $n counts from 00000. $long has 1000 letters, and $any matches any value.
 
@@ -95,6 +96,93 @@ scenarios:
     - each: [veiw, print]
       check_many: {checks: [["user:ann", view, "document:00001"], ["user:ann", $each, "document:00001"]]}
       fails: CallFailed
+
+  denials of a plain relation take no further requests:
+    - write: {facts: [{<<: *ann_owns, entity: "document:00007"}]}
+    - filter: &owned {subject: "user:ann", permission: owner, entities: {repeat: 2000, of: "document:$n"}}
+      gives: ["document:00007"]
+      calls: 20
+    - check_many: {checks: [["user:bob", owner, "document:plan"], ["user:ann", veiw, "document:plan"]]}
+      fails: {code: NOT_FOUND, outside_schema: true}
+    - filter: {<<: *owned, entities: ["document:00007", "document:00008"]}
+      faults: [no-method]  # then BulkCheck, and Check for its doubtful denial
+      gives: ["document:00007"]
+      calls: 3
+    - {check_many: {checks: [["user:ann", veiw, "document:plan"]]}, faults: [no-method], fails: {code: NOT_FOUND}}
+
+  all permissions on an entity:
+    - write: {facts: [*team_views, *ann_owns, *level]}
+    - {permissions: &anns {subject: "user:ann", <<: *plan, context: {person: {clearance: 2}}}, gives: {edit: true, view: true, print: false, owner: null}}
+    - {permissions: {<<: *anns, subject: "user:bob"}, gives: {edit: false, view: false}, calls: 1}
+    - {permissions: {subject: "user:ann", <<: *plan}, fails: CallFailed, says: person}
+
+  expand:
+    - write: {facts: [*ann_owns, *team_views, *all_view, *level]}
+    - {expand: {<<: *plan, permission: owner}, gives: {<<: *plan, permission: owner, operator: subjects, subjects: ["user:ann"]}}
+    - expand: {<<: *plan, permission: view}
+      gives: {permission: view, operator: exclusion, children: [{operator: union}, {permission: blocked, subjects: []}]}
+    - {expand: {<<: *plan, permission: print}, gives: {operator: rule, values: {level: 3}}}
+    - {expand: {<<: *plan, permission: public}, gives: {operator: attribute, values: {public: false}}}
+    - {expand: {<<: *plan, permission: view}, faults: [empty], fails: {code: $any}}
+
+  cursors:
+    - write: {facts: {repeat: 3, of: {<<: *ann_owns, entity: "document:$n"}}}
+    - write: {facts: {repeat: 3, of: {<<: *ann_owns, subject: "user:$n"}}}
+    - {entities_page: {<<: *documents, size: 2}, gives: {ids: ["00000", "00001"]}, save: $cursor, calls: 1}
+    - {subjects_page: {<<: *viewers, size: 2}, gives: {ids: ["00000", "00001"], everyone: false}, save: $subjects}
+    - delete: {selections: [{match: {entity: "document:00002"}}]}
+    - connect: {}
+    - {entities_page: {<<: *documents, size: 2, cursor: $cursor}, gives: {ids: ["00002"], cursor: ""}}
+    - {subjects_page: {<<: *viewers, size: 2, cursor: $subjects}, gives: {ids: ["00002"], cursor: ""}}
+    - {entities_page: {<<: *documents, size: 2, cursor: nonsense}, fails: {code: INVALID_ARGUMENT}}
+    - write: {facts: [*all_view, {<<: *bob_owns, relation: blocked}]}
+    - {subjects_page: {<<: *viewers, size: 2}, gives: {ids: [], everyone: true, excluded: [bob], cursor: ""}}
+
+  a staleness bound:
+    - {check: {<<: *ann, max_staleness: 0.5}, gives: false, sends: {ringward-max-staleness: "0.5"}}
+    - {check: {<<: *ann, max_staleness: 0}, sends: {ringward-max-staleness: "0"}}
+    - {check: *ann, sends: {ringward-max-staleness: null}}
+    - {filter: {<<: *owned, entities: ["document:plan"], max_staleness: 5}, sends: &stale {ringward-max-staleness: "5"}}
+    - {lookup_entities: {<<: *documents, max_staleness: 5}, sends: *stale}
+    - {lookup_subjects: {<<: *viewers, max_staleness: 5}, sends: *stale}
+    - {count: {<<: *plan, max_staleness: 5}, sends: *stale}
+    - {relationships: {<<: *plan, max_staleness: 5}, sends: *stale}
+    - {check: {<<: *ann, max_staleness: -1}, fails: Other, calls: 0}
+
+  counts, prefixes and several relations:
+    - each: ["a%b", "a_b", axb, ab, b]
+      write: {facts: [{<<: *ann_owns, entity: "document:$each"}, {<<: *bob_owns, entity: "document:$each", relation: viewer}]}
+    - {write: {facts: [{<<: *bob_owns, entity: "document:ab", relation: blocked}, {<<: *bob_owns, starts_at: 3900000000}]}, save: $all}
+    - {count: {}, gives: 11, calls: 1}
+    - {count: {entity: "document:ab"}, gives: 3}
+    - {count: {entity: document, relations: [owner, blocked]}, gives: 6}
+    - {count: {subject: "user:bob", relation: viewer}, gives: 5}
+    - {count: {entity: document, id_prefix: a}, gives: 9}
+    - {count: {entity: "document:none"}, gives: 0}
+    - {relationships: {entity: document, id_prefix: "a%", relation: owner}, gives: [entity: "document:a%b"]}
+    - {relationships: {entity: document, id_prefix: "a_", subject: "user:bob"}, gives: [entity: "document:a_b"]}
+    - {relationships: {entity: "document:ab", relations: [owner, blocked]}, gives: [relation: blocked, relation: owner]}
+    - {relationships: {entity: document, id_prefix: pl}, gives: [starts_at: 3900000000]}
+    - delete: {selections: [{match: {subject: "user:ann"}}]}
+    - {count: {relation: owner}, gives: 0}
+    - {count: {relation: owner, snap_token: $all}, gives: 5}
+    - {count: {<<: *plan, relation: onwer}, fails: {code: NOT_FOUND}, says: onwer}
+    - each: [{entity: document, id_prefix: ""}, {entity: document, relations: []}, {<<: *plan, id_prefix: p}, {id_prefix: p}]
+      count: $each
+      fails: {text: $any}
+    - {count: {}, faults: [empty], fails: {code: $any}}
+
+  an older node does not widen a read:
+    - each: [a, b]
+      write: {facts: {repeat: 600, of: {<<: *ann_owns, entity: "document:$each$n"}}}
+    - write: {facts: [*ann_owns]}
+    - {relationships: {entity: document, id_prefix: pl}, faults: [old], fails: &too_old {code: UNIMPLEMENTED}}
+    - {relationships: {entity: document, relations: [viewer, blocked]}, faults: [old], fails: *too_old}
+    - {relationships: {entity: document, relations: [owner, viewer]}, faults: [pass, old], fails: {code: $any}}
+    - {relationships: {entity: document, relations: [owner, viewer]}, gives: {repeat: 1201, of: $any}, calls: 2}
+    - {relationships: *plan, faults: [old], gives: [*ann_owns]}
+    - {count: *plan, faults: [no-method], fails: *too_old}
+    - {current_token: {}, faults: [empty], fails: *too_old}
 
   paging:
     - each: [a, b, c]
@@ -189,6 +277,10 @@ scenarios:
     - {apply: *transfer, fails: {kind: PreconditionFailed, code: FAILED_PRECONDITION}}
     - {write: {facts: [*ann_owns, {<<: *ann_owns, relation: onwer}]}, fails: CallFailed, says: onwer}
     - {relationships: *plan, gives: [*bob_owns]}
+    - {write: {facts: [*ann_owns], not_after: 1000}, fails: &late {code: DEADLINE_EXCEEDED}, says: not_after, calls: 1}
+    - {delete: {selections: [*bob_owns], not_after: 1000}, fails: *late}
+    - {apply: {delete: [*bob_owns], not_after: 1000}, fails: *late}
+    - {delete: {selections: [*bob_owns], not_after: 4000000000}, gives: {deleted: 1}}
 
   schemas and tenants:
     - create_tenant: {tenant: "$tenant.a+b@c", name: Café}
@@ -231,6 +323,7 @@ scenarios:
     - {write: {facts: [*ann_owns]}, faults: [busy, busy], calls: 3}
     - {check: *ann, faults: {repeat: 9, of: busy}, fails: {kind: Unavailable, code: RESOURCE_EXHAUSTED}, says: too many, calls: 5}
     - {check: {<<: *ann, context: {text: {repeat: 5000, of: $long}}}, fails: TooLarge, calls: 1}
+    - {write: {facts: {repeat: 1001, of: {<<: *ann_owns, entity: "document:$n"}}}, fails: TooLarge, says: "1001", calls: 1}
 
   an empty reply is no answer:
     - {check: *ann, faults: [empty], fails: &failed {code: $any}}
@@ -257,6 +350,59 @@ scenarios:
     - connect: {token: a-key-for-checks-only}
     - watch: {snap_token: $start}
     - {next_commit: {}, fails: {code: PERMISSION_DENIED}, calls: 1}
+
+  read, then follow:
+    - write: {facts: [*ann_owns, *level]}
+    - connect: {token: a-key-for-reads-only}
+    - {current_token: {}, save: $read}
+    - connect: {}
+    - delete: {selections: [{match: *plan}]}
+    - connect: {token: a-key-for-reads-only}
+    - {relationships: {snap_token: $read}, gives: [*ann_owns]}
+    - {attributes: {entity: document, snap_token: $read}, gives: [value: 3]}
+    - watch: {snap_token: $read}
+    - {next_commit: {}, gives: {deleted: [*ann_owns, attribute: level]}}
+
+  heartbeats and schemas only on request:
+    - connect: {token: a-key-for-reads-only}
+    - watch: {heartbeats: true}
+    - {next_commit: {}, gives: &quiet {written: [], deleted: [], pending: []}, save: $start}
+    - connect: {}
+    - {write_schema: {schema: "entity user {}\nentity document { relation owner @user }"}, save: $version}
+    - write: {facts: [*ann_owns]}
+    - watch: {snap_token: $start}
+    - {next_commit: {}, gives: {written: [*ann_owns]}}
+    - connect: {}
+    - watch: {snap_token: $start, schemas: true}
+    - {next_commit: {}, faults: [cut], gives: {<<: *quiet, schema_version: $version}}
+    - {next_commit: {}, gives: {written: [*ann_owns]}}
+    - write: {facts: [*bob_owns]}
+    - {next_commit: {}, gives: {written: [*bob_owns]}}  # the reconnection has not repeated the version
+    - {write_schema: {schema: "entity user {}"}, save: $version}
+    - {next_commit: {}, gives: {<<: *quiet, schema_version: $version}}
+
+  a filtered watch:
+    - {write: {facts: [*all_view]}, save: $start}
+    - write: {facts: [&member {entity: "team:sales", relation: member, subject: "user:ann"}]}
+    - write: {facts: [*team_views, *ann_owns, *level]}
+    - delete: {selections: [*member]}
+    - watch: {snap_token: $start, entity_types: [team]}
+    - {next_commit: {}, gives: {written: [*member]}}
+    - {next_commit: {}, gives: {deleted: [*member]}}
+    - connect: {}
+    - watch: {snap_token: $start, entity_types: [document]}
+    - {next_commit: {}, gives: {written: [*team_views, *ann_owns, attribute: level]}}
+    - connect: {}
+    - watch: {snap_token: $start, relations: [owner, blocked]}
+    - {next_commit: {}, faults: [cut], gives: {written: [*ann_owns]}}
+    - write: {facts: [*member]}
+    - {next_commit: {}, faults: [old], fails: *too_old}
+    - connect: {}
+    - watch: {snap_token: $start, schemas: true}
+    - {next_commit: {}, faults: [old], fails: *too_old}
+    - connect: {}
+    - watch: {snap_token: $start}
+    - {next_commit: {}, faults: [old], gives: {written: [*member]}}
 
   watch joins the parts of a large commit:
     - each: [a, b, c]

@@ -70,7 +70,7 @@ class Player:
         with Client(node.grpc, tenant=self.tenant, token=ADMIN, timeout=PATIENCE_S) as client:
             client.write_schema(FILE["schema"])
 
-    def play(self, *, faults=(), calls=None, save=None, fails=None, says="", **rest):
+    def play(self, *, faults=(), calls=None, sends=None, save=None, fails=None, says="", **rest):
         expected = {"result": rest.pop("gives")} if "gives" in rest else {}
         [(op, arguments)] = rest.items()
         self.faults.planned, self.faults.calls = list(faults), 0
@@ -84,8 +84,10 @@ class Player:
         assert fits(reply, expected), f"{report}, not {expected!s:.500}"
         assert says in reply.get("error", {}).get("text", ""), report
         assert calls in {None, self.faults.calls}, f"{report} after {self.faults.calls} calls"
+        assert {name: self.faults.headers.get(name) for name in sends or {}} == (sends or {}), report
         if save:
-            self.saved[save] = reply["result"] if isinstance(reply["result"], str) else reply["result"]["snap_token"]
+            result = reply["result"]
+            self.saved[save] = result if isinstance(result, str) else result.get("cursor") or result["snap_token"]
 
     def send(self, op, arguments):
         if op == "last_reason":

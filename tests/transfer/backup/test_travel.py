@@ -89,7 +89,7 @@ def by_copy(source, target, since, until):
     copier = ChangeCopier(source, target)
     with closing(follow(source, since)) as commits:
         for _, commit in zip(range(until), commits, strict=False):
-            copier.copy(commit)
+            copier.copy(commit.changes)
     assert not copier.refused
     assert not copier.waiting
 

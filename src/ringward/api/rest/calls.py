@@ -27,6 +27,7 @@ from ringward.api.rest.request import ClientLeft
 from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
 from ringward.api.time_limits import TimeLimits
 from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
+from ringward.proto.ringward.v1.relationships_pb2 import CountRelationshipsRequest
 from ringward.transport.calls import Metadata
 
 T = TypeVar("T")
@@ -174,7 +175,7 @@ class HttpCallContext:
 def parse_request(rpc: Rpc, fields: PathFields, body: bytes) -> Message:
     """The message of a JSON body, overruled by the fields in the path. Raises InvalidRequest."""
     # Dropping a misspelt "without" or "at" would explain another question than the one that was meant.
-    is_strict = rpc.writes or rpc.request_type is ExplainRequest
+    is_strict = rpc.writes or rpc.request_type in (ExplainRequest, CountRelationshipsRequest)
     request = from_json(body, rpc.request_type, is_strict=is_strict)
     for name, value in fields:
         setattr(request, name, value)

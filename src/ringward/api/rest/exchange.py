@@ -21,7 +21,7 @@ from ringward.api.time_limits import parse_timeout
 from ringward.model.current_call import REQUEST_ID, usable_id
 from ringward.model.errors import AuthzError, DeadlineExceeded, LimitExceeded, StorageFailed, Unauthenticated
 
-RPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc"}
+RPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc", "Cache-Control": "no-store"}
 BODY_TIMEOUT_S = 30.0
 """How long a body may take to arrive: its sender holds a place among the calls admitted."""
 

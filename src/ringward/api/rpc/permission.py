@@ -1,4 +1,4 @@
-"""Handles the Permission and Lookup services: checks, expansions and lookups."""
+"""Handles the Permission, Checks and Lookup services: checks, expansions and lookups."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
 from ringward.api.batches import CheckBatches
-from ringward.api.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder
+from ringward.api.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder, DecideHandler
 from ringward.api.convert import (
     RESULTS,
     arguments_from_proto,
@@ -172,6 +172,7 @@ class PermissionService:
         batches = CheckBatches(invoker)
         self.check = CheckHandler(check_request_of, batches=batches, pipeline=invoker, recorder=recorder)
         self.bulk_check = BulkCheckHandler(_bulk_request, batches=batches, pipeline=invoker, recorder=recorder)
+        self.decide = DecideHandler(_bulk_request, batches=batches, pipeline=invoker, recorder=recorder)
         read = partial(ReadHandler[Any, Any], invoker, forwarder)
         self.expand = read(dispatch.METHOD_EXPAND, _expansion_request, self._expand, PermissionExpandResponse)
         self.lookup_entity = read(

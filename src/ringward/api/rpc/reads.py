@@ -95,10 +95,16 @@ async def read_rows(
     *,
     snap_token: str = "",
     use: TokenUse = TokenUse.ROWS,
+    before: Callable[[str], Awaitable[None]] | None = None,
 ) -> T:
-    """The result of a read of the store at the token's snapshot or the head. It may run twice."""
+    """The result of a read of the store at the token's snapshot or the head. It may run twice.
+
+    before: is called first, with the schema version of that state; empty if none is known.
+    """
 
     async def noted(state: State, _tenant: object) -> T:
+        if before is not None:
+            await before(state.schema_version)
         result = await read(state.snapshot)
         note_state(state)
         return result

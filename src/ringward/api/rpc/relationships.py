@@ -1,61 +1,141 @@
-"""Handles the Relationships service: reads relationships with their times, pending ones included."""
+"""Handles the Relationships service: reads relationships with their times, pending ones included, and counts them."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
+from ringward.api.atomic_change import ensure_can_match
 from ringward.api.convert import period_to_proto, tuple_filter_from_proto, tuple_to_proto
 from ringward.api.rpc.pages import count_fitting, messages_of, page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.model.periods import ALWAYS, Period
+from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import relationships_pb2 as pb
 from ringward.storage.base import Storage
-from ringward.storage.reads import PageRequest
-from ringward.storage.schedule import ACTIVE, PENDING
+from ringward.storage.key_scans import KeyFilter, count_rows, read_rows_by_key
+from ringward.storage.reads import Page, PageRequest, TupleFilter
+from ringward.storage.schedule import ACTIVE, PENDING, SCHEDULE, relationship_of
+from ringward.storage.tables import TUPLES, Table
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
+
+_MAX_RELATIONS = 1000
+
+
+class _Selection(NamedTuple):
+    """The filter of a request."""
+
+    tenant: str
+    where: TupleFilter
+    prefix: str
+    relations: tuple[str, ...]
+
+    @property
+    def is_narrowed(self) -> bool:
+        return bool(self.prefix or self.relations)
+
+    def in_table(self, table: Table) -> KeyFilter:
+        return KeyFilter.of(table, self.where, prefix=self.prefix, relations=self.relations)
 
 
 class RelationshipService:
-    """A continuous token holds the snap token, the list that is being read, and the store's token within it."""
+    """A continuous token holds the snap token, the list that is being read, and the store's token within it.
+
+    A read with a prefix or several relations goes by an index. Other reads keep the order of writing, whose tokens
+    nodes of earlier releases can continue.
+    """
 
     def __init__(self, storage: Storage, invoker: Invoker) -> None:
         self._storage = storage
         self._invoker = invoker
 
     async def read(self, request: pb.ReadRelationshipsRequest) -> pb.ReadRelationshipsResponse:
-        """A page of the relationships that hold, followed by the pending ones; each list in order of writing."""
-        size = page_request(request.page_size, "").size
+        """A page of the relationships that hold, followed by the pending ones."""
+        size, selection = page_request(request.page_size, "").size, _selection_of(request)
+        is_validated = selection.is_narrowed and not request.continuous_token
+        before = partial(self._ensure_can_match, selection) if is_validated else None
         while True:
-            read = partial(self._read, request, size)
-            response = await read_rows(self._invoker, request.tenant_id, read, snap_token=_cursor_of(request)[0])
+            read, token = partial(self._read, request, selection, size), _cursor_of(request)[0]
+            response = await read_rows(self._invoker, request.tenant_id, read, snap_token=token, before=before)
             if (size := count_fitting(response.relationships)) >= len(response.relationships):
                 return response
 
+    async def count(self, request: pb.CountRelationshipsRequest) -> pb.CountRelationshipsResponse:
+        """The number of relationships that hold."""
+        selection, storage = _selection_of(request), self._storage
+
+        async def count(snapshot: Snapshot) -> pb.CountRelationshipsResponse:
+            found = await count_rows(storage.keys, selection.tenant, snapshot, selection.in_table(TUPLES))
+            return pb.CountRelationshipsResponse(count=found, snap_token=encode_snap_token(snapshot, storage.mark))
+
+        before = partial(self._ensure_can_match, selection)
+        return await read_rows(self._invoker, request.tenant_id, count, snap_token=request.snap_token, before=before)
+
+    async def _ensure_can_match(self, selection: _Selection, version: str) -> None:
+        """A mistyped name would otherwise look like an empty result."""
+        tenant, where = selection.tenant, selection.where
+        filters = [replace(where, relation=each) for each in selection.relations] or [where]
+        if len(filters) > 1:  # it is enough if one of the relations takes the subject
+            filters = [where, *(TupleFilter(where.entity_type, relation=each) for each in selection.relations)]
+        plan = await self._invoker.plan(tenant, version)
+        await ensure_can_match(self._storage.schemas, tenant, plan.schema, filters)
+
     async def _read(
-        self, request: pb.ReadRelationshipsRequest, size: int, snapshot: Snapshot
+        self, request: pb.ReadRelationshipsRequest, selection: _Selection, size: int, snapshot: Snapshot
     ) -> pb.ReadRelationshipsResponse:
-        tenant, where = request.tenant_id, tuple_filter_from_proto(request.filter)
+        snap_token = encode_snap_token(snapshot, self._storage.mark)
+        response = partial(pb.ReadRelationshipsResponse, snap_token=snap_token, is_narrowed=selection.is_narrowed)
         _, state, position = _cursor_of(request)
         found: list[pb.Relationship] = []
         if state == ACTIVE:
-            page = await self._storage.read_tuples(tenant, snapshot, where, PageRequest(size, position))
-            periods = await self._storage.schedule.read_periods(tenant, snapshot, page.items)
+            page = await self._read_active(selection, snapshot, PageRequest(size, position))
+            periods = await self._storage.schedule.read_periods(selection.tenant, snapshot, page.items)
             found += await messages_of(page.items, lambda row: _message_of(row, periods.get(row, ALWAYS)))
             state, position = ACTIVE if page.next_token else PENDING, page.next_token
         if state == PENDING:
             room = size - len(found)
-            pending = await self._storage.schedule.read_pending(
-                tenant, snapshot, where, PageRequest(room or 1, position)
-            )
+            pending = await self._read_pending(selection, snapshot, PageRequest(room or 1, position))
             if room or not pending.items:
                 found += await messages_of(pending.items, lambda row: _message_of(*row, is_pending=True))
                 if not (position := pending.next_token):
-                    return pb.ReadRelationshipsResponse(relationships=found)
-        cursor = f"{encode_snap_token(snapshot, self._storage.mark)} {state} {position}"
-        return pb.ReadRelationshipsResponse(relationships=found, continuous_token=token_of(cursor))
+                    return response(relationships=found)
+        return response(relationships=found, continuous_token=token_of(f"{snap_token} {state} {position}"))
+
+    async def _read_active(self, selection: _Selection, snapshot: Snapshot, page: PageRequest) -> Page[RelationTuple]:
+        if not selection.is_narrowed:
+            return await self._storage.read_tuples(selection.tenant, snapshot, selection.where, page)
+        where = selection.in_table(TUPLES)
+        found = await read_rows_by_key(self._storage.keys, selection.tenant, snapshot, where=where, page=page)
+        return Page([*map(RelationTuple._make, found.items)], found.next_token)
+
+    async def _read_pending(self, selection: _Selection, snapshot: Snapshot, page: PageRequest) -> Page[Relationship]:
+        if not selection.is_narrowed:
+            return await self._storage.schedule.read_pending(selection.tenant, snapshot, selection.where, page)
+        where = selection.in_table(SCHEDULE)
+        where = where._replace(restriction={**where.restriction, "state": (PENDING,)})
+        found = await read_rows_by_key(self._storage.keys, selection.tenant, snapshot, where=where, page=page)
+        return Page([*map(relationship_of, found.items)], found.next_token)
+
+
+def _selection_of(request: pb.ReadRelationshipsRequest | pb.CountRelationshipsRequest) -> _Selection:
+    """Raises InvalidRequest for parts that contradict each other."""
+    where, prefix = tuple_filter_from_proto(request.filter), request.entity_id_prefix
+    problem = ""
+    if prefix and (where.entity_ids or not where.entity_type):
+        problem = f"entity_id_prefix {prefix[:200]!r} needs a filter with the entity's type, and without its ids"
+    elif "\0" in prefix:
+        problem = f"entity_id_prefix {prefix[:200]!r} contains a NUL character"
+    elif request.relations and where.relation:
+        problem = f"the filter has the relation {where.relation!r}; add that to relations instead"
+    elif "" in request.relations or len(request.relations) > _MAX_RELATIONS:
+        problem = f"relations must be up to {_MAX_RELATIONS} names, none of them empty"
+    if problem:
+        raise InvalidRequest(problem, ErrorCode.VALIDATION)
+    return _Selection(request.tenant_id, where, prefix, tuple(dict.fromkeys(request.relations)))
 
 
 def _cursor_of(request: pb.ReadRelationshipsRequest) -> tuple[str, str, str]:

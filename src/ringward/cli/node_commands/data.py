@@ -1,10 +1,11 @@
-"""``ringward data``: writes, reads, deletes and watches relationships and attributes."""
+"""``ringward data``: writes, reads, counts, deletes and watches relationships and attributes."""
 
 from __future__ import annotations
 
 import signal
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import chain
 from typing import Any
 
@@ -27,9 +28,14 @@ from ringward.node_access.change_request import DELETE, delete_request
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern, parse_item, without_times
 from ringward.node_access.feed import follow, item_of
-from ringward.node_access.pages import current_snap_token, read_items
+from ringward.node_access.pages import PAGE_SIZE, current_snap_token, read_items, read_narrowed, readable_snap_token
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
-from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
+from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit, FeedRequest
+from ringward.proto.ringward.v1.relationships_pb2 import (
+    CountRelationshipsRequest,
+    CountRelationshipsResponse,
+    ReadRelationshipsRequest,
+)
 from ringward.transfer.change_copier import ChangeCopier
 from ringward.transfer.writing import delete_by_pattern, write_items
 
@@ -39,6 +45,7 @@ Examples:
   ringward data write document:plan#viewer@user:ben --for 8h
   ringward data read document:plan                everything about an entity
   ringward data read document#owner@user:ann      what somebody owns
+  ringward data count team:sales#member
   ringward data delete document:plan#owner@user:ann
   ringward data apply --delete document:plan#owner --write document:plan#owner@user:bob
   ringward data watch
@@ -53,10 +60,16 @@ _SIGNS = {FeedChange.OPERATION_CREATE: "+", FeedChange.OPERATION_DELETE: "-", Fe
 
 @click.group(epilog=_EPILOG, short_help="Write, read, delete and watch relationships and attributes.")
 def data() -> None:
-    """Write, read, delete and watch relationships and attributes of a tenant."""
+    """Write, read, count, delete and watch relationships and attributes of a tenant."""
 
 
 data.add_command(apply)
+
+_at_option = click.option("--at", "snap_token", default="", metavar="TOKEN", help="Read the state of this snap token.")
+_prefix_option = click.option("--id-prefix", metavar="TEXT", help="Only entities whose id begins with this text.")
+_relations_option = click.option(
+    "--relation", "relations", multiple=True, metavar="NAME", help="Only this relation; may be repeated."
+)
 
 
 @data.command(cls=ClientCommand, writes=True, short_help="Write relationships and attributes.")
@@ -94,18 +107,73 @@ def write(
 
 @data.command(cls=ClientCommand, short_help="Print relationships and attributes.")
 @click.argument("patterns", nargs=-1, type=_PATTERN, metavar="[PATTERN]...")
-@click.option("--at", "snap_token", default="", metavar="TOKEN", help="Read the state of this snap token.")
+@_prefix_option
+@_relations_option
+@_at_option
 @output_option
-def read(node: NodeClient, patterns: Sequence[DataPattern], snap_token: str, output: str) -> None:
+def read(
+    node: NodeClient,
+    patterns: Sequence[DataPattern],
+    *,
+    id_prefix: str | None,
+    relations: Sequence[str],
+    snap_token: str,
+    output: str,
+) -> None:
     """Print the relationships and attributes that match a pattern, or all of them.
 
     A PATTERN is a relationship or attribute with parts left out: document, document:plan, document#owner,
-    document:plan#owner@user, 'document$public'.
+    document:plan#owner@user, 'document$public'. With --id-prefix or --relation, only relationships are printed.
 
     Exit code: 0 on success, also if nothing is found; 2 on error.
     """
-    found = (read_items(node, pattern, snap_token=snap_token) for pattern in patterns or [DataPattern()])
+    patterns = patterns or [DataPattern()]
+    found: Iterable[Iterable[DataItem]] = (read_items(node, pattern, snap_token=snap_token) for pattern in patterns)
+    if id_prefix is not None or relations:
+        request = partial(ReadRelationshipsRequest, tenant_id=node.tenant, snap_token=snap_token, page_size=PAGE_SIZE)
+        found = [read_narrowed(node, request(**_selection(each, id_prefix, relations))) for each in patterns]
     _print_stored(chain.from_iterable(found), output)
+
+
+@data.command("count", cls=ClientCommand, short_help="Count relationships.")
+@click.argument("pattern", required=False, type=_PATTERN, metavar="[PATTERN]")
+@_prefix_option
+@_relations_option
+@_at_option
+@output_option
+def count_matching(
+    node: NodeClient,
+    pattern: DataPattern | None,
+    *,
+    id_prefix: str | None,
+    relations: Sequence[str],
+    snap_token: str,
+    output: str,
+) -> None:
+    """Print how many relationships match a pattern and hold now; see `ringward data read --help`.
+
+    A subject set counts as one relationship. A pattern that no version of the schema lets match is refused.
+
+    Exit code: 0 on success, also for the count 0; 2 on error.
+    """
+    selection = _selection(pattern or DataPattern(), id_prefix, relations)
+    request = CountRelationshipsRequest(tenant_id=node.tenant, snap_token=snap_token, **selection)
+    found = node.call("/ringward.v1.Relationships/Count", request, CountRelationshipsResponse)
+    print_one({"count": found.count, "snap_token": found.snap_token}, str(found.count), output)
+
+
+@data.command("token", cls=ClientCommand, short_help="Print the snap token of the present state.")
+@output_option
+def current_token(node: NodeClient, output: str) -> None:
+    """Print the snap token of the present state.
+
+    To copy everything and then follow without a gap, pass it to `ringward data read --at` and to
+    `ringward data watch --since`.
+
+    Exit code: 0 on success, 2 on error.
+    """
+    found = readable_snap_token(node)
+    print_one({"snap_token": found}, found, output)
 
 
 @data.command(cls=ClientCommand, writes=True, short_help="Delete relationships and attributes.")
@@ -150,11 +218,24 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
 @data.command(cls=ClientCommand, writes=True, short_help="Print changes as they are committed.")
 @click.option("--since", "snap_token", default="", metavar="TOKEN", help="Begin behind this state; else now.")
 @click.option("--to", "other", metavar="NODE", help="HOST:PORT or saved connection that gets the same changes.")
+@click.option("--type", "types", multiple=True, metavar="NAME", help="Only entities of this type; may be repeated.")
+@_relations_option
+@click.option("--schemas", is_flag=True, help="Also print the latest schema version, at first and when it changes.")
 @output_option
-def watch(node: NodeClient, snap_token: str, other: str | None, output: str) -> None:
+def watch(
+    node: NodeClient,
+    *,
+    snap_token: str,
+    other: str | None,
+    types: Sequence[str],
+    relations: Sequence[str],
+    schemas: bool,
+    output: str,
+) -> None:
     """Print each relationship and attribute that is written (+) or deleted (-), until Ctrl-C.
 
     A relationship is printed with its times, and with ~ if it starts later. Its start and its end are changes too.
+    With --relation, attributes are left out.
 
     If the connection breaks, it is made again, and no change is missed. The node needs `service.watch.enabled`. JSON is
     always one value on each line.
@@ -175,11 +256,27 @@ def watch(node: NodeClient, snap_token: str, other: str | None, output: str) -> 
 
     if node.access.reason and not other:
         raise click.UsageError("--reason is for the changes that --to makes")
+    if other and (types or relations or schemas):
+        raise click.UsageError("--to copies all changes, so it takes no --type, --relation or --schemas")
     if other:
         _copy(node, other, snap_token=snap_token, show=show)
         return
-    for transaction in follow(node, snap_token):
-        show(transaction)
+    for each in follow(node, snap_token, FeedRequest(entity_types=types, relations=relations, with_schemas=schemas)):
+        if version := each.schema_version:
+            value = {"schema_version": version, "snap_token": each.changes.snap_token}
+            print_one(value, f"schema version {version}", "text" if output == "text" else "jsonl")
+        show(each.changes)
+
+
+def _selection(pattern: DataPattern, id_prefix: str | None, relations: Sequence[str]) -> dict[str, Any]:
+    """The fields of a request to read or count relationships."""
+    if pattern.attribute:
+        raise click.UsageError(f"{str(pattern)!r} names an attribute; only relationships can be counted or narrowed")
+    if id_prefix is not None and not (id_prefix and pattern.entity_type and not pattern.entity_id):
+        raise click.UsageError("--id-prefix needs a text, and a pattern with a type and no id, such as `document`")
+    if relations and pattern.relation:
+        raise click.UsageError(f"{str(pattern)!r} has a relation; give it either there or with --relation")
+    return {"filter": pattern.tuple_filter, "entity_id_prefix": id_prefix, "relations": relations}
 
 
 def _period_of(start: datetime | None, end: datetime | None, duration: timedelta | None) -> Period:
@@ -231,7 +328,7 @@ def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[Feed
         snap_token = snap_token or current_snap_token(node)
         try:
             say_line(f"copying changes to {target.address}", is_error=True)
-            for transaction in follow(node, snap_token):
+            for transaction in (each.changes for each in follow(node, snap_token)):
                 copier.copy(transaction)
                 snap_token = transaction.snap_token
                 show(transaction)

@@ -27,7 +27,7 @@ DENIED: Mapping[str, object] = {"decision": False}
 NO_RESULTS: Mapping[str, object] = {"results": []}
 
 _JSON = "application/json"
-_JSON_HEADER = encode_headers([("content-type", _JSON)])
+_JSON_HEADER = encode_headers([("content-type", _JSON), ("cache-control", "no-store")])
 
 
 class Unanswerable(AuthzError):

@@ -1,0 +1,190 @@
+"""Reads, counts and changes stored relationships and attributes, as generators of steps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta
+from typing import Any, TypedDict, Unpack
+
+from . import encoding
+from .contract import message
+from .encoding import Fields
+from .errors import InvalidReference, too_old
+from .listeners import listeners
+from .operations import Scope, ensure_complete, new_call, paged, read_policy, with_staleness, write_policy
+from .steps import Call, Items, Steps, retried
+from .values import Attribute, Fact, Match, Relationship, Selection, SnapToken, Subject
+
+_READ = "/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships"
+
+
+class ReadOptions(TypedDict, total=False):
+    """What every read takes. snap_token: the state to read. max_staleness: as in ``Options``."""
+
+    snap_token: str
+    max_staleness: float | timedelta | None
+
+
+def relationships(
+    scope: Scope,
+    entity: str | None = None,
+    relation: str | Sequence[str] | None = None,
+    subject: Subject | None = None,
+    *,
+    id_prefix: str | None = None,
+    **options: Unpack[ReadOptions],
+) -> Items[Relationship]:
+    """Yield the stored relationships that match as in ``Match``, with their times; those that start later come last.
+
+    relation: one name, or several. id_prefix: of the entity's id; the entity is then a type alone.
+    """
+    scope, state = _state(scope, **options)
+    fields = _selection(entity, relation, subject, id_prefix)
+    is_narrowed = fields.keys() != {"filter"}
+
+    def items_of(page: Any) -> Iterable[Relationship]:
+        if is_narrowed and not page.is_narrowed:
+            raise too_old(scope.address, "read by a prefix or by several relations")
+        return map(encoding.changed_fact_of, page.relationships)
+
+    yield from paged(scope, new_call(scope, *_READ, tenant_id=scope.tenant, **state, **fields), items_of)
+
+
+def count(
+    scope: Scope,
+    entity: str | None = None,
+    relation: str | Sequence[str] | None = None,
+    subject: Subject | None = None,
+    *,
+    id_prefix: str | None = None,
+    **options: Unpack[ReadOptions],
+) -> Steps[int]:
+    """Return how many of ``relationships`` hold; those that start later are not counted.
+
+    Raises CallFailed for a type or relation that no version of the schema has.
+    """
+    scope, state = _state(scope, **options)
+    fields = {"tenant_id": scope.tenant, **state, **_selection(entity, relation, subject, id_prefix)}
+    call = new_call(scope, "/ringward.v1.Relationships/Count", "ringward.v1.CountRelationships", **fields)
+    response = yield from retried(call, read_policy, scope.read_budget)
+    ensure_complete(scope, bool(response.snap_token), "a count")
+    return int(response.count)
+
+
+def attributes(scope: Scope, entity: str, **options: Unpack[ReadOptions]) -> Items[Attribute]:
+    """Yield the stored attributes of an entity, or of all entities of a type."""
+    scope, state = _state(scope, **options)
+    fields = {"tenant_id": scope.tenant, "filter": encoding.filters_of(Match(entity))[1]["attribute_filter"]}
+    call = new_call(scope, "/base.v1.Data/ReadAttributes", "base.v1.AttributeRead", metadata=state, **fields)
+    yield from paged(scope, call, lambda page: map(encoding.attribute_of, page.attributes))
+
+
+def current_token(scope: Scope) -> Steps[str]:
+    """Return the snap token of the present state: read at it, then watch from it. The key needs the role ``read``."""
+    nothing = {"entity": {"type": "_", "ids": ["_"]}}
+    call = new_call(scope, *_READ, tenant_id=scope.tenant, filter=nothing, page_size=1)
+    if not (token := (yield from retried(call, read_policy, scope.read_budget)).snap_token):
+        raise too_old(scope.address, "tell the snap token of a read")
+    return str(token)
+
+
+def write(
+    scope: Scope, *facts: Fact, reason: str = "", not_after: datetime | timedelta | None = None
+) -> Steps[SnapToken]:
+    """Write relationships and attributes in one transaction; return its snap token."""
+    return apply(scope, write=facts, reason=reason, not_after=not_after)
+
+
+def add(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
+    """As ``write``, but the times of a relationship are joined with those it has: nothing is shortened.
+
+    Raises PreconditionFailed if a gap would lie between them.
+    """
+    written, attributes = encoding.fact_fields(facts)
+    request = message("ringward.v1.AddRequest")(tenant_id=scope.tenant, relationships=written, attributes=attributes)
+    call = Call("/ringward.v1.Changes/Add", request, message("ringward.v1.ApplyResponse"), scope.timeout_s, reason)
+    _announce(scope, request)
+    token = SnapToken((yield from retried(call, write_policy, scope.write_budget)).snap_token)
+    ensure_complete(scope, bool(token), "a snap token")
+    token.deleted = 0
+    return token
+
+
+def delete(
+    scope: Scope, *selections: Selection, reason: str = "", not_after: datetime | timedelta | None = None
+) -> Steps[SnapToken]:
+    """Delete relationships, and everything that a ``Match`` selects, in one transaction; return its snap token.
+
+    The token's attribute ``deleted`` says how many rows were removed.
+    """
+    return apply(scope, delete=selections, reason=reason, not_after=not_after)
+
+
+def apply(
+    scope: Scope,
+    *,
+    must_exist: Iterable[Selection] = (),
+    must_not_exist: Iterable[Selection] = (),
+    delete: Iterable[Selection] = (),
+    write: Iterable[Fact] = (),
+    reason: str = "",
+    not_after: datetime | timedelta | None = None,
+) -> Steps[SnapToken]:
+    """Test the preconditions, delete, then write, in one transaction; return its snap token.
+
+    Raises PreconditionFailed. reason: recorded in the history. not_after: if the commit has not begun by this time of
+    the node's clock, nothing is written; a timedelta counts from the call.
+    """
+    required = [{"must_exist": encoding.filters_of(each)[0]} for each in encoding.listed(must_exist)]
+    forbidden = [
+        {"must_not_exist": where} for each in encoding.listed(must_not_exist) for where in encoding.filters_of(each)
+    ]
+    written, attributes = encoding.fact_fields(write)
+    call = new_call(
+        scope,
+        "/ringward.v1.Changes/Apply",
+        "ringward.v1.Apply",
+        tenant_id=scope.tenant,
+        preconditions=required + forbidden,
+        deletes=[where for each in encoding.listed(delete) for where in encoding.filters_of(each)],
+        relationships=written,
+        attributes=attributes,
+        not_after=None if not_after is None else encoding.exact_timestamp(not_after),
+    )
+    _announce(scope, call.request)
+    response = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
+    token = SnapToken(response.snap_token)
+    ensure_complete(scope, bool(token), "a snap token")
+    if response.HasField("deleted") or not call.request.deletes:
+        token.deleted = response.deleted
+    return token
+
+
+def _state(
+    scope: Scope, *, snap_token: str = "", max_staleness: float | timedelta | None = None
+) -> tuple[Scope, Fields]:
+    return with_staleness(scope, max_staleness), {"snap_token": snap_token}
+
+
+def _selection(
+    entity: str | None, relation: str | Sequence[str] | None, subject: Subject | None, id_prefix: str | None
+) -> Fields:
+    """An empty prefix or list is refused, since the node would take it for none."""
+    one = relation if isinstance(relation, str) else None
+    fields = {"filter": encoding.filters_of(Match(entity, one, subject))[0]["tuple_filter"]}
+    if one is None and relation is not None:
+        fields["relations"] = encoding.names_of(relation, "relations")
+    if id_prefix is not None:
+        if not id_prefix or entity is None or ":" in entity:
+            raise InvalidReference(
+                f"expected a prefix and an entity type without an id, got {id_prefix!r} and {entity!r}"
+            )
+        fields["entity_id_prefix"] = id_prefix
+    return fields
+
+
+def _announce(scope: Scope, request: Any) -> None:
+    """Report a write to the request's guards before it is sent."""
+    for listener in listeners():
+        written = (*(each.tuple for each in request.relationships), *request.attributes)
+        listener.before_write(scope.tenant, {each.entity.type for each in written})

@@ -1,0 +1,143 @@
+"""Follows the commits of a tenant across broken connections, as a generator of steps."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from typing import Any
+
+import grpc
+
+from . import encoding
+from .contract import message
+from .errors import CallFailed, Unavailable, resume_token, too_old
+from .operations import Scope, new_call, read_policy, reconnection_pause
+from .steps import Call, Items, Pause, Receive, Steps, retried
+from .values import Commit
+
+log = logging.getLogger("ringward_client")
+
+_CHANGES_PER_TURN = 500
+_OPERATIONS = (1, 2, 3)  # of FeedChange: create, delete, schedule
+_FEED, _WATCH = "/ringward.v1.Feed/Watch", "/base.v1.Watch/Watch"  # the messages of the first extend the second's
+_IDLE_S = 45.0  # heartbeats come every 30 s. Pings miss a frozen node behind a proxy, which answers them itself
+
+
+def watch(
+    scope: Scope,
+    snap_token: str = "",
+    *,
+    entity_types: Iterable[str] | None = None,
+    relations: Iterable[str] | None = None,
+    schemas: bool = False,
+    heartbeats: bool = False,
+) -> Items[Commit]:
+    """Yield each commit after the token, or after the first iteration begins, once and in order.
+
+    entity_types, relations: only changes of these; with relations, no attributes. schemas: also yield the latest schema
+    version, at first and when it changes. heartbeats: also yield commits without changes, whose tokens can be saved.
+
+    Reconnects without end, also when the token of a token function expires.
+    Raises Unavailable only while it has no snap token to resume from.
+    """
+    request = message("ringward.v1.FeedRequest")(
+        tenant_id=scope.tenant,
+        send_start=True,
+        entity_types=None if entity_types is None else encoding.names_of(entity_types, "entity_types"),
+        relations=None if relations is None else encoding.names_of(relations, "relations"),
+        with_schemas=schemas,
+    )
+    request.snap_token = snap_token or (yield from _present_token(scope))
+    yield from _Watch(scope, request, heartbeats=heartbeats).run()
+
+
+class _Watch:
+    """The request always has the token to resume from."""
+
+    def __init__(self, scope: Scope, request: Any, *, heartbeats: bool) -> None:
+        self._scope, self._request, self._heartbeats = scope, request, heartbeats
+        self._needs_start = bool(request.entity_types or request.relations or request.with_schemas)
+        self._failures, self._idle_s = 0, _IDLE_S
+        self._version, self._warned = "", set[str]()
+
+    def run(self) -> Items[Commit]:
+        scope, request, method = self._scope, self._request, _FEED
+        while True:
+            sent = type(request).FromString(request.SerializeToString())  # gRPC may encode it later
+            step = Receive(Call(method, sent, message("ringward.v1.FeedResponse"), scope.timeout_s))
+            try:
+                yield from self._follow(step)
+                raise Unavailable(f"{scope.address} ended the stream", grpc.StatusCode.UNAVAILABLE)
+            except CallFailed as error:
+                lacks_feed = method == _FEED and error.code is grpc.StatusCode.UNIMPLEMENTED and not error.reason
+                if lacks_feed and not self._needs_start:
+                    log.warning("%s reports no times of relationships; upgrade it if it stores any", scope.address)
+                    method = _WATCH
+                    continue
+                request.snap_token = request.snap_token or resume_token(error)
+                if not request.snap_token or not _can_resume(scope, error):
+                    raise
+                log.log(logging.WARNING if self._failures else logging.INFO, "resuming a watch: %s", error)
+                method = _FEED
+                if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:  # a huge commit may take longer
+                    self._idle_s *= 2
+            finally:
+                step.cancel()
+            yield reconnection_pause(self._failures)
+            self._failures += 1
+
+    def _follow(self, step: Receive) -> Items[Commit]:
+        """Read one stream."""
+        step.idle_s = self._idle_s if self._request.snap_token else None
+        changes: list[Any] = []
+        is_confirmed = not self._needs_start
+        while response := (yield step):
+            is_start = response.HasField("start")
+            if not (is_confirmed := is_confirmed or is_start):
+                raise too_old(self._scope.address, "filter a watch or report schema versions")
+            for warning in sorted({*response.start.warnings} - self._warned):
+                self._warned.add(warning)
+                log.warning("watch: %s", warning)
+            self._request.snap_token, step.idle_s = (token := response.changes.snap_token), self._idle_s
+            changes += response.changes.data_changes
+            if response.changes.incomplete:
+                continue
+            version = "" if response.schema_version == self._version else response.schema_version
+            self._version = version or self._version
+            if changes:
+                yield [(yield from _commit_of(token, changes))]
+            elif version or (self._heartbeats and token):
+                yield [Commit(token, (), (), schema_version=version)]
+            changes = []
+            if not is_start:  # a stream that always fails after its start is no success
+                self._failures, self._idle_s = 0, _IDLE_S
+
+
+def _can_resume(scope: Scope, error: CallFailed) -> bool:
+    if error.code is grpc.StatusCode.UNAUTHENTICATED:  # the token has expired, unless it was refused from the start
+        return scope.renews_token and bool(resume_token(error))
+    if error.code is grpc.StatusCode.CANCELLED:  # by a proxy, unless the client was closed
+        return "RST_STREAM" in str(error)
+    return isinstance(error, Unavailable)
+
+
+def _commit_of(snap_token: str, changes: list[Any]) -> Steps[Commit]:
+    facts: dict[int, list[Any]] = {operation: [] for operation in _OPERATIONS}
+    for number, change in enumerate(changes, 1):
+        if change.operation not in facts:
+            raise CallFailed(f"a change has the unknown operation {change.operation}", grpc.StatusCode.DATA_LOSS)
+        facts[change.operation].append(encoding.changed_fact_of(change))
+        if number % _CHANGES_PER_TURN == 0:
+            yield Pause(0)  # a million deletions would block the application's event loop for seconds
+    return Commit(snap_token, *map(tuple, facts.values()))
+
+
+def _present_token(scope: Scope) -> Steps[str]:
+    """Return the token of the present state, from an empty write; empty if the key may not write."""
+    call = new_call(scope, "/base.v1.Data/Write", "base.v1.DataWrite", tenant_id=scope.tenant, metadata={})
+    try:
+        return str((yield from retried(call, read_policy)).snap_token)
+    except CallFailed as error:
+        if isinstance(error, Unavailable):
+            raise
+        return ""

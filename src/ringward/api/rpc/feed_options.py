@@ -1,0 +1,71 @@
+"""Applies the options of a Feed request: the start message, the filter, and reports of schema versions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from math import inf
+from typing import Any
+
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.snapshot import Snapshot
+from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
+from ringward.schema.compiled import CompiledSchema
+from ringward.storage.base import Head, Storage
+
+_SCHEMA_POLL_S = 1.0  # a schema is stored outside the change feed, so nothing announces it
+_MAX_NAMES = 1000
+
+
+class FeedOptions:
+    """The options of one stream. poll_s: how often ``new_version`` should be called while there is no commit."""
+
+    def __init__(self, storage: Storage, invoker: Invoker, request: FeedRequest) -> None:
+        """Raises InvalidRequest for an empty name."""
+        self._storage, self._invoker, self._request = storage, invoker, request
+        self._types, self._relations = frozenset(request.entity_types), frozenset(request.relations)
+        for field, names in (("entity_types", self._types), ("relations", self._relations)):
+            if "" in names or len(names) > _MAX_NAMES:
+                raise InvalidRequest(
+                    f"{field} must be up to {_MAX_NAMES} names, none of them empty", ErrorCode.VALIDATION
+                )
+        self._head: Head | None = None
+        self.has_filter = bool(self._types or self._relations)
+        self.poll_s = _SCHEMA_POLL_S if request.with_schemas else inf
+
+    async def start(self, token: str) -> FeedResponse | None:
+        """Return the first message; None if the request has no option."""
+        request, tenant = self._request, self._request.tenant_id
+        if not (request.send_start or request.with_schemas or self.has_filter):
+            return None
+        self._head = await self._storage.head(tenant)
+        version, warnings = self._head.schema_version, []
+        if not version:
+            warnings = [f"tenant {tenant!r} has no schema, so nothing can be written to it; check the tenant's id"]
+        elif self.has_filter:
+            warnings = [*self._unknown_names((await self._invoker.plan(tenant, version)).schema)]
+        reported = version if request.with_schemas else ""
+        return FeedResponse(changes={"snap_token": token}, start={"warnings": warnings}, schema_version=reported)
+
+    async def new_version(self, commit: Snapshot | None) -> str:
+        """Return the latest schema version if it has to be reported. commit: of the one that is sent next, if any."""
+        last = self._head
+        if not self._request.with_schemas or last is None or (commit and last.snapshot.covers(commit)):
+            return ""
+        self._head = await self._storage.head(self._request.tenant_id)
+        return self._head.schema_version if self._head.schema_version != last.schema_version else ""
+
+    def admits(self, change: Any) -> bool:
+        """Whether a ``FeedChange`` or ``DataChange`` passes the filter."""
+        item = change.tuple if (is_tuple := change.HasField("tuple")) else change.attribute
+        if self._relations and not (is_tuple and item.relation in self._relations):
+            return False
+        return not self._types or item.entity.type in self._types
+
+    def _unknown_names(self, schema: CompiledSchema) -> Iterator[str]:
+        """These are no errors: a stream must be able to resume after its schema has changed."""
+        for name in sorted(self._types - schema.entities.keys()):
+            yield f"the schema has no entity type {name[:200]!r}, which the filter names"
+        entities = (each for each in schema.entities.values() if not self._types or each.name in self._types)
+        for name in sorted(self._relations - {relation for each in entities for relation in each.relations}):
+            yield f"no watched type of the schema has the relation {name[:200]!r}, which the filter names"

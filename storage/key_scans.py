@@ -1,0 +1,171 @@
+"""Reads and counts relationships in the order of an index, at a cost that follows the number of matches.
+
+This is a skip scan. Each step reads a limited range of index entries, and the next one starts at the lowest key that
+can still match. So counting the owners of a team does not read its million members, and a page continues where the
+last one ended. Only rows that lie between matches in small groups are read in vain, such as the other relations of
+the entities with a prefix.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from itertools import takewhile
+from typing import Any, NamedTuple, Protocol
+
+from ringward.model.snapshot import Snapshot
+from ringward.storage.reads import Page, PageRequest, TupleFilter
+from ringward.storage.tables import Index, Restriction, Table, restriction_of
+from ringward.storage.tokens import bad_token, lower_bound_of, page_of
+
+Key = tuple[str, ...]
+"""The values of an index's columns."""
+
+_MIN_STEP = 64
+_GROWTH = 4
+_NEXT = "\x01"  # no stored text contains NUL, so nothing lies between a text and the text with this appended
+
+
+class KeyFilter(NamedTuple):
+    """Selects the rows of a table of relationships. prefix: of the entity's id."""
+
+    table: Table
+    restriction: Restriction
+    prefix: str = ""
+
+    @classmethod
+    def of(cls, table: Table, where: TupleFilter, *, prefix: str, relations: Sequence[str]) -> KeyFilter:
+        """Return a filter with several relations in place of its one, if any are given."""
+        return cls(table, {**restriction_of(where), **({"relation": relations} if relations else {})}, prefix)
+
+
+class KeyStep(NamedTuple):
+    """Reads ``size`` entries of the index ``order`` from ``start`` on, and all further versions of the last one.
+
+    fixed: how many leading columns keep their value of ``start``. rest: what other columns must be for a row to match.
+    prefix: of a match's entity id. only_counts: no rows are returned.
+    """
+
+    table: Table
+    order: Index
+    start: Key
+    fixed: int
+    size: int
+    rest: Restriction
+    prefix: str
+    only_counts: bool
+
+
+class KeyStepResult(NamedTuple):
+    """The matches of a step, in any order. last_key: its columns after the fixed ones; None if the range has ended."""
+
+    rows: Sequence[Sequence[Any]]
+    matches: int
+    last_key: Key | None
+
+
+class KeyScanner(Protocol):
+    """Runs the steps of a scan."""
+
+    def max_step(self, *, only_counts: bool) -> int:
+        """Return the most entries that one step should read."""
+
+    async def step(self, tenant: str, snapshot: Snapshot, step: KeyStep) -> KeyStepResult:
+        """Return the matches that a snapshot shows. Raises as a ``SnapshotReader``."""
+
+
+def prefix_end(prefix: str) -> str:
+    """Return a text above all ids with the prefix, and below all later ones. No id has the last code point."""
+    return f"{prefix}\U0010ffff"
+
+
+async def count_rows(scanner: KeyScanner, tenant: str, snapshot: Snapshot, where: KeyFilter) -> int:
+    """Return how many rows match."""
+    results = _SkipScan(where).run(scanner, tenant, snapshot, only_counts=True)
+    return sum([each.matches async for each in results])
+
+
+async def read_rows_by_key(
+    scanner: KeyScanner, tenant: str, snapshot: Snapshot, *, where: KeyFilter, page: PageRequest
+) -> Page[Sequence[Any]]:
+    """Return a page of rows, with the table's columns. Raises InvalidRequest for a malformed token."""
+    scan, rows = _SkipScan(where), list[Sequence[Any]]()
+    if page.token:
+        scan.resume(page)
+    async with aclosing(scan.run(scanner, tenant, snapshot, only_counts=False)) as results:
+        async for result in results:
+            rows += sorted(result.rows, key=scan.key_of)
+            if len(rows) > page.size:
+                break
+    return page_of(rows, page.size, make=lambda row: row, start=lambda row: "\0".join(scan.key_of(row)))
+
+
+class _SkipScan:
+    def __init__(self, where: KeyFilter) -> None:
+        self._where, self._index = where, _index_for(where)
+        self._allowed = {
+            column: sorted({each for each in values if "\0" not in each})
+            for column, values in where.restriction.items()
+        }
+        columns = self._index.columns
+        self._places = [where.table.columns.index(each) for each in columns]
+        self._fixed = len([*takewhile(self._is_fixed, columns[:-1])])
+        self._start, self._first_size = self._padded(()), _MIN_STEP
+
+    def key_of(self, row: Sequence[Any]) -> Key:
+        return tuple(row[place] for place in self._places)
+
+    def resume(self, page: PageRequest) -> None:
+        self._start, self._first_size = tuple(lower_bound_of(page.token).split("\0")), max(page.size + 1, _MIN_STEP)
+        if len(self._start) != len(self._places):
+            raise bad_token(page.token)
+
+    async def run(
+        self, scanner: KeyScanner, tenant: str, snapshot: Snapshot, *, only_counts: bool
+    ) -> AsyncGenerator[KeyStepResult]:
+        where, fixed, max_step = self._where, self._fixed, scanner.max_step(only_counts=only_counts)
+        rest = {column: each for column, each in self._allowed.items() if column not in self._index.columns[:fixed]}
+        start, size = self._seek(self._start) if all(self._allowed.values()) else None, self._first_size
+        while start:
+            size = min(size, max_step)
+            step = KeyStep(where.table, self._index, start, fixed, size, rest, where.prefix, only_counts)
+            yield (result := await scanner.step(tenant, snapshot, step))
+            size = _MIN_STEP if result.last_key is None else size * _GROWTH
+            start = self._seek_after((*start[:fixed], *(result.last_key or ())))
+
+    def _is_fixed(self, column: str) -> bool:
+        """Each of several ids gets steps of its own, since unrelated entities lie between them."""
+        return column in self._allowed and (len(self._allowed[column]) == 1 or column == self._index.columns[1])
+
+    def _seek(self, key: Key) -> Key | None:
+        """Return the lowest key from this one on that can match."""
+        for place, column in enumerate(self._index.columns):
+            lowest = self._lowest(column, key[place])
+            if lowest is None:
+                return self._seek_after(key[:place])
+            if lowest != key[place]:
+                key = self._padded((*key[:place], lowest))
+        return key
+
+    def _seek_after(self, leading: Key) -> Key | None:
+        """Return the lowest key that can match, after all that begin with these values."""
+        return self._seek(self._padded((*leading[:-1], leading[-1] + _NEXT))) if leading else None
+
+    def _lowest(self, column: str, value: str) -> str | None:
+        if column in self._allowed:
+            place = bisect_left(allowed := self._allowed[column], value)
+            return allowed[place] if place < len(allowed) else None
+        prefix = self._where.prefix if column == "entity_id" else ""
+        return value if value.startswith(prefix) else prefix if value < prefix else None
+
+    def _padded(self, leading: Key) -> Key:
+        return leading + ("",) * (len(self._places) - len(leading))
+
+
+def _index_for(where: KeyFilter) -> Index:
+    """Ids narrow a search most, then a type."""
+    by_entity, by_subject = (*where.table.indexes, *where.table.scan_indexes)
+    columns = ("entity_id", "subject_id", "entity_type", "subject_type")
+    first = next((each for each in columns if each in where.restriction), "entity_type")
+    return by_entity if first.startswith("entity") else by_subject
