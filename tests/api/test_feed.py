@@ -6,13 +6,13 @@ from contextlib import asynccontextmanager
 import grpc
 import pytest
 
+from ringward.api.convert import tuple_from_proto
 from ringward.api.settings import WatchSettings
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
 from ringward.proto.ringward.v1.relationships_pb2 import CountRelationshipsRequest, ReadRelationshipsRequest
-from tests.api.test_watch import texts
 from tests.support.api import SCHEMA
 from tests.support.client import TENANT, check_request, explanation
 from tests.support.patience import PATIENCE_S
@@ -29,6 +29,12 @@ def heartbeat_s():
 def node_settings(any_store, heartbeat_s):
     watch = WatchSettings(enabled=True, heartbeat_interval_s=heartbeat_s)
     return NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, watch=watch, database=any_store)
+
+
+def texts(response):
+    """The relationships that a message creates."""
+    assert all(each.operation == each.OPERATION_CREATE for each in response.changes.data_changes)
+    return [f"+{tuple_from_proto(each.tuple)}" for each in response.changes.data_changes]
 
 
 @asynccontextmanager

@@ -46,11 +46,11 @@ def code_of(commit):
 
 
 @contextmanager
-def node_of(commit, home, *more):
+def node_of(commit, home):
     """Yield the variables with the addresses of a new node."""
     grpc, rest, metrics = free_ports(3)
     ports = (f"--grpc-port={grpc}", f"--http-port={rest}", "--metrics-enabled", f"--metrics-port={metrics}")
-    options = ("--server-host=127.0.0.1", "--database-engine=memory", "--log-level=error", *more)
+    options = ("--server-host=127.0.0.1", "--database-engine=memory", "--log-level=error")
     with started("serve", *ports, *options, home=home, code=code_of(commit)) as process:
         read_until(process, "gRPC")
         yield {

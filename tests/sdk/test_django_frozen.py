@@ -6,7 +6,7 @@ import pytest
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import stored
 from tests.sdk.drive.fixtures import app, views_installed
-from tests.sdk.test_django_views import USERS, ask, call, cases, ringward_schema
+from tests.sdk.drive.views.fixtures import USERS, ask, call, cases, ringward_schema
 
 __all__ = ("app", "ask", "cases", "ringward_django", "ringward_schema", "views_installed")
 

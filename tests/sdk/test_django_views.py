@@ -2,68 +2,23 @@
 # ruff: noqa: PLC0415 - Django must be configured first
 
 from concurrent.futures import ThreadPoolExecutor
-from inspect import isawaitable
 
 import pytest
 
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.drive.fixtures import app, outage, views_installed
+from tests.sdk.drive.views.fixtures import USERS, ask, call, cases, reset, ringward_schema
 from tests.support.extended import if_slow
 
-__all__ = ("app", "outage", "ringward_django", "views_installed")
+__all__ = ("app", "ask", "cases", "outage", "ringward_django", "ringward_schema", "views_installed")
 
 MIGRATES_ONCE = True  # see the fixture app
-USERS = {"stranger": 3, "viewer": 2, "owner": 1}
-
-
-@pytest.fixture
-def ringward_schema():
-    return SCHEMA.replace("permission edit = owner", "permission change = owner  permission manage = owner")
-
-
-@pytest.fixture
-def cases(app):
-    from ringward_client.django.legacy import guard
-    from tests.sdk.drive.views import cases
-
-    guard._warn_once.cache_clear()
-    guard._warn_unprotected.cache_clear()
-    app.Folder.objects.bulk_create([app.Folder("top", 1), app.Folder("1", 3)])
-    cases.Comment.objects.create(document=app.Document.objects.create())  # so that the sequences are past 1
-    reset(cases)
-    return cases
-
-
-def reset(cases):
-    from django.db import transaction
-
-    with transaction.atomic():
-        cases.DOCUMENTS.all().delete()
-        cases.DOCUMENTS.create(pk=1, title="secret", owner_id=1, folder_id="top").viewers.add(2)
-        cases.DOCUMENTS.create(pk=2, owner_id=3)
-        cases.Comment.objects.create(pk=1, title="secret", document_id=1)
-        for each in USERS.values():
-            cases.Profile(each, each, "secret").save()
 
 
 def rows(cases):
     models = (cases.Document, cases.Document.viewers.through, cases.Comment, cases.Profile)
     return [{*each.objects.values_list()} for each in models]
-
-
-def call(view, method, user, **arguments):
-    from asgiref.sync import async_to_sync
-    from django.contrib.auth.models import User
-    from rest_framework.test import APIRequestFactory, force_authenticate
-
-    async def awaited(response):
-        return await response
-
-    request = getattr(APIRequestFactory(), method)("/", {"title": "new"})
-    force_authenticate(request, User.objects.filter(pk=USERS.get(user)).first())
-    response = view(request, **arguments)
-    return (async_to_sync(awaited)(response) if isawaitable(response) else response).render()
 
 
 def is_admitted(cases, case, user):
@@ -90,16 +45,6 @@ def test_each_view_admits_the_right_users(cases, is_strict):
             if admitted != (case.admits_if_strict if is_strict else case.admits):
                 wrong.append(f"{name} admits {admitted or 'nobody'}")
     assert not wrong, "\n".join(wrong)
-
-
-@pytest.fixture
-def ask(cases):
-    def ask(base, method, user, handler, *, pk="1", **attributes):
-        arguments = {"pk": pk} if pk else {}
-        view = cases.view_of(base, method, "act", arguments, {"act": handler, method: handler, **attributes})
-        return call(view, method, user, **arguments)
-
-    return ask
 
 
 def test_a_denied_request_leaves_no_grant_and_runs_no_callback(cases, ask, ringward_client, caplog):

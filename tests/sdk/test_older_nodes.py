@@ -4,11 +4,10 @@ import grpc
 import pytest
 
 from ringward_client import CallFailed, Client
-from tests.released.test_programs import node_of
-from tests.sdk.conftest import SCHEMA
 from tests.support.commands import run
 from tests.support.patience import PATIENCE_S
-from tests.support.releases import RELEASE_0_4
+from tests.support.programs import read_until, started
+from tests.support.releases import RELEASE_0_4, program_of
 
 __all__ = ("run",)
 
@@ -17,12 +16,13 @@ pytestmark = pytest.mark.slow
 OWNER = "document:plan#owner@user:ann"
 
 
-def test_an_older_node_answers_bulk_checks_and_widens_nothing(tmp_path, run):
+def test_an_older_node_answers_bulk_checks_and_widens_nothing(tmp_path, ringward_schema, run):
+    options = ("--grpc-port=0", "--http-enabled=false", "--server-host=127.0.0.1", "--service-watch-enabled")
     with (
-        node_of(RELEASE_0_4, tmp_path, "--service-watch-enabled") as addresses,
-        Client(addresses["GRPC"], timeout=PATIENCE_S) as client,
+        started("serve", "--database-engine=memory", *options, home=tmp_path, code=program_of(RELEASE_0_4)) as node,
+        Client(address := read_until(node, "gRPC").split()[1], timeout=PATIENCE_S) as client,
     ):
-        client.write_schema(SCHEMA)
+        client.write_schema(ringward_schema)
         start = client.write("team:a#member@user:ann")
         client.write(OWNER)
         assert client.filter("user:ann", "owner", ["document:other", "document:plan"]) == ["document:plan"]
@@ -39,5 +39,5 @@ def test_an_older_node_answers_bulk_checks_and_widens_nothing(tmp_path, run):
                 call()
             assert failed.value.code is grpc.StatusCode.UNIMPLEMENTED
         for words in (("read", "--relation", "blocked"), ("watch", "--since", start, "--type", "team"), ("token",)):
-            result = run("data", *words, "--address", addresses["GRPC"])
+            result = run("data", *words, "--address", address)
             assert (result.exit_code, result.stdout, "upgrade it from 0.4.0" in result.stderr) == (2, "", True)

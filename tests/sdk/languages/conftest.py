@@ -1,9 +1,11 @@
-"""A node that serves gRPC and REST."""
+"""Nodes that serve gRPC and REST."""
 
+import json
 from types import SimpleNamespace
 
 import pytest
 
+from tests.sdk.languages.player import FILE
 from tests.support.running_node import running_node
 
 
@@ -12,3 +14,12 @@ def node(tmp_path_factory):
     """A node without keys. grpc: ``host:port``; http: a URL."""
     with running_node("--server-rate-limit=0", home=tmp_path_factory.mktemp("node")) as addresses:
         yield SimpleNamespace(grpc=addresses.grpc, http=addresses.rest)
+
+
+@pytest.fixture(scope="session")
+def secured_node(tmp_path_factory):
+    home = tmp_path_factory.mktemp("node")
+    (home / "keys.yaml").write_text(json.dumps(FILE["keys"]))
+    keys = "--authn-enabled", "--authn-method=preshared", "--authn-keys-file=keys.yaml"
+    with running_node(*keys, "--server-rate-limit=0", home=home) as addresses:
+        yield addresses

@@ -6,8 +6,8 @@ import subprocess
 import pytest
 import yaml
 
+from tests.sdk.languages.player import Player
 from tests.sdk.languages.proxies import Faults, grpc_proxy
-from tests.sdk.languages.test_scenarios import Player, expanded, secured_node  # noqa: F401 - a fixture
 from tests.sdk.languages.toolchains import GO, run
 from tests.support.releases import RELEASE_0_4, source_of
 
@@ -49,7 +49,7 @@ def old_driver(tmp_path_factory):
         pytest.param([], id="all", marks=pytest.mark.extended),
     ],
 )
-def test_the_driver_of_0_4_0_passes_its_scenarios(old_driver, secured_node, names):  # noqa: F811 - the fixture
+def test_the_driver_of_0_4_0_passes_its_scenarios(old_driver, secured_node, names):
     file = source_of(RELEASE_0_4) / "tests" / "sdk" / "languages" / "scenarios.yaml"
     scenarios = yaml.safe_load(file.read_text("utf-8"))["scenarios"]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
@@ -59,14 +59,6 @@ def test_the_driver_of_0_4_0_passes_its_scenarios(old_driver, secured_node, name
     ):
         try:
             for name in names or scenarios:
-                play(Player(driver, secured_node, address, faults), scenarios[name])
+                Player(driver, secured_node, address, faults).play_all(scenarios[name])
         finally:
             driver.kill()
-
-
-def play(player, steps):
-    for step in [{"connect": {}}, *steps]:
-        for each in step.get("each", [None]):
-            player.saved["$each"] = expanded(each, {})
-            rest = {key: value for key, value in step.items() if key not in {"each", "save"}}
-            player.play(save=step.get("save"), **expanded(rest, player.saved))

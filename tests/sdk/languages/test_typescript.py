@@ -15,7 +15,7 @@ import yaml
 from ringward.schema.codegen.typescript import render
 from ringward.schema.compiler import compile_schema
 from ringward_client import Client
-from tests.sdk.languages import test_scenarios as scenarios
+from tests.sdk.languages.player import Player
 from tests.sdk.languages.proxies import Faults, rest_proxy
 from tests.sdk.languages.toolchains import TYPESCRIPT, TYPESCRIPT_DRIVER, built, run
 from tests.support.certificates import Files, issue
@@ -25,7 +25,6 @@ from tests.support.releases import RELEASE_0_4, source_of
 from tests.support.running_node import running_node
 
 pytestmark = pytest.mark.slow
-secured_node = scenarios.secured_node
 
 TOOLS = TYPESCRIPT / "node_modules" / ".bin"
 TSC = TOOLS / "tsc", "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node"
@@ -123,13 +122,8 @@ def generate_prisma(project, provider):
 def play(steps, *, driver, node):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
     with rest_proxy(node, faults := Faults()) as address, subprocess.Popen(["node", driver], **pipes) as process:
-        player = scenarios.Player(process, node, address, faults)
         try:
-            for step in [{"connect": {}}, *steps]:
-                for each in step.get("each", [None]):
-                    player.saved["$each"] = scenarios.expanded(each, {})
-                    rest = {key: value for key, value in step.items() if key not in {"each", "save"}}
-                    player.play(save=step.get("save"), **scenarios.expanded(rest, player.saved))
+            Player(process, node, address, faults).play_all(steps)
         finally:
             process.kill()
 
