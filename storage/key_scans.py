@@ -24,6 +24,7 @@ Key = tuple[str, ...]
 
 _MIN_STEP = 64
 _GROWTH = 4
+_MAX_SORTED = 5000
 _NEXT = "\x01"  # no stored text contains NUL, so nothing lies between a text and the text with this appended
 
 
@@ -58,7 +59,10 @@ class KeyStep(NamedTuple):
 
 
 class KeyStepResult(NamedTuple):
-    """The matches of a step, in any order. last_key: its columns after the fixed ones; None if the range has ended."""
+    """The matches of a step, in any order; each has the table's columns, and then its id.
+
+    last_key: its columns after the fixed ones; None if the range has ended.
+    """
 
     rows: Sequence[Sequence[Any]]
     matches: int
@@ -98,7 +102,26 @@ async def read_rows_by_key(
             rows += sorted(result.rows, key=scan.key_of)
             if len(rows) > page.size:
                 break
-    return page_of(rows, page.size, make=lambda row: row, start=lambda row: "\0".join(scan.key_of(row)))
+    return page_of(rows, page.size, make=lambda row: row[:-1], start=lambda row: "\0".join(scan.key_of(row)))
+
+
+async def few_rows(
+    scanner: KeyScanner, tenant: str, snapshot: Snapshot, where: KeyFilter
+) -> Sequence[tuple[Any, ...]] | None:
+    """Return all rows in order of id, each with its id first; None if there are too many to sort.
+
+    For an entity or subject that has many rows, of which the rest of the filter may leave few.
+    """
+    kind, name, *_ = _index_for(where).columns
+    if not where.restriction.keys() > {kind, name} or len(where.restriction[name]) > 1:
+        return None
+    rows: list[tuple[Any, ...]] = []
+    async with aclosing(_SkipScan(where).run(scanner, tenant, snapshot, only_counts=False)) as results:
+        async for result in results:
+            rows += ((row[-1], *row[:-1]) for row in result.rows)
+            if len(rows) > _MAX_SORTED:
+                return None
+    return sorted(rows)
 
 
 class _SkipScan:

@@ -22,6 +22,10 @@ PageRow = tuple[Any, ...]
 """The id of a row and its values."""
 
 
+SortedRows = Callable[[], Awaitable[Sequence[PageRow] | None]]
+"""Returns all matches in order of id; None if there are too many."""
+
+
 class Scan(NamedTuple):
     """An ordered range of an index. fixed: the leading columns, which have one value each. key: the other columns."""
 

@@ -53,7 +53,7 @@ class PostgresKeyScanner:
         last_key = found[0]["last_key"] and tuple(found[0]["last_key"])
         if step.only_counts:
             return KeyStepResult((), found[0]["matches"], last_key)
-        rows = [row[1 : 1 + len(step.table.columns)] for row in found if row[1] is not None]
+        rows = [row[1 : 2 + len(step.table.columns)] for row in found if row[1] is not None]
         return KeyStepResult(rows, len(rows), last_key)
 
 
@@ -69,8 +69,8 @@ def _statement(
     return _STEP.format(
         key=key,
         entries=f"FROM ringward.{table.name} WHERE tenant = $2{equal} AND ({key}) >= ({start}) ORDER BY {key}",
-        wanted="count(*) AS matches" if only_counts else ", ".join(table.columns),
-        columns=", ".join(table.columns),
+        wanted="count(*) AS matches" if only_counts else f"{', '.join(table.columns)}, id",
+        columns=", ".join(table.columns if only_counts else (*table.columns, "id")),  # no index has the id
         visible=visible("{at}"),
         rest=conditions + (f" AND entity_id >= {places[-2]} AND entity_id < {places[-1]}" if has_prefix else ""),
     )

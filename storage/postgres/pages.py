@@ -17,7 +17,7 @@ from typing import TypeVar
 import asyncpg
 
 from ringward.model.snapshot import Snapshot
-from ringward.storage.paging import PageRow, Scan, ScanStep, scan_page
+from ringward.storage.paging import PageRow, Scan, ScanStep, SortedRows, scan_page
 from ringward.storage.postgres.reading import SnapshotReads
 from ringward.storage.postgres.snapshot_query import NO_ROWS, is_searchable
 from ringward.storage.postgres.snapshots import visible
@@ -35,12 +35,16 @@ _MAX_STEP = 8000  # by id; a step of an index has a quarter, so it returns at mo
 
 @dataclass(frozen=True, slots=True)
 class PostgresSelection:
-    """Selects the rows of one tenant that are visible at a snapshot and match a restriction."""
+    """Selects the rows of one tenant that are visible at a snapshot and match a restriction.
+
+    sorted_rows: is tried if an index finds too many rows, before any scan.
+    """
 
     table: Table
     tenant: str
     snapshot: Snapshot
     restriction: Restriction
+    sorted_rows: SortedRows | None = None
 
 
 async def read_page(
@@ -104,6 +108,8 @@ class _PostgresPager:
             found = await self._sorted(index, first=first, limit=limit)
             if found is not None:
                 return found
+        if self._selection.sorted_rows and (few := await self._selection.sorted_rows()) is not None:
+            return [row for row in few if row[0] >= first][:limit]
         table, max_step = self._selection.table, _MAX_STEP if self._restriction else _MOST_ROWS
         return await scan_page(
             self._step, table=table, restriction=self._restriction, first=first, limit=limit, max_step=max_step

@@ -27,7 +27,7 @@ from ringward.storage.base import (
 )
 from ringward.storage.encoding import attribute_of
 from ringward.storage.erasure import SubjectEraser
-from ringward.storage.key_scans import KeyScanner
+from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.postgres import pages
 from ringward.storage.postgres.catalog import PostgresBundles, PostgresSchemas, PostgresTenants
 from ringward.storage.postgres.collection import Collector
@@ -143,7 +143,9 @@ class PostgresStorage:
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
     ) -> Page[RelationTuple]:
         """See SnapshotReader."""
-        selection = pages.PostgresSelection(TUPLES, tenant, snapshot, restriction_of(where))
+        restriction = restriction_of(where)
+        few = partial(few_rows, self.keys, tenant, snapshot, KeyFilter(TUPLES, restriction))
+        selection = pages.PostgresSelection(TUPLES, tenant, snapshot, restriction, few)
         return await pages.read_page(self._reads, selection=selection, page=page, make=RelationTuple._make)
 
     async def read_attributes(

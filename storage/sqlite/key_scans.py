@@ -45,7 +45,7 @@ class SqliteKeyScanner:
         if step.prefix:
             conditions["+entity_id >= ? AND +entity_id < ?"] = (step.prefix, prefix_end(step.prefix))
         rest = {f"+{column}": allowed for column, allowed in step.rest.items()}
-        wanted = "count(*)" if step.only_counts else ", ".join(step.table.columns)
+        wanted = "count(*)" if step.only_counts else ", ".join((*step.table.columns, "id"))
         statement = f"SELECT {wanted} {entries} AND {' AND '.join(conditions)}{condition_of(rest)}"
         rows = self._reader.rows(statement, (*values, *chain(*conditions.values()), *parameters_of(rest)))
 

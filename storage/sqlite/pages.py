@@ -15,7 +15,7 @@ from operator import itemgetter
 from typing import TypeVar
 
 from ringward.model.turns import give_way
-from ringward.storage.paging import ScanStep, scan_page
+from ringward.storage.paging import ScanStep, SortedRows, scan_page
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.layout import ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
@@ -32,12 +32,16 @@ _ROWS_PER_TURN = 200
 
 @dataclass(frozen=True, slots=True)
 class SqliteSelection:
-    """Selects the rows of one tenant that are visible at a commit and match a restriction."""
+    """Selects the rows of one tenant that are visible at a commit and match a restriction.
+
+    sorted_rows: is tried if an index finds too many rows, before any scan.
+    """
 
     table: Table
     tenant: str
     number: int
     restriction: Restriction
+    sorted_rows: SortedRows | None = None
 
 
 async def read_page(
@@ -90,6 +94,8 @@ class _SqlitePager:
             found = await self._sorted(index, first=first, limit=limit)
             if found is not None:
                 return found
+        if self._selection.sorted_rows and (few := await self._selection.sorted_rows()) is not None:
+            return [row for row in few if row[0] >= first][:limit]
         max_step = max([_MAX_STEP, *map(len, restriction.values())])  # each step parses the lists again
         return await scan_page(
             self._step, table=table, restriction=restriction, first=first, limit=limit, max_step=max_step

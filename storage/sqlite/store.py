@@ -28,7 +28,7 @@ from ringward.storage.base import (
 )
 from ringward.storage.encoding import attribute_of
 from ringward.storage.erasure import SubjectEraser
-from ringward.storage.key_scans import KeyScanner
+from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
 from ringward.storage.reads import AttributeFilter, EntityRead, Facts, IdRange, Listing, Page, PageRequest, TupleFilter
 from ringward.storage.sqlite import changes, pages
 from ringward.storage.sqlite.catalog import SqliteBundles, SqliteSchemas, SqliteTenants
@@ -154,7 +154,9 @@ class SqliteStorage:
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
     ) -> Page[RelationTuple]:
         """See SnapshotReader."""
-        selection = pages.SqliteSelection(TUPLES, tenant, self._commit_range.number_of(snapshot), restriction_of(where))
+        restriction = restriction_of(where)
+        few = partial(few_rows, self.keys, tenant, snapshot, KeyFilter(TUPLES, restriction))
+        selection = pages.SqliteSelection(TUPLES, tenant, self._commit_range.number_of(snapshot), restriction, few)
         found = await pages.read_page(
             self._reader, self._commit_range, selection=selection, page=page, make=RelationTuple._make
         )

@@ -100,6 +100,18 @@ async def test_a_scan_skips_what_lies_between_its_matches(store, where, prefix, 
     assert scanner.steps <= 8
 
 
+async def test_few_rows_of_a_subject_with_many_are_found_without_a_scan(store, monkeypatch):
+    viewed = [RelationTuple("doc", str(each), "viewer", "user", "ann") for each in range(5100)]
+    owned = [RelationTuple("doc", each, "owner", "user", "ann") for each in "cab"]
+    snapshot = await write_to(store, "t1", [Changeset([*viewed, *owned])])
+    for module in ("postgres", "sqlite"):
+        monkeypatch.delattr(f"ringward.storage.{module}.pages.scan_page")
+    where = TupleFilter("doc", relation="owner", subject_type="user", subject_ids=["ann"])
+    first = await store.read_tuples("t1", snapshot, where, PageRequest(2))
+    last = await store.read_tuples("t1", snapshot, where, PageRequest(2, first.next_token))
+    assert ([*first.items, *last.items], last.next_token) == (owned, "")
+
+
 async def test_each_page_continues_where_the_last_one_ended(store):
     rows = [RelationTuple("team", "big", "member", "user", str(each)) for each in range(2000)]
     snapshot, scanner = await write_to(store, "t1", [Changeset(rows)]), Metered(store)
