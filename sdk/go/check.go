@@ -100,7 +100,9 @@ func (c *Client) CheckMany(ctx context.Context, questions []Question, options ..
 		if hasDecide {
 			var response *wire.DecideResponse
 			response, err = ask[wire.DecideResponse](ctx, c, q, "/ringward.v1.Checks/Decide", request)
-			results, hasDecide = response.Results, failureIn(err).Code != codes.Unimplemented
+			failure := failureIn(err)
+			isBlocked := failure.Code == codes.PermissionDenied && failure.Reason == "" // by a gateway's routes
+			results, hasDecide = response.Results, failure.Code != codes.Unimplemented && !isBlocked
 		}
 		if !hasDecide {
 			results, err = c.bulkCheck(ctx, q, request)

@@ -89,7 +89,8 @@ def check_many(
         try:
             results = yield from results_of(scope, call)
         except CallFailed as error:
-            if error.code is not grpc.StatusCode.UNIMPLEMENTED or results_of is _bulk_checked:
+            is_blocked = error.code is grpc.StatusCode.PERMISSION_DENIED and not error.reason  # by a gateway's routes
+            if not (is_blocked or error.code is grpc.StatusCode.UNIMPLEMENTED) or results_of is _bulk_checked:
                 raise
             results = yield from (results_of := _bulk_checked)(scope, call)
         ensure_complete(scope, len(results) == len(items), "a result for each check")

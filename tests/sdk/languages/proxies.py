@@ -7,6 +7,7 @@ lose-reply    the node gets the call, and the client no reply
 hang          nothing happens
 empty         the reply is a message without fields
 cut           a stream breaks after its first message, not counting one that only announces its start
+forbidden     the proxy does not admit the method
 no-method     the node is of 0.4.0, and lacks the method
 old           the node is of 0.4.0, and ignores the later fields of a read or a watch
 """
@@ -98,6 +99,8 @@ class _GrpcHandler(grpc.GenericRpcHandler):
                 yield b""
             case "no-method":
                 context.abort(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
+            case "forbidden":
+                context.abort(grpc.StatusCode.PERMISSION_DENIED, "access denied")
             case "old":
                 message = _EXTENDED[details.method].FromString(request)
                 for name in (each for each in _LATER_FIELDS if each in message.DESCRIPTOR.fields_by_name):
@@ -138,6 +141,8 @@ class _RestHandler(BaseHTTPRequestHandler):
                     self.rfile.read()
                 case "empty":
                     self._begin(200, b"{}")
+                case "forbidden":
+                    self._begin(403, b"access denied", "text/plain")
                 case "no-method":
                     self._begin(404, json.dumps(_NO_ROUTE).encode())
                 case "old":

@@ -104,8 +104,9 @@ scenarios:
       calls: 20
     - check_many: {checks: [["user:bob", owner, "document:plan"], ["user:ann", veiw, "document:plan"]]}
       fails: {code: NOT_FOUND, outside_schema: true}
-    - filter: {<<: *owned, entities: ["document:00007", "document:00008"]}
-      faults: [no-method]  # then BulkCheck, and Check for its doubtful denial
+    - each: [no-method, forbidden]
+      filter: {<<: *owned, entities: ["document:00007", "document:00008"]}
+      faults: [$each]  # then BulkCheck, and Check for its doubtful denial
       gives: ["document:00007"]
       calls: 3
     - {check_many: {checks: [["user:ann", veiw, "document:plan"]]}, faults: [no-method], fails: {code: NOT_FOUND}}
