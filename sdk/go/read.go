@@ -55,11 +55,12 @@ func (c *Client) RelationshipsWith(ctx context.Context, match Match, options ...
 			Filter: filter, EntityIdPrefix: r.idPrefix, Relations: r.relations,
 		}
 		page, err := ask[wire.ReadRelationshipsResponse](ctx, c, r.query, "/ringward.v1.Relationships/Read", request)
+		isIgnored := (err == nil && !page.IsNarrowed) || failureIn(err).Reason == "ERROR_CODE_INVALID_CONTINUOUS_TOKEN"
+		if (r.idPrefix != "" || r.relations != nil) && isIgnored {
+			return nil, "", c.tooOld("read by an id prefix or several relations")
+		}
 		if err != nil {
 			return nil, "", err
-		}
-		if (r.idPrefix != "" || r.relations != nil) && !page.IsNarrowed {
-			return nil, "", c.tooOld("read by an id prefix or several relations")
 		}
 		items, err := decodeAll(page.Relationships, decodeRelationship)
 		return items, page.ContinuousToken, err

@@ -92,7 +92,7 @@ def test_a_pk_may_name_a_parent_although_a_hidden_row_has_that_id(app, cases, as
         return cases.titles(view.get_queryset().filter(**{key: pk}))
 
     app.Folder.objects.filter(pk="1").update(owner=1)
-    row = cases.DOCUMENTS.create(title="shared", folder_id="1" if key == "folder" else None)
+    row = cases.DOCUMENTS.create(pk=7, title="shared", folder_id="1" if key == "folder" else None)
     if key == "teams":
         row.teams.add(app.Team.objects.create(pk=1))
     cases.DOCUMENTS.filter(pk=row.pk).update(**{"owner": {"owner": 1}, "folder__owner": {"folder": "top"}}.get(key, {}))

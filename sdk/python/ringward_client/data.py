@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import nullcontext
 from datetime import datetime, timedelta
 from typing import Any, TypedDict, Unpack
 
 from . import encoding
 from .contract import message
 from .encoding import Fields
-from .errors import InvalidReference, too_old
+from .errors import InvalidReference, narrowed_read, too_old
 from .listeners import listeners
 from .operations import Scope, ensure_complete, new_call, paged, read_policy, with_staleness, write_policy
 from .steps import Call, Items, Steps, retried
@@ -47,7 +48,8 @@ def relationships(
             raise too_old(scope.address, "read by a prefix or by several relations")
         return map(encoding.changed_fact_of, page.relationships)
 
-    yield from paged(scope, new_call(scope, *_READ, tenant_id=scope.tenant, **state, **fields), items_of)
+    with narrowed_read(scope.address) if is_narrowed else nullcontext():
+        yield from paged(scope, new_call(scope, *_READ, tenant_id=scope.tenant, **state, **fields), items_of)
 
 
 def count(

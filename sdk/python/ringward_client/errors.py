@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 import re
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import grpc
@@ -110,6 +111,17 @@ def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallF
 def too_old(address: str, feature: str) -> CallFailed:
     """Return the error for a node that has ignored a part of the request."""
     return CallFailed(f"{address} cannot {feature}; upgrade it from 0.4.0", grpc.StatusCode.UNIMPLEMENTED)
+
+
+@contextmanager
+def narrowed_read(address: str) -> Iterator[None]:
+    """Name the cause if an older node refuses the token of a read by a prefix or by several relations."""
+    try:
+        yield
+    except CallFailed as error:
+        if error.reason != "ERROR_CODE_INVALID_CONTINUOUS_TOKEN":
+            raise
+        raise too_old(address, "read by a prefix or by several relations") from error
 
 
 def is_outside_schema(error: CallFailed) -> bool:

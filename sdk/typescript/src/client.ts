@@ -177,7 +177,7 @@ export class Client<S extends Schema = Schema> {
     subject: Subject<S>,
     permission: Permission<S, T>,
     type: T,
-    options: PageOptions<S>,
+    options: PageOptions<S> = {},
   ): Promise<Page> {
     const call = this.#questions(options, "size", "cursor");
     const body = { subject: encode.subject(subject), permission, entity_type: type, ...encode.page(options) };
@@ -231,7 +231,7 @@ export class Client<S extends Schema = Schema> {
     type: T,
     permission: Permission<S, TypeOf<S, E>>,
     entity: E,
-    options: PageOptions<S> & { relation?: Permission<S, T> },
+    options: PageOptions<S> & { relation?: Permission<S, T> } = {},
   ): Promise<SubjectsPage> {
     const call = this.#questions(options, "relation", "size", "cursor");
     const reference = { type, relation: options.relation };
@@ -283,11 +283,16 @@ export class Client<S extends Schema = Schema> {
   async *relationships(filter: ReadFilter<S> = {}, options: ReadOptions = {}): AsyncGenerator<Relationship<S>, void> {
     const call = this.#reads(options);
     const body = { ...encode.readFilter(filter), snap_token: options.snapToken };
-    for await (const page of this.#connection.pages(call("relationships/list", body))) {
-      if ((body.entity_id_prefix || body.relations) && !page.optional("is_narrowed")?.boolean()) {
-        throw nodeTooOld("read by a prefix or by several relations");
+    const isNarrowed = Boolean(body.entity_id_prefix || body.relations);
+    const feature = "read by a prefix or by several relations";
+    try {
+      for await (const page of this.#connection.pages(call("relationships/list", body))) {
+        if (isNarrowed && !page.optional("is_narrowed")?.boolean()) throw nodeTooOld(feature);
+        yield* page.get("relationships").list().map(decode.relationship) as Relationship<S>[];
       }
-      yield* page.get("relationships").list().map(decode.relationship) as Relationship<S>[];
+    } catch (error) {
+      const refusesToken = error instanceof CallFailed && error.reason === "ERROR_CODE_INVALID_CONTINUOUS_TOKEN";
+      throw isNarrowed && refusesToken ? nodeTooOld(feature, error) : error;
     }
   }
 

@@ -100,7 +100,7 @@ export function readFilter(filter: unknown) {
   };
 }
 
-export function page({ size, cursor }: { size?: unknown; cursor?: unknown }) {
+export function page({ size = 100, cursor }: { size?: unknown; cursor?: unknown }) {
   if (typeof size !== "number" || size < 1 || size !== size >>> 0) {
     throw new RangeError(`size must be a positive 32-bit integer, got ${show(size)}`);
   }

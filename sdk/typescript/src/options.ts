@@ -78,8 +78,8 @@ export interface LookupOptions<S extends Schema = Schema> extends CheckOptions<S
 }
 
 export interface PageOptions<S extends Schema = Schema> extends CheckOptions<S> {
-  /** The most ids that the page may have. */
-  size: number;
+  /** The most ids that the page may have; 100 by default. */
+  size?: number | undefined;
   /** From the previous page of the same question; empty for the first. */
   cursor?: string | undefined;
 }

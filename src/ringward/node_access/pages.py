@@ -18,7 +18,7 @@ from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
-from ringward.sdk.errors import too_old
+from ringward.sdk.errors import narrowed_read, too_old
 from ringward.sdk.steps import Call, turn_page
 
 PAGE_SIZE = 1000
@@ -99,10 +99,11 @@ def read_items(
 
 def read_narrowed(node: NodeClient, request: ReadRelationshipsRequest) -> Iterator[Relationship]:
     """The relationships of a request with a prefix or several relations. Raises CallFailed, also on an old node."""
-    for page in pages(node, "/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse):
-        if not page.is_narrowed:
-            raise too_old(node.address, "read by a prefix or by several relations")
-        yield from map(relationship_from_proto, page.relationships)
+    with narrowed_read(node.address):
+        for page in pages(node, "/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse):
+            if not page.is_narrowed:
+                raise too_old(node.address, "read by a prefix or by several relations")
+            yield from map(relationship_from_proto, page.relationships)
 
 
 def readable_snap_token(node: NodeClient) -> str:

@@ -65,6 +65,17 @@ def test_a_watch_is_filtered_and_reports_schemas(run: Run, address: str, tmp_pat
         assert read_until(process, "team:a") == "+ team:a#member@user:bob\n"
 
 
+def test_a_watch_that_resumes_within_a_transaction_gets_all_of_it(run: Run, address: str, tmp_path: Path) -> None:
+    at = ("--address", address, "--tenant", "resumed")
+    run("schema", "write", "-", *at, stdin="entity user {}\nentity team { relation member @user }")
+    before = run("data", "token", *at).output.strip()
+    run("data", "write", "team:a#member@user:ann", "team:a#member@user:bob", *at)
+    with started("data", "watch", "--since", before, "--output", "jsonl", *at, home=tmp_path) as process:
+        first, last = (json.loads(read_until(process, each)) for each in ("ann", "bob"))
+    assert (first["resume_token"], last["resume_token"]) == (before, first["snap_token"])
+    assert "--at is empty" in run("data", "read", "--at", "", *at).stderr
+
+
 def test_json_has_the_form_of_the_contract(ringward: Run) -> None:
     ringward("data", "write", PLAN[0])
     expected = {

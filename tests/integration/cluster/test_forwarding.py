@@ -42,6 +42,8 @@ async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
             "Lookup.Filter": FilterRequest(**common, **ann, **deep, entity_type="doc", columns=["viewer@user"]),
             "Permission.SubjectPermission": pb.PermissionSubjectPermissionRequest(tenant_id="t1", **doc, **ann, **deep),
         }
+        items = [{**doc, **ann, "permission": each} for each in ("view", "viewer")]
+        reads["Checks.Decide"] = pb.PermissionBulkCheckRequest(tenant_id="t1", **deep, items=items)
         async with client_of(outsider.client_address) as client, client_of(holder.client_address) as direct:
             await client.write_schema(SCHEMA)
             await client.write("doc:1#viewer@user:ann", "doc:2#viewer@user:ann")
@@ -52,6 +54,8 @@ async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
         assert sum(peer.asked for peer in (await outsider.report()).peers) == len(reads)
         assert not (await holder.report()).peers
         del reads["Permission.SubjectPermission"]
+        bulk = reads.pop("Checks.Decide")
+        bulk.items[0].permission = "fly"
         reads["Permission.Check"] = pb.PermissionCheckRequest(**common, **doc, **ann, **deep)
         async with client_of(outsider.client_address) as client:
             for method, request in reads.items():
@@ -59,6 +63,11 @@ async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
                 with pytest.raises(grpc.RpcError) as raised:
                     await client.call(method, request)
                 assert failure_of(raised.value, address="", timeout_s=1).detail_code == "OUTSIDE_SCHEMA"
+            results = (await client.call("Checks.Decide", bulk)).results
+            assert [(bool(each.can), "fly" in each.error.explanation) for each in results] == [
+                (False, True),
+                (True, False),
+            ]
 
 
 @pytest.mark.slow

@@ -179,7 +179,7 @@ scenarios:
     - write: {facts: [*ann_owns]}
     - {relationships: {entity: document, id_prefix: pl}, faults: [old], fails: &too_old {code: UNIMPLEMENTED}}
     - {relationships: {entity: document, relations: [viewer, blocked]}, faults: [old], fails: *too_old}
-    - {relationships: {entity: document, relations: [owner, viewer]}, faults: [pass, old], fails: {code: $any}}
+    - {relationships: {entity: document, relations: [owner, viewer]}, faults: [pass, old], fails: *too_old}
     - {relationships: {entity: document, relations: [owner, viewer]}, gives: {repeat: 1201, of: $any}, calls: 2}
     - {relationships: *plan, faults: [old], gives: [*ann_owns]}
     - {count: *plan, faults: [no-method], fails: *too_old}

@@ -65,7 +65,17 @@ def data() -> None:
 
 data.add_command(apply)
 
-_at_option = click.option("--at", "snap_token", default="", metavar="TOKEN", help="Read the state of this snap token.")
+
+def _given_token(_context: click.Context, option: click.Parameter, token: str | None) -> str:
+    """An empty token is accepted, since a script may have none saved yet. But it may be the result of a failure."""
+    if token == "":
+        warn(f"{option.opts[0]} is empty, so the present state is used")
+    return token or ""
+
+
+_at_option = click.option(
+    "--at", "snap_token", callback=_given_token, metavar="TOKEN", help="Read the state of this snap token."
+)
 _prefix_option = click.option("--id-prefix", metavar="TEXT", help="Only entities whose id begins with this text.")
 _relations_option = click.option(
     "--relation", "relations", multiple=True, metavar="NAME", help="Only this relation; may be repeated."
@@ -216,7 +226,9 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
 
 
 @data.command(cls=ClientCommand, writes=True, short_help="Print changes as they are committed.")
-@click.option("--since", "snap_token", default="", metavar="TOKEN", help="Begin behind this state; else now.")
+@click.option(
+    "--since", "snap_token", callback=_given_token, metavar="TOKEN", help="Begin behind this state; else now."
+)
 @click.option("--to", "other", metavar="NODE", help="HOST:PORT or saved connection that gets the same changes.")
 @click.option("--type", "types", multiple=True, metavar="NAME", help="Only entities of this type; may be repeated.")
 @_relations_option
@@ -238,21 +250,27 @@ def watch(
     With --relation, attributes are left out.
 
     If the connection breaks, it is made again, and no change is missed. The node needs `service.watch.enabled`. JSON is
-    always one value on each line.
+    always one value on each line. To go on after a line, pass its `resume_token` to --since: its `snap_token` would
+    skip the rest of its transaction.
 
     Exit code: 130 after Ctrl-C, or 1 if the copy of --to then differs; 2 on error.
     """
+    shown = snap_token
 
     def show(transaction: FeedCommit) -> None:
+        nonlocal shown
+        changes = transaction.data_changes
         print_each(
-            transaction.data_changes,
-            text=lambda change: f"{_SIGNS.get(change.operation, '?')} {item_of(change)}",
-            value=lambda change: {
-                **{name: value for name, value in to_object(change).items() if value is not None},
+            enumerate(changes, 1),
+            text=lambda each: f"{_SIGNS.get(each[1].operation, '?')} {item_of(each[1])}",
+            value=lambda each: {
+                **{name: value for name, value in to_object(each[1]).items() if value is not None},
                 "snap_token": transaction.snap_token,
+                "resume_token": transaction.snap_token if each[0] == len(changes) else shown,
             },
             output="text" if output == "text" else "jsonl",
         )
+        shown = transaction.snap_token
 
     if node.access.reason and not other:
         raise click.UsageError("--reason is for the changes that --to makes")
