@@ -118,7 +118,7 @@ test("a bound, a size or a time that cannot be sent", async () => {
   for (const maxStalenessMs of [-1, NaN, Infinity, "5", null] as number[]) {
     await assert.rejects(client.check("user:a", "view", "doc:1", { maxStalenessMs }), /maxStalenessMs/);
   }
-  for (const size of [0, 1.5, 2 ** 32, undefined] as number[]) {
+  for (const size of [0, 1.5, 2 ** 32, null] as number[]) {
     await assert.rejects(client.entitiesPage("user:a", "view", "doc", { size }), /size/);
   }
   await assert.rejects(client.write(GRANT, { notAfter: new Date(NaN) }), /notAfter/);
