@@ -110,10 +110,12 @@ async def few_rows(
 ) -> Sequence[tuple[Any, ...]] | None:
     """Return all rows in order of id, each with its id first; None if there are too many to sort.
 
-    For an entity or subject that has many rows, of which the rest of the filter may leave few.
+    For an entity or subject that has many rows, of which the rest of the filter may leave few. Nothing is read if the
+    filter is only the leading columns of the index: the caller has searched by those, and found too many.
     """
-    kind, name, *_ = _index_for(where).columns
-    if not where.restriction.keys() > {kind, name} or len(where.restriction[name]) > 1:
+    columns = _index_for(where).columns
+    leading = {*takewhile(where.restriction.__contains__, columns[:-1])}
+    if columns[1] not in leading or len(where.restriction[columns[1]]) > 1 or where.restriction.keys() == leading:
         return None
     rows: list[tuple[Any, ...]] = []
     async with aclosing(_SkipScan(where).run(scanner, tenant, snapshot, only_counts=False)) as results:

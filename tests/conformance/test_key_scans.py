@@ -10,7 +10,7 @@ import pytest
 from ringward.model.errors import InvalidRequest, SnapshotExpired
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
-from ringward.storage.key_scans import KeyFilter, count_rows, read_rows_by_key
+from ringward.storage.key_scans import KeyFilter, count_rows, few_rows, read_rows_by_key
 from ringward.storage.reads import PageRequest, TupleFilter
 from ringward.storage.tables import TUPLES
 from ringward.storage.tokens import token_of
@@ -110,6 +110,14 @@ async def test_few_rows_of_a_subject_with_many_are_found_without_a_scan(store, m
     first = await store.read_tuples("t1", snapshot, where, PageRequest(2))
     last = await store.read_tuples("t1", snapshot, where, PageRequest(2, first.next_token))
     assert ([*first.items, *last.items], last.next_token) == (owned, "")
+
+
+async def test_a_filter_by_the_leading_columns_of_an_index_is_not_searched_again(store):
+    snapshot, scanner = await write_to(store, "t1", [Changeset(ROWS)]), Metered(store)
+    leading = {"entity_type": ["doc"], "entity_id": ["a"], "relation": ["o"]}
+    assert await few_rows(scanner, "t1", snapshot, KeyFilter(TUPLES, leading)) is None
+    assert scanner.steps == 0
+    assert len(await few_rows(scanner, "t1", snapshot, KeyFilter(TUPLES, leading | {"subject_type": ["user"]}))) == 4
 
 
 async def test_each_page_continues_where_the_last_one_ended(store):
