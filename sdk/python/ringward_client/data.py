@@ -10,7 +10,7 @@ from typing import Any, TypedDict, Unpack
 from . import encoding
 from .contract import message
 from .encoding import Fields
-from .errors import InvalidReference, narrowed_read, too_old
+from .errors import InvalidReference, ensure_narrowed, narrowed_read, too_old
 from .listeners import listeners
 from .operations import Scope, ensure_complete, new_call, paged, read_policy, with_staleness, write_policy
 from .steps import Call, Items, Steps, retried
@@ -44,8 +44,8 @@ def relationships(
     is_narrowed = fields.keys() != {"filter"}
 
     def items_of(page: Any) -> Iterable[Relationship]:
-        if is_narrowed and not page.is_narrowed:
-            raise too_old(scope.address, "read by a prefix or by several relations")
+        if is_narrowed:
+            ensure_narrowed(page, scope.address)
         return map(encoding.changed_fact_of, page.relationships)
 
     with narrowed_read(scope.address) if is_narrowed else nullcontext():

@@ -30,6 +30,7 @@ _is_malformed_reference = re.compile(
     r"(invalid \S+: embedded message failed validation \| caused by: )*"
     r"invalid ((Entity|Subject|Tuple|RelationReference)(Filter)?\.(Id|Type|Relation)|\w+\.EntityType): "
 ).match
+_NARROWED_READ = "read by a prefix or by several relations"
 _resume_point = re.compile(r"; go on from the snap token (\S+)$").search
 # Nodes up to 0.3.0 send no detail code.
 _says_outside_schema = re.compile(
@@ -121,7 +122,13 @@ def narrowed_read(address: str) -> Iterator[None]:
     except CallFailed as error:
         if error.reason != "ERROR_CODE_INVALID_CONTINUOUS_TOKEN":
             raise
-        raise too_old(address, "read by a prefix or by several relations") from error
+        raise too_old(address, _NARROWED_READ) from error
+
+
+def ensure_narrowed(page: Any, address: str) -> None:
+    """Raise if the page is from an older node, which ignores the prefix and the relations of a read."""
+    if not page.is_narrowed:
+        raise too_old(address, _NARROWED_READ)
 
 
 def is_outside_schema(error: CallFailed) -> bool:

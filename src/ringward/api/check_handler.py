@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 
 from ringward.api.batches import CheckBatches
 from ringward.api.convert import RESULTS
-from ringward.api.errors import explanation_of, shorten, status_of
+from ringward.api.errors import explanation_of, reason_of, shorten, status_of
 from ringward.api.headers import note_reason, note_state, staleness_bound
 from ringward.api.observation import CallHead
 from ringward.cluster.invoker.results import Checked, CheckResults, Pending, completed
@@ -183,8 +183,8 @@ class DecideHandler(BulkCheckHandler):
 
 
 def _encoded_error(error: AuthzError) -> bytes:
-    reason = error.code.wire_name if error.code is not None else type(error).__name__
-    item = ItemError(code=status_of(error).grpc.value[0], reason=reason, explanation=shorten(explanation_of(error)))
+    code = status_of(error).grpc.value[0]
+    item = ItemError(code=code, reason=reason_of(error), explanation=shorten(explanation_of(error)))
     return DecideResponse(results=[ItemResult(error=item)]).SerializeToString()
 
 

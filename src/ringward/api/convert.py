@@ -5,7 +5,7 @@ Messages must have passed ``api.validation``. What that does not cover, the Any 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import UTC, datetime
 from typing import Any, Protocol
 
@@ -24,6 +24,8 @@ from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.storage.base import Bundle, BundleOperation
 from ringward.storage.reads import AttributeFilter, TupleFilter
+
+_MAX_NAMES = 1000
 
 MOST_CONTEXTUAL = 20_000
 """How many contextual tuples and attributes a request may bring: the engine needs a tenth of a second for them."""
@@ -220,6 +222,12 @@ def period_to_proto(period: Period) -> tuple[Timestamp | None, Timestamp | None]
     """The fields ``starts_at`` and ``ends_at``."""
     start, end = (None if bound is None else Timestamp(seconds=bound) for bound in period)
     return start, end
+
+
+def ensure_names(field: str, names: Collection[str]) -> None:
+    """Raise InvalidRequest if a filter lists an empty name, or too many."""
+    if "" in names or len(names) > _MAX_NAMES:
+        raise InvalidRequest(f"{field} must be up to {_MAX_NAMES} names, none of them empty", ErrorCode.VALIDATION)
 
 
 def tuple_filter_from_proto(where: pb.TupleFilter) -> TupleFilter:

@@ -111,6 +111,11 @@ def explanation_of(error: AuthzError) -> str:
     return error.explain() if isinstance(error, InvalidSchema) else str(error)
 
 
+def reason_of(error: AuthzError) -> str:
+    """The name by which a program tells errors apart: the code, or else the class."""
+    return error.code.wire_name if error.code is not None else type(error).__name__
+
+
 def shorten(text: str) -> str:
     """The text, its middle left out if it is longer than a client takes in trailing metadata (8 KiB in all)."""
     if len(text) <= _MOST_EXPLAINED:
@@ -121,7 +126,7 @@ def shorten(text: str) -> str:
 def rich_status(error: AuthzError) -> Status:
     """The google.rpc.Status of an error: its explanation as an ErrorInfo and, where waiting helps, a RetryInfo."""
     info = ErrorInfo(
-        reason=error.code.wire_name if error.code is not None else type(error).__name__,
+        reason=reason_of(error),
         domain=ERROR_DOMAIN,
         metadata={"explanation": shorten(explanation_of(error))},
     )

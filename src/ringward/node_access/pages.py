@@ -18,7 +18,7 @@ from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
-from ringward.sdk.errors import narrowed_read, too_old
+from ringward.sdk.errors import ensure_narrowed, narrowed_read, too_old
 from ringward.sdk.steps import Call, turn_page
 
 PAGE_SIZE = 1000
@@ -101,8 +101,7 @@ def read_narrowed(node: NodeClient, request: ReadRelationshipsRequest) -> Iterat
     """The relationships of a request with a prefix or several relations. Raises CallFailed, also on an old node."""
     with narrowed_read(node.address):
         for page in pages(node, "/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse):
-            if not page.is_narrowed:
-                raise too_old(node.address, "read by a prefix or by several relations")
+            ensure_narrowed(page, node.address)
             yield from map(relationship_from_proto, page.relationships)
 
 

@@ -95,10 +95,14 @@ class GuardedView:
         pin_key(row)
         if self._parent and isinstance(row, self._parent.key.model):
             model, key = self._parent.key.related_model, getattr(row, self._parent.key.attname)
-        if endpoint.mark == "public" or self._allows(endpoint.permission, model, key):
+        return endpoint.mark == "public" or self._allows_or_hides(endpoint, model, key, hidden=row.__class__)
+
+    def _allows_or_hides(self, endpoint: Endpoint, model: Any, key: Any, *, hidden: Any) -> bool:
+        """Return whether the user has the endpoint's permission. hidden: the model that a 404 names."""
+        if self._allows(endpoint.permission, model, key):
             return True
         if endpoint.permission == endpoint.named("view") or not self._allows(endpoint.named("view"), model, key):
-            raise HiddenRow(row.__class__)
+            raise HiddenRow(hidden)
         return False
 
     def _handle(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
@@ -140,10 +144,8 @@ class GuardedView:
         self._rules.url_id = parent.id_in_url(self._view)
         if self._rules.url_id is None:
             raise HiddenRow(model)
-        if own.mark or self._allows(own.permission, model, self._rules.url_id):
+        if own.mark or self._allows_or_hides(own, model, self._rules.url_id, hidden=model):
             return
-        if not self._allows(own.named("view"), model, self._rules.url_id):
-            raise HiddenRow(model)
         if own.target is not Target.ROW:  # on a row, another permission class may still allow
             raise PermissionDenied
 

@@ -6,15 +6,14 @@ from collections.abc import Iterator
 from math import inf
 from typing import Any
 
+from ringward.api.convert import ensure_names
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.snapshot import Snapshot
 from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
 from ringward.schema.compiled import CompiledSchema
 from ringward.storage.base import Head, Storage
 
 _SCHEMA_POLL_S = 1.0  # a schema is stored outside the change feed, so nothing announces it
-_MAX_NAMES = 1000
 
 
 class FeedOptions:
@@ -24,11 +23,8 @@ class FeedOptions:
         """Raises InvalidRequest for an empty name."""
         self._storage, self._invoker, self._request = storage, invoker, request
         self._types, self._relations = frozenset(request.entity_types), frozenset(request.relations)
-        for field, names in (("entity_types", self._types), ("relations", self._relations)):
-            if "" in names or len(names) > _MAX_NAMES:
-                raise InvalidRequest(
-                    f"{field} must be up to {_MAX_NAMES} names, none of them empty", ErrorCode.VALIDATION
-                )
+        ensure_names("entity_types", self._types)
+        ensure_names("relations", self._relations)
         self._head: Head | None = None
         self.has_filter = bool(self._types or self._relations)
         self.poll_s = _SCHEMA_POLL_S if request.with_schemas else inf

@@ -7,7 +7,7 @@ from functools import partial
 from typing import NamedTuple
 
 from ringward.api.atomic_change import ensure_can_match
-from ringward.api.convert import period_to_proto, tuple_filter_from_proto, tuple_to_proto
+from ringward.api.convert import ensure_names, period_to_proto, tuple_filter_from_proto, tuple_to_proto
 from ringward.api.rpc.pages import count_fitting, messages_of, page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
@@ -22,8 +22,6 @@ from ringward.storage.reads import Page, PageRequest, TupleFilter
 from ringward.storage.schedule import ACTIVE, PENDING, SCHEDULE, relationship_of
 from ringward.storage.tables import TUPLES, Table
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
-
-_MAX_RELATIONS = 1000
 
 
 class _Selection(NamedTuple):
@@ -131,10 +129,9 @@ def _selection_of(request: pb.ReadRelationshipsRequest | pb.CountRelationshipsRe
         problem = f"entity_id_prefix {prefix[:200]!r} contains a NUL character"
     elif request.relations and where.relation:
         problem = f"the filter has the relation {where.relation!r}; add that to relations instead"
-    elif "" in request.relations or len(request.relations) > _MAX_RELATIONS:
-        problem = f"relations must be up to {_MAX_RELATIONS} names, none of them empty"
     if problem:
         raise InvalidRequest(problem, ErrorCode.VALIDATION)
+    ensure_names("relations", request.relations)
     return _Selection(request.tenant_id, where, prefix, tuple(dict.fromkeys(request.relations)))
 
 

@@ -51,18 +51,18 @@ class CommitMessages(NamedTuple):
 
     async def filtered(self, admits: Callable[[Any], bool]) -> CommitMessages | None:
         """The commit with only some of its changes, for the Feed service; None if none is left."""
-        kept: list[FeedResponse] = []
-        for message in self.feed or self.watch:
+        messages, kept = self.feed or self.watch, list[Any]()
+        for message in messages:
             changes: Any = message.changes.data_changes
-            part = FeedResponse() if self.feed else WatchResponse()
+            part = type(message)()
             for start in range(0, max(len(changes), 1), _FILTERED_PER_TURN):
                 part.changes.data_changes.extend(filter(admits, changes[start : start + _FILTERED_PER_TURN]))
                 await give_way()
-            kept += [FeedResponse.FromString(part.SerializeToString())] if part.changes.data_changes else []
+            kept += [part] if part.changes.data_changes else []
         if not kept:
             return None
-        kept[-1].changes.snap_token = token = self.watch[-1].changes.snap_token
-        return CommitMessages([WatchResponse(changes={"snap_token": token})], kept)
+        kept[-1].changes.snap_token = messages[-1].changes.snap_token
+        return CommitMessages((), kept) if self.feed else CommitMessages(kept)
 
     def responses(self, token_before: str, *, is_feed: bool) -> Iterator[WatchResponse | FeedResponse]:
         """The messages for one stream. token_before: that of its previous message."""
@@ -142,7 +142,7 @@ class WatchService:
                 commit = commit or await messages_of(Commit(cursor.at, ()), mark=self._mark)
                 for response in commit.responses(token, is_feed=feed is not None):
                     yield response
-                token, due_at_s = commit.watch[-1].changes.snap_token, min(now_s() + interval_s, ends_at_s)
+                token, due_at_s = response.changes.snap_token, min(now_s() + interval_s, ends_at_s)
 
     def _start_of(self, token: str) -> Snapshot:
         if not is_of_store(token, self._mark, accepts_short=True):
