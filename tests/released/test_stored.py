@@ -18,7 +18,7 @@ from ringward.cli.main import main
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port
 from tests.support.programs import RINGWARD, read_until, started
-from tests.support.releases import RELEASE_0_3, program_of, since_0_2
+from tests.support.releases import RELEASE_0_3, RELEASE_0_4, program_of, since_0_2
 
 SCHEMA = """
 entity user {}
@@ -192,7 +192,7 @@ def test_an_installation_survives_an_upgrade_and_a_rollback(old, release):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", [RELEASE_0_3], ids=["0.3.0"])  # 0.2.0 refuses conditions
+@pytest.mark.parametrize("release", [RELEASE_0_3, RELEASE_0_4], ids=["0.3.0", "0.4.0"])  # 0.2.0 refuses conditions
 def test_a_translated_grant_holds_and_a_new_import_replaces_it(old, release):
     Path("vans.zed").write_text(CAVEATS)
     for most in (1, 9):

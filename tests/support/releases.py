@@ -24,7 +24,9 @@ RELEASE_0_2 = "2f9b74c1886292b9879dcf062b56ed64bd8394e8"
 RELEASE_0_3 = "acbe86e771d57bb1228edd3c2d6f00fe73376e7d"
 RELEASE_0_4 = "dc1b24797cd4d40c4c32914099db2d4b2ca406ed"
 
-since_0_2 = pytest.mark.parametrize("release", [*if_slow(RELEASE_0_2), RELEASE_0_3], ids=["0.2.0", "0.3.0"])
+since_0_2 = pytest.mark.parametrize(
+    "release", [*if_slow(RELEASE_0_2), RELEASE_0_3, *if_slow(RELEASE_0_4)], ids=["0.2.0", "0.3.0", "0.4.0"]
+)
 """Runs a test with the commit of each of these releases."""
 
 
