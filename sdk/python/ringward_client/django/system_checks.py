@@ -16,6 +16,7 @@ from django.urls import get_resolver
 from ..declarations import InvalidDeclaration
 from .declared import declarations, has_own_permissions, link_columns
 from .endpoints import Endpoint, Target
+from .foreign_keys import requirements
 from .managers import restriction_of
 from .unguarded import is_intended, message_of
 from .views import ASYNC_NAMES
@@ -24,7 +25,7 @@ _Finding = tuple[str, str]  # the arguments of message_of
 
 
 def check_unguarded(**_: object) -> list[Any]:
-    """Return the warnings W004 to W006."""
+    """Return the warnings W004 to W006, and W009."""
     found = {}
     with suppress(InvalidDeclaration, ImproperlyConfigured):  # the other checks report them
         declarations()
@@ -32,6 +33,7 @@ def check_unguarded(**_: object) -> list[Any]:
         found["W004"] = {*_admins()} if apps.is_installed("django.contrib.admin") else set()
         found["W005"] = {*_views(urls)}
         found["W006"] = {*_managers()}
+        found["W009"] = {each for view in _guarded_views(urls) for each in _open_creates(view)}
     return [
         checks.Warning(message_of(name, problem), id=f"ringward_client.{code}")
         for code, findings in found.items()
@@ -110,6 +112,24 @@ def _mistakes(view: Any) -> Iterator[str]:
     for key in vars(type(view)).get("ringward_permissions", ()):  # an inherited mapping may serve other views too
         if key not in ("view", "change", "delete", *ASYNC_NAMES) and not hasattr(type(view), key):
             yield f"{name}.ringward_permissions maps {key!r}, which is neither view, change, delete nor an action"
+
+
+def _open_creates(view: Any) -> Iterator[_Finding]:
+    """Find a view that creates rows such as comments or memberships, and checks nothing on the row they belong to."""
+    meta = getattr(getattr(view, "serializer_class", None), "Meta", None)
+    model = getattr(meta, "model", None) or getattr(getattr(view, "queryset", None), "model", None)
+    if model is None or has_own_permissions(model) or getattr(view, "ringward_parent", None):
+        return
+    targets = {each: each.related_model for each in model._meta.fields if each.is_relation}
+    keys = [
+        key
+        for key, target in targets.items()
+        if has_own_permissions(target) and target._meta.label != settings.AUTH_USER_MODEL
+    ]
+    endpoints = (Endpoint(view, method) for method in view.http_method_names)
+    if keys and requirements().keys().isdisjoint(keys):
+        problem = f"lets every signed-in user add a {model._meta.label} to any {keys[0].name}; set ringward_parent"
+        yield from ((each.name, problem) for each in endpoints if each.target is Target.NEW_ROW)
 
 
 def _views(patterns: Iterable[Any]) -> Iterator[_Finding]:
