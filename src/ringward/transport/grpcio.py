@@ -129,6 +129,7 @@ class GrpcioCall:
         self._requests = requests
         self._context = context
         self._max_message_bytes = max_message_bytes
+        self._opening: asyncio.Future[None] | None = None
         self._reply: tuple[bytes, Metadata] | None = None
         self._failure: tuple[grpc.StatusCode, str, tuple[tuple[str, str | bytes], ...]] | None = None
 
@@ -171,11 +172,15 @@ class GrpcioCall:
         self._reply = message, metadata
 
     async def open(self, metadata: Metadata = ()) -> None:
-        """See ``Call``."""
-        await self._context.send_initial_metadata(tuple(metadata))
+        """See ``Call``. If the library were cancelled here, it would forget the headers, and never send a status."""
+        self._opening = asyncio.ensure_future(self._context.send_initial_metadata(tuple(metadata)))
+        self._opening.add_done_callback(lambda done: done.cancelled() or done.exception())  # the client may have left
+        await asyncio.shield(self._opening)
 
     async def send(self, message: bytes) -> None:
         """See ``Call``. Returns once the message has passed HTTP/2's flow control, or nearly so."""
+        if self._opening is None:
+            await self.open()
         await self._context.write(message)
 
     def stream(self) -> BidiStream:
@@ -184,7 +189,7 @@ class GrpcioCall:
 
     async def _write(self, message: bytes) -> None:
         with suppress(grpc.aio.InternalError):  # the client has left, and the reader learns that
-            await self._context.write(message)
+            await self.send(message)
 
     def fail(self, code: grpc.StatusCode, text: str, details: bytes = b"", pushback_ms: int | None = None) -> None:
         """See ``Call``."""
@@ -201,6 +206,8 @@ class GrpcioCall:
 
     async def finish(self) -> bytes | None:
         """Send the status if the call has failed, else return the response of a unary call."""
+        if self._opening is not None and not self._opening.done():
+            await asyncio.wait([self._opening])
         if self._failure is not None:
             await self._context.abort(*self._failure)
         if self._reply is None:
