@@ -9,8 +9,9 @@ import grpc
 import pytest
 
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.placement import _slot_owners
+from ringward.cluster.invoker.placement import _owner_of, _slot_owners, routing_key
 from ringward.cluster.member import Member
+from ringward.model.tuples import SubjectRef
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.lookup_pb2 import FilterRequest
 from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
@@ -28,9 +29,11 @@ def fleet_named(names, folder, database_uri, *options):
 async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
     with fleet_named("abcd", tmp_path, database_uri) as fleet:
         await fleet.begins_anew("abcd")
-        holders = _slot_owners(Ring.of(Member(node.address) for node in fleet.nodes), "t1", 1)
+        ring = Ring.of(Member(node.address) for node in fleet.nodes)
+        holders = _slot_owners(ring, "t1", 1)
+        owner = _owner_of(routing_key("t1", SubjectRef("user", "ann")), ring, holders)  # another would forward checks
         outsider = next(node for node in fleet.nodes if node.address not in holders)
-        holder = next(node for node in fleet.nodes if node.address in holders)
+        holder = next(node for node in fleet.nodes if node.address == owner)
         doc, ann = {"entity": {"type": "doc", "id": "1"}}, {"subject": {"type": "user", "id": "ann"}}
         common, deep = {"tenant_id": "t1", "permission": "view"}, {"metadata": {"depth": 20}}
         subjects = pb.PermissionLookupSubjectRequest(**common, **doc, **deep, subject_reference={"type": "user"})
