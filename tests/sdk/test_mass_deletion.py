@@ -7,7 +7,7 @@ import pytest
 import sqlalchemy as sa
 
 from ringward_client import Attribute, TooManyDeletions
-from ringward_client.outbox import commands
+from ringward_client.outbox import commands, reconciliation
 from ringward_client.rows import comparison
 from ringward_client.sqlalchemy import Outbox
 from tests.sdk.drive import SCHEMA, stored
@@ -64,6 +64,27 @@ def test_a_mass_deletion_needs_the_option(outbox_with, ringward_client, count, i
     assert stored(ringward_client) == owners(range(count))
     outbox.reconcile(repair=True, allow_mass_deletion=True)
     assert stored(ringward_client) == owners(ids, owner)
+
+
+@pytest.mark.parametrize("max_deletions", [5, 1000])
+@pytest.mark.parametrize("is_delivered", [False, True])
+def test_changes_of_the_application_are_no_mass_deletion(
+    outbox_with, application_uri, ringward_client, monkeypatch, max_deletions, is_delivered
+):
+    def change_between_the_reads(wanted, stored):
+        stored = list(stored)
+        with (engine := engine_for(application_uri)).begin() as connection:
+            connection.execute(sa.text("UPDATE folders SET owner = 'ben'"))
+        engine.dispose()
+        if is_delivered:
+            outbox.deliver()
+        return comparison(wanted, stored)
+
+    ringward_client.write(*owners(range(21)))
+    outbox = outbox_with(range(20))
+    monkeypatch.setattr(reconciliation, "comparison", change_between_the_reads)
+    outbox.reconcile(repair=True, max_deletions=max_deletions)
+    assert stored(ringward_client) == owners(range(20), "ben")
 
 
 def test_a_large_relation_does_not_hide_the_loss_of_a_small_attribute(outbox_with, ringward_client):

@@ -150,6 +150,7 @@ def test_a_faulty_history_leaves_no_difference_and_never_goes_back(
         late.join()
     while application.sql("SELECT id FROM ringward_outbox"):
         application.deliver()
+        assert not [each for each in application.sql("SELECT error FROM ringward_outbox") if "reconcile" in each]
         time.sleep(0.05)
     assert facts(ringward_client) == application.expected()
     levels = levels_since(ringward_client, start)

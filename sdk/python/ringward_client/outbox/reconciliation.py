@@ -7,8 +7,9 @@ compared again as a delivery does it, under a lease. So a change during the run 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain, groupby
 
 from ..declarations import Declaration, InvalidDeclaration
@@ -94,8 +95,9 @@ def reconcile(
         for each in declarations
     )
     with comparison(wanted(), chain.from_iterable(stored)) as candidates:
-        if repair:
-            _limit_deletions(candidates, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion)
+        excess = partial(_excess, candidates, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion)
+        if repair and excess(()) and (reason := excess(_changed_meanwhile(delivery, candidates))):
+            raise TooManyDeletions(reason)
         report.compared = candidates.wanted
         entities = (entity for entity, _ in groupby(each.entity for each in candidates))
         results = delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=not repair)
@@ -123,18 +125,32 @@ def _stored_here(database: Database, only: str, report: Reconciliation) -> list[
     return [each for each in declared if each.type not in report.skipped]
 
 
-def _limit_deletions(candidates: Comparison, *, max_deletions: int, allow_mass_deletion: bool) -> None:
-    if candidates.deletions > max_deletions:
-        raise TooManyDeletions(
-            f"the repair would delete {candidates.deletions} of {candidates.stored} relationships and attributes,"
+def _excess(candidates: Comparison, exempt: Collection[str], *, max_deletions: int, allow_mass_deletion: bool) -> str:
+    """Say which limit the deletions exceed; empty if none. exempt: the entities whose deletions don't count."""
+    deletions = sum(each.wanted is None and each.entity not in exempt for each in candidates)
+    if deletions > max_deletions:
+        return (
+            f"the repair would delete {deletions} of {candidates.stored} relationships and attributes,"
             f" and may delete {max_deletions}; if this is the right database and tenant, raise the limit"
         )
-    if not allow_mass_deletion and (deleted := candidates.mass_deletion()):
-        raise TooManyDeletions(
+    if not allow_mass_deletion and (deleted := candidates.mass_deletion(lambda each: each.entity in exempt)):
+        return (
             f"the repair would delete {deleted}; check the database and the tenant. If the database is one of"
             " several, pass --shard (shard=True); if the rows are really gone, --allow-mass-deletion"
             " (allow_mass_deletion=True)"
         )
+    return ""
+
+
+def _changed_meanwhile(delivery: Delivery, candidates: Comparison) -> set[str]:
+    """Return the entities whose deletions the application has made: they are marked, or have been delivered since."""
+    changed: set[str] = set()
+    for batch in batches(entity for entity, _ in groupby(each.entity for each in candidates if each.wanted is None)):
+        changed.update(batch)
+        for result in delivery.deliver_waiting(batch, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=True):
+            unmarked = {each.entity for each in result.differences if each.wanted is None} - {*result.marked}
+            changed.difference_update(unmarked, result.busy)
+    return changed
 
 
 def _stored_in_shard(delivery: Delivery, declaration: Declaration, report: Reconciliation) -> Iterator[Row]:
