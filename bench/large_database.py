@@ -96,6 +96,14 @@ class LargeDatabase:
             FROM drive, CAST({-1 - copy} AS int) AS copy WHERE place >= {first} AND place < {first + rows}"""
         await _run(self.server, _CHANGE.format(statement))
 
+    async def add_viewer(self, user: str, *, rows: int) -> None:
+        """Let a new user view documents of all copies, in one transaction."""
+        statement = f"""INSERT INTO ringward.tuples (tenant, {_COLUMNS})
+            SELECT '{TENANT}', entity_type, {UUID_SQL.format("entity_id")}, 'viewer', 'user', '{user}', ''
+            FROM drive, generate_series(0, {self.data.copies} - 1) AS copy
+            WHERE entity_type = 'document' AND relation = 'owner' ORDER BY place LIMIT {rows}"""
+        await _run(self.server, _CHANGE.format(statement))
+
 
 @asynccontextmanager
 async def large_database(parent: Path, data: LargeData) -> AsyncIterator[LargeDatabase]:

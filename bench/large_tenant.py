@@ -36,7 +36,7 @@ _IMPORTED = 1_000_000
 _RATE_PER_S = 500.0
 _CLOSED_LOOP = Schedule(LONGEST_S, callers=16)
 _LOAD_TIME = "time to load, s"
-_FAILURES = (RequestFailed, MetricsUnavailable, IndexNotLoaded, NotStarted, PostgresMissing, OSError)
+FAILURES = (RequestFailed, MetricsUnavailable, IndexNotLoaded, NotStarted, PostgresMissing, OSError)
 
 
 class LargeTenantRunner:
@@ -51,6 +51,7 @@ class LargeTenantRunner:
         if not sizes:
             raise ValueError(f"--large compares sizes, got only {self._smallest}: give --tuples at least twice")
         self.parts = _choose_parts(sizes, options.workloads or ("*",))
+        self.listed = [f"{part} tuples={size}" for size, parts in self.parts.items() for part in parts]
         self._systems: list[RingwardSystem] = []
         for system in choose_systems(options):
             if not isinstance(system, RingwardSystem) or system.name.removesuffix("-baseline") != "ringward-postgres":
@@ -68,7 +69,7 @@ class LargeTenantRunner:
                         for figure, value in figures.items():
                             results.measures[name := f"{system.name}: tuples={size}: {figure}"] = value
                             progress.print(f"{name} {value:.2f}")
-            except _FAILURES as error:
+            except FAILURES as error:
                 problems.append(f"tuples={size}: {error}")
             progress.advance()
         results.complete = True

@@ -42,6 +42,7 @@ class BenchOptions:
     company: bool = False
     writes: bool = False
     large: bool = False
+    jobs: bool = False
     keep: Path | None = None
     cpu_limit: float = 0.0
 
@@ -54,5 +55,6 @@ class BenchOptions:
             "company": self.company,
             "writes": self.writes,
             "large": self.large,
+            "jobs": self.jobs,
         }
         return next((name for name, is_chosen in chosen.items() if is_chosen), None)

@@ -29,17 +29,21 @@ _SIZES = {
 }
 _MARKERS = "os^DvPX*"
 _OVERVIEW = {"per_s": "requests a second", "cpu_us": "CPU time a request or item, µs", "p99_ms": "latency at p99, ms"}
+_BESIDE_JOBS = {"p99, ms": 30, "p99 of an untouched tenant, ms": 15}  # with their targets
 _COLOURS = ("#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#999999")  # safe for colour blindness
 
 
 def draw_overview(run: BenchRun) -> str:
     """An SVG element with a bar for each workload, system and main figure; empty if nothing was measured.
 
-    The overview of an overload benchmark shows answers and latency against the offered load instead.
+    The overview of an overload benchmark shows answers and latency against the offered load instead, and that of
+    ``--jobs`` the latency beside each job.
     """
     rows = [row for row in run.rows if figures_of(row)]
     if overloads := [row for row in rows if row.workload == "overload"]:
         return _svg(_overload(overloads, run.machine))
+    if any(name.endswith(f": {figure}") for name in run.measures for figure in _BESIDE_JOBS):
+        return _svg(_beside_jobs(run.measures, run.machine))
     return _svg(_overview(rows, run.machine)) if rows else ""
 
 
@@ -63,10 +67,32 @@ def _overview(rows: Sequence[ResultRow], machine: str) -> Drawing:
                 bar = axes.barh(place, value, height, color=colours[system_text(row)], log=True)
                 axes.bar_label(bar, [FIGURES[name].text(value)], padding=3, fontsize=7)
         _style_overview(axes, _OVERVIEW[name], lines)
-    handles = [Patch(color=colour, label=system) for system, colour in colours.items()]
-    drawing.legend(handles=handles, loc="outside upper center", ncols=min(4, len(systems)), frameon=False, fontsize=9)
-    drawing.supxlabel(f"Medians on logarithmic scales; {machine}", fontsize=7, color="#555555", parse_math=False)
+    _add_legend(drawing, colours, f"Medians on logarithmic scales; {machine}")
     return drawing
+
+
+def _beside_jobs(measures: Mapping[str, float], machine: str) -> Drawing:
+    """Measures are named by system, job and figure."""
+    named = {tuple(name.split(": ")): value for name, value in measures.items()}
+    values = {name: value for name, value in named.items() if name[-1] in _BESIDE_JOBS}
+    systems, jobs = (list(dict.fromkeys(name[place] for name in values)) for place in (0, 1))
+    drawing = Drawing(figsize=(10, 1.3 + len(jobs) * (0.12 + 0.15 * len(systems))), layout="constrained")
+    colours, height = dict(zip(systems, cycle(_COLOURS), strict=False)), 0.8 / len(systems)
+    for (figure, target), axes in zip(_BESIDE_JOBS.items(), drawing.subplots(1, 2, sharey=True), strict=True):
+        for (system, job, _), value in (each for each in values.items() if each[0][-1] == figure):
+            place = jobs.index(job) - 0.4 + height * (systems.index(system) + 0.5)
+            bar = axes.barh(place, value, height, color=colours[system], log=True)
+            axes.bar_label(bar, [f"{value:.0f}"], padding=3, fontsize=7)
+        axes.axvline(target, color="#555555", linestyle=":")
+        _style_overview(axes, f"{figure} (target: {target})", jobs)
+    _add_legend(drawing, colours, f"Logarithmic scales; {machine}")
+    return drawing
+
+
+def _add_legend(drawing: Drawing, colours: Mapping[str, str], caption: str) -> None:
+    handles = [Patch(color=colour, label=system) for system, colour in colours.items()]
+    drawing.legend(handles=handles, loc="outside upper center", ncols=min(4, len(colours)), frameon=False, fontsize=9)
+    drawing.supxlabel(caption, fontsize=7, color="#555555", parse_math=False)
 
 
 def _overload(rows: Sequence[ResultRow], machine: str) -> Drawing:

@@ -6,7 +6,8 @@ system under the same load in the same run, or under the load with other ``param
 measured, ``otherwise`` is the limit, if given. The system or size of an ``is_optional`` target need not be in the run.
 With ``in_every_sample``, ``at_most`` and ``at_least`` limit the worst sample instead of the median. A target with a
 ``benchmark`` is checked only by that option; those of ``--scale-out`` and ``--overload`` need a CPU limit.
-A ``[[measure]]`` limits a figure that is taken once. ``source`` explains the limit.
+A ``[[measure]]`` limits a figure that is taken once; a ``*`` in its name stands for any text.
+``source`` explains the limit.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Literal
 
@@ -88,7 +90,7 @@ class MeasureTarget:
     measure: str
     at_most: float
     source: str
-    benchmark: Literal["large"] | None = None
+    benchmark: Literal["large", "jobs"] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,11 +156,12 @@ def compare_with_targets(run: BenchRun, targets: Targets) -> Sequence[TargetResu
     """The result of each limit for each row that it applies to, in the order of the targets."""
     results = [result for target in targets.target for result in _results(run, target)]
     for target in targets.measure:
-        system, _, figure = target.measure.partition(": ")
-        value = run.measures.get(target.measure)
-        outcome = Outcome.NOT_MEASURED if value is None else _outcome(value <= target.at_most)
-        measured = "" if value is None else f"{value:.4g}"
-        results.append(TargetResult(outcome, system, figure, f"at most {size_text(target.at_most)}", measured))
+        for name in [each for each in run.measures if fnmatchcase(each, target.measure)] or [target.measure]:
+            system, _, figure = name.partition(": ")
+            value = run.measures.get(name)
+            outcome = Outcome.NOT_MEASURED if value is None else _outcome(value <= target.at_most)
+            measured = "" if value is None else f"{value:.4g}"
+            results.append(TargetResult(outcome, system, figure, f"at most {size_text(target.at_most)}", measured))
     return results
 
 

@@ -183,7 +183,7 @@ def wide_group(members: int) -> Iterator[RelationTuple]:
         yield RelationTuple("group", "wide", "member", "user", f"m{member}")
 
 
-@lru_cache(maxsize=1)
+@lru_cache(maxsize=2)
 def _owners_and_parents(data: DriveData) -> tuple[Mapping[str, str], Mapping[str, str]]:
     """The owner of each document and folder, and the folder it is in. Ids of documents and folders are distinct."""
     owners: dict[str, str] = {}
@@ -194,7 +194,7 @@ def _owners_and_parents(data: DriveData) -> tuple[Mapping[str, str], Mapping[str
     return owners, parents
 
 
-@lru_cache(maxsize=1)
+@lru_cache(maxsize=2)
 def _subjects(data: DriveData) -> Mapping[tuple[str, str], list[str]]:
     """The ids of the subjects of each entity id and relation. The first letter of an id is that of its type."""
     subjects: dict[tuple[str, str], list[str]] = {}

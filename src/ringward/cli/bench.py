@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import secrets
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -31,6 +32,7 @@ Examples:
   ringward bench --company --check                        folders shared with 20 000 people, and lists in pages
   ringward bench --writes --permify ~/go/bin/permify      writes to a distant database with a standby
   ringward bench --large --keep /var/tmp/large            one tenant of 5 and 50 million relationships
+  ringward bench --jobs --check                           checks beside imports, exports and large deletes
   ringward bench compare before/ after/
   ringward bench load --address node1:3478 --rate 2000    load a running cluster
 
@@ -50,6 +52,7 @@ _DEFAULT_RATE = 1_000.0
 _LEAST_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
 _COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1.0, "warm_up": 0.2, "generators": 1}
 _LARGE_DEFAULTS = {"systems": ("ringward-postgres",), "tuples": (100_000, 5_000_000, 50_000_000), "runs": 5}
+_JOBS_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "tuples": (1_100_000,)}
 _WRITES_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "generators": 1}
 
 
@@ -109,6 +112,9 @@ def bench() -> None:
     "--writes", is_flag=True, help="Measure writes of one node and 3 to a distant database with a synchronous standby."
 )
 @click.option("--large", is_flag=True, help="Measure one tenant with UUIDs; by default 0.1, 5 and 50 million tuples.")
+@click.option(
+    "--jobs", is_flag=True, help="Measure checks of one node and 3 beside large jobs; by default 1.1 million tuples."
+)
 @click.option(
     "--keep",
     type=click.Path(file_okay=False, path_type=Path),
@@ -204,8 +210,11 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         raise click.UsageError("--company excludes --overload and --scale-out")
     if given["writes"] and (given["company"] or given["overload"] or given["scale_out"]):
         raise click.UsageError("--writes excludes --company, --overload and --scale-out")
-    if given["large"] and any(given[name] for name in ("writes", "company", "overload", "scale_out", "cpu_limit")):
+    others = ("writes", "company", "overload", "scale_out", "cpu_limit")
+    if given["large"] and any(given[name] for name in others):
         raise click.UsageError("--large excludes --writes, --company, --overload, --scale-out and --cpu-limit")
+    if given["jobs"] and any(given[name] for name in ("large", *others)):
+        raise click.UsageError("--jobs excludes --large, --writes, --company, --overload, --scale-out and --cpu-limit")
     if given["keep"] and not given["large"]:
         raise click.UsageError("--keep needs --large")
     if given["cpu_limit"] and not given["cpu_limit"] >= _LEAST_CPU_LIMIT:
@@ -216,12 +225,13 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         from ringward.cli.bench_run import run_bench  # noqa: PLC0415 - see above
     except ModuleNotFoundError as error:
         _give_up_without(error)
-    benchmarks = {
+    benchmarks: dict[str, Mapping[str, Any]] = {
         "scale_out": scale_out.DEFAULTS,
         "overload": overload.DEFAULTS,
         "company": _COMPANY_DEFAULTS,
         "writes": _WRITES_DEFAULTS,
         "large": _LARGE_DEFAULTS,
+        "jobs": _JOBS_DEFAULTS,
     }
     defaults = next((each for name, each in benchmarks.items() if given[name]), {})
     source_of = click.get_current_context().get_parameter_source

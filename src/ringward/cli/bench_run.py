@@ -17,6 +17,7 @@ from pathlib import Path
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from ringward.bench import application
+from ringward.bench.beside_jobs import JobsRunner
 from ringward.bench.cache_memory import MEASURE, bytes_per_answer
 from ringward.bench.cpu_limit import CpuLimitUnavailable, try_cpu_limit
 from ringward.bench.figures import FIGURES, medians_of
@@ -49,7 +50,7 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
         options = _with_possible_limit(options)
     try:
         targets = read_targets(targets_file or TARGETS).of_benchmark(options.benchmark)
-        large = LargeTenantRunner(options) if options.large else None
+        large = _large_runner(options)
         workloads, systems = () if large else choose_workloads(options), choose_systems(options)
     except (OSError, ValueError) as error:
         give_up(str(error))
@@ -102,6 +103,11 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
     return _exit_code(problems, is_complete=is_complete)
 
 
+def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | None:
+    """The runner of a benchmark that has a large tenant, and measures instead of rows."""
+    return LargeTenantRunner(options) if options.large else JobsRunner(options) if options.jobs else None
+
+
 def _with_possible_limit(options: BenchOptions) -> BenchOptions:
     """The options, without their CPU limit and with a warning if the system does not allow it."""
     try:
@@ -128,7 +134,7 @@ def _new_run(options: BenchOptions) -> BenchRun:
     }
     if options.cpu_limit or options.scale_out or options.overload:
         conditions["CPU limit"] = f"{options.cpu_limit:g} cores for each server" if options.cpu_limit else "none"
-    if options.large:
+    if options.large or options.jobs:
         conditions |= {"samples": str(options.runs), "load generators": "1 on this machine"}
     began = datetime.now(UTC).isoformat(timespec="seconds")
     return BenchRun(machine(), began, shlex.join(words), conditions=conditions)
@@ -191,8 +197,8 @@ def _measure(
         nonlocal is_stopped
         try:
             async with broken_off_by(stop):
-                if options.large:
-                    await LargeTenantRunner(options).run(results, problems, ProgressBar(progress), Path(folder))
+                if large := _large_runner(options):
+                    await large.run(results, problems, ProgressBar(progress), Path(folder))
                     return
                 if is_check:  # two targets are measured in this process
                     results.measures[f"ringward: {MEASURE}"] = await bytes_per_answer()
@@ -211,9 +217,8 @@ def _measure(
 
 
 def _print_list(workloads: Sequence[Workload], systems: Sequence[BenchSystem], options: BenchOptions) -> None:
-    if options.large:
-        large = LargeTenantRunner(options)
-        say("\n".join(f"{part} tuples={size}" for size, parts in large.parts.items() for part in parts))
+    if large := _large_runner(options):
+        say("\n".join(large.listed))
         return
     names = ", ".join(" ".join((each.name, *(f"{k}={v}" for k, v in each.parameters.items()))) for each in systems)
 

@@ -1,0 +1,52 @@
+"""``--jobs`` measures what its targets name, beside each job, and draws it."""
+
+import pytest
+from click.testing import CliRunner
+
+from ringward.bench.jobs import JOBS
+from ringward.bench.plots import draw_overview
+from ringward.bench.results import BenchRun, from_json
+from ringward.bench.targets import Outcome, compare_with_targets, read_targets
+from ringward.cli.bench import bench
+
+MEASURES = {"ringward-postgres: export: p99, ms": 12.0, "ringward-postgres: import: p99, ms": 31.0}
+
+
+def test_jobs_are_selected_by_name():
+    result = CliRunner().invoke(bench, ["--jobs", "--list", "-w", "delete*", "-w", "rates"])
+    assert result.output.splitlines() == ["delete", "delete-watched", "rates"]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("--jobs -w cached", "no workload fits 'cached'"),
+        ("--jobs -s ringward", "got ringward"),
+        ("--jobs --tuples 1000 --tuples 2000", "got 2"),
+        ("--jobs --large", "--jobs excludes"),
+    ],
+)
+def test_invalid_options_are_rejected(arguments, message):
+    result = CliRunner().invoke(bench, [*arguments.split(), "--list"])
+    assert result.exit_code
+    assert message in result.output
+
+
+def test_one_target_limits_each_job_and_the_chart_has_each():
+    run = BenchRun("a machine", "", "", measures=MEASURES)
+    compared = compare_with_targets(run, read_targets().of_benchmark("jobs"))
+    assert [each.outcome for each in compared[:3]] == [Outcome.MET, Outcome.MISSED, Outcome.NOT_MEASURED]
+    assert all(f">{text}<" in draw_overview(run) for text in ("export", "import", "12", "31"))
+
+
+@pytest.mark.extended
+def test_a_run_measures_each_job(tmp_path):
+    arguments = ["--jobs", "--tuples=20000", "--runs=1", "--rate=100", "-s", "ringward-postgres", "-o", str(tmp_path)]
+    result = CliRunner().invoke(bench, arguments)
+    assert result.exit_code == 0, result.output
+    run = from_json((tmp_path / "results.json").read_text(encoding="utf-8"))
+    assert {name.split(": ")[1] for name in run.measures} == {*JOBS, "import alone", "export alone"}
+    compared = compare_with_targets(run, read_targets().of_benchmark("jobs"))
+    missing = [each.figure for each in compared if each.outcome is Outcome.NOT_MEASURED]
+    assert missing == ["* alone: time, relative to the baseline"]
+    assert (tmp_path / "overview.svg").exists()
