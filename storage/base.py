@@ -14,7 +14,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import Enum
@@ -164,11 +164,15 @@ class Commit(NamedTuple):
     snapshot: includes this transaction and every earlier one of the feed, so the feed can be resumed from it. changes:
     empty if the transaction changed nothing. with_times: the same with the times of created tuples, followed by the
     relationships of which only times or a pending start changed; None if no times changed.
+
+    Of a large transaction this is only a part, which may be empty. rest: then returns the next part, as often as it is
+    called. It raises SnapshotExpired if rows of the transaction may have been removed or lost meanwhile.
     """
 
     snapshot: Snapshot
     changes: Sequence[Change]
     with_times: Sequence[Change] | None = None
+    rest: Callable[[], Awaitable[Commit]] | None = None
 
 
 class ChangeFeed(Protocol):
@@ -177,8 +181,8 @@ class ChangeFeed(Protocol):
     async def commits_since(self, tenant: str, since: Snapshot, most: int) -> Sequence[Commit]:
         """Return up to ``most`` transactions of the tenant after a snapshot; empty if there are none yet.
 
-        Raises SnapshotExpired if the snapshot is behind the horizon or older than a deletion of the tenant, since later
-        changes may be gone.
+        Their number of changes is limited, so there may be fewer. Raises SnapshotExpired if the snapshot is behind
+        the horizon or older than a deletion of the tenant, since later changes may be gone.
         """
 
     async def wait_for_commit(self, tenant: str, since: Snapshot) -> None:

@@ -44,7 +44,7 @@ from ringward.storage.changes import ensure_no_nul
 from ringward.storage.write_set import WriteSet
 
 MAX_GROUP_ROWS = 1000
-"""Cached answers do not survive a larger transaction. One write may still be larger."""
+"""A larger group would hold the locks longer and save little. One write may still be larger."""
 
 MAX_GROUP_WRITES = 100
 

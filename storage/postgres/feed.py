@@ -11,25 +11,27 @@ or repetitions. Of other tenants it may see more, which keeps it short: only ids
 
 One REPEATABLE READ transaction reads the horizon and the rows, so they belong together. A deleted tenant loses its rows
 at once, and with them its changes before the deletion. So snapshots from before are rejected as if they were behind the
-horizon.
+horizon. A large transaction is read in parts (``commit_changes.py``), each of which proves the same.
 """
+# ruff: noqa: S608 - names in statements are constants
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+import sys
+from array import array
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, NamedTuple
 
 import asyncpg
 
-from ringward.model.attributes import Attribute
 from ringward.model.errors import ErrorCode, InvalidRequest, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import RelationTuple
-from ringward.storage.base import ChangeKind, Commit
-from ringward.storage.changes import CommitChanges
-from ringward.storage.encoding import attribute_of
+from ringward.model.turns import in_turns
+from ringward.storage import commit_changes
+from ringward.storage.base import Commit
+from ringward.storage.commit_changes import VALUE_BYTES_PER_ROW, CommitChanges, Section, count_whole, first_part
 from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
 from ringward.storage.postgres.epochs import with_origins
 from ringward.storage.postgres.heads import HeadReader
@@ -37,8 +39,34 @@ from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.sequences import Fetch
 from ringward.storage.postgres.snapshots import LIVE, ensure_readable, raised, snapshot_of, wire_of
-from ringward.storage.schedule import ScheduleRow
+from ringward.storage.tables import ATTRIBUTES, TUPLES
 
+_IDS_PER_SCAN = 500_000  # no index orders the rows of a transaction, so each scan reads them all; 4 MB
+_ROWS_PER_FETCH = 250  # what the event loop decodes in about a millisecond
+_FETCH = f"FETCH {_ROWS_PER_FETCH} FROM changes"
+
+
+def _rows_of(section: Section, xid: str) -> str:
+    """Return FROM and WHERE for the rows of the tenant $1 in a section of a transaction; see ``head_query.py``."""
+    column = "created" if section.is_created else "expired"
+    condition = f"{column} = {xid} AND {column} BETWEEN {xid} AND {xid} AND {column} < '{LIVE}'"
+    return f"FROM ringward.{section.table.name} WHERE tenant = $1 AND {condition}"
+
+
+def _columns_of(section: Section) -> str:
+    """Return the columns of its table, padded to nine of the same types as in other sections."""
+    if section.table is ATTRIBUTES:
+        return f"entity_type, entity_id, name, kind::text, value, NULL::text, {_NO_TIMES}"
+    return ", ".join((*section.table.columns, *([_NO_TIMES] if section.table is TUPLES else [])))
+
+
+def _size_of(section: Section) -> str:
+    weight = f"1 + octet_length(value) / {VALUE_BYTES_PER_ROW}" if section.table is ATTRIBUTES else "1"
+    rows = f"SELECT {weight} AS weight {_rows_of(section, 'number')} LIMIT (SELECT $3::int)"
+    return f"(SELECT coalesce(sum(weight), 0)::bigint FROM ({rows}) AS found)"
+
+
+_NO_TIMES = "NULL::bigint, NULL::bigint, NULL::text"
 _AHEAD = f"""
 SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizon,
     (SELECT id_offset FROM {HORIZON}) AS id_offset, {TIMELINE} AS timeline,
@@ -48,37 +76,18 @@ SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizo
         WHERE tenant = $1 AND id >= pg_snapshot_xmin($2::pg_snapshot)
             AND NOT pg_visible_in_snapshot(id, $2::pg_snapshot)
         ORDER BY id LIMIT $3) AS numbers
-"""  # noqa: S608 - a constant
-_DELETED_TUPLE, _CREATED_TUPLE, _DELETED_ATTRIBUTE, _CREATED_ATTRIBUTE, _OLD_TIMES, _NEW_TIMES = range(6)
-_NO_TIMES = "NULL::bigint, NULL::bigint, NULL::text"
+"""
+_SIZES = f"""
+SELECT {", ".join(map(_size_of, Section))}
+FROM unnest($2::xid8[]) WITH ORDINALITY AS given (number, place) ORDER BY place
+"""
+_ROWS = " UNION ALL ".join(
+    f"(SELECT {each:d} AS section, id, {_columns_of(each)} {_rows_of(each, 'number')} OFFSET 0)" for each in Section
+)
 _CHANGES = f"""
 DECLARE changes NO SCROLL CURSOR FOR
-SELECT expired AS number, {_DELETED_TUPLE} AS sort, id,
-    entity_type, entity_id, relation, subject_type, subject_id, subject_relation, NULL::smallint, {_NO_TIMES}
-FROM ringward.tuples WHERE tenant = $1 AND expired = ANY ($2::xid8[]) AND expired < '{LIVE}'
-UNION ALL
-SELECT created, {_CREATED_TUPLE}, id,
-    entity_type, entity_id, relation, subject_type, subject_id, subject_relation, NULL, {_NO_TIMES}
-FROM ringward.tuples WHERE tenant = $1 AND created = ANY ($2::xid8[])
-UNION ALL
-SELECT expired, {_DELETED_ATTRIBUTE}, id, entity_type, entity_id, name, value, NULL, NULL, kind, {_NO_TIMES}
-FROM ringward.attributes WHERE tenant = $1 AND expired = ANY ($2::xid8[]) AND expired < '{LIVE}'
-UNION ALL
-SELECT created, {_CREATED_ATTRIBUTE}, id, entity_type, entity_id, name, value, NULL, NULL, kind, {_NO_TIMES}
-FROM ringward.attributes WHERE tenant = $1 AND created = ANY ($2::xid8[])
-UNION ALL
-SELECT expired, {_OLD_TIMES}, id,
-    entity_type, entity_id, relation, subject_type, subject_id, subject_relation, NULL, starts_at, ends_at, state
-FROM ringward.schedule WHERE tenant = $1 AND expired = ANY ($2::xid8[]) AND expired < '{LIVE}'
-UNION ALL
-SELECT created, {_NEW_TIMES}, id,
-    entity_type, entity_id, relation, subject_type, subject_id, subject_relation, NULL, starts_at, ends_at, state
-FROM ringward.schedule WHERE tenant = $1 AND created = ANY ($2::xid8[])
-ORDER BY number, sort, id
-"""  # noqa: S608 - names are constants
-_ROWS_PER_PART = 500  # what the event loop decodes in about a millisecond
-_FETCH = f"FETCH {_ROWS_PER_PART} FROM changes"
-_ENOUGH_ROWS = 20_000  # a reading ends with the commit that reaches so many
+SELECT number, found.* FROM unnest($2::xid8[]) AS number CROSS JOIN LATERAL ({_ROWS}) AS found ORDER BY section, id
+"""
 
 
 class PostgresChangeReader:
@@ -99,7 +108,22 @@ class PostgresChangeReader:
 
         async def read(connection: asyncpg.Connection) -> list[Commit]:
             ahead = await self._ahead(connection.fetch, tenant, since, most)
-            return await _read_commits(connection, tenant, since, ahead) if ahead.numbers else []
+            if not ahead.numbers:
+                return []
+            counted = await connection.fetch(_SIZES, tenant, ahead.numbers, commit_changes.MAX_WHOLE_ROWS + 1)
+            sizes = [*map(tuple, counted)]
+            numbers, last = ahead.numbers[: count_whole(sizes) or 1], since
+            snapshots = [last := _with_all_up_to(number + ahead.id_offset, last, ahead.view) for number in numbers]
+            snapshots = await with_origins(connection.fetch, snapshots, ahead.id_offset)
+            if not count_whole(sizes):
+                rows = _LargeCommit(partial(self._read_within, tenant, since, snapshots[0]), tenant, ahead)
+                return [first_part(snapshots[0], rows, sizes[0])]
+            changes = {number: CommitChanges() for number in numbers}
+            await connection.execute(_CHANGES, tenant, numbers)
+            while rows_found := await connection.fetch(_FETCH):
+                for row in rows_found:
+                    changes[row[0]].add(row[1], _table_columns(row[1], row[3:]))
+            return [each.commit(snapshot) for each, snapshot in zip(changes.values(), snapshots, strict=True)]
 
         async with self._refusals_checked():
             return await self._writer.read_in_transaction(read)
@@ -108,6 +132,19 @@ class PostgresChangeReader:
         """See ChangeFeed. Raises as ``commits_since`` when it is called, and Unavailable once the store is closed."""
         stored = raised(since, -self._heads.id_offset)
         await self._notifier.wait(tenant, stored, partial(self._has_commit_since, tenant, since))
+
+    async def _read_within(
+        self, tenant: str, since: Snapshot, until: Snapshot, statements: _Statements
+    ) -> Sequence[Sequence[asyncpg.Record]]:
+        """Run statements about the changes between two snapshots. Raises if any of these are removed or lost."""
+
+        async def read(connection: asyncpg.Connection) -> Sequence[Sequence[asyncpg.Record]]:
+            await self._ahead(connection.fetch, tenant, since, 0)
+            ahead = await self._ahead(connection.fetch, tenant, until, 0)
+            return [await connection.fetch(*statement) for statement in statements(ahead.id_offset)]
+
+        async with self._refusals_checked():
+            return await self._writer.read_in_transaction(read)
 
     async def _has_commit_since(self, tenant: str, since: Snapshot) -> bool:
         async with self._refusals_checked():
@@ -151,23 +188,62 @@ class _Ahead(NamedTuple):
     id_offset: int
 
 
-async def _read_commits(connection: asyncpg.Connection, tenant: str, since: Snapshot, ahead: _Ahead) -> list[Commit]:
-    """Return the next commits with their changes; if they are very large not all of them, but at least one."""
-    await connection.execute(_CHANGES, tenant, ahead.numbers)
-    changes = {number: CommitChanges() for number in ahead.numbers}
-    first, rows, behind = ahead.numbers[0], 0, LIVE
-    while part := await connection.fetch(_FETCH):
-        for number, sort, _, *columns in part:
-            changes[number].add(*_change(sort, columns))
-        rows += len(part)
-        last = part[-1]["number"]
-        if rows >= _ENOUGH_ROWS and last > first:
-            behind = last  # it may have more rows, those below it have not
-            break
-    numbers = [number for number in ahead.numbers if number < behind]
-    snapshots = [since := _with_all_up_to(number + ahead.id_offset, since, ahead.view) for number in numbers]
-    snapshots = await with_origins(connection.fetch, snapshots, ahead.id_offset)
-    return [changes[number].commit(snapshot) for number, snapshot in zip(numbers, snapshots, strict=True)]
+_Statements = Callable[[int], Sequence[tuple[Any, ...]]]
+"""Returns statements, each followed by its arguments, for the offset of stored transaction ids."""
+
+
+class _LargeCommit:
+    """Implements ``CommitRows`` for the first of the transactions ahead."""
+
+    def __init__(
+        self, run: Callable[[_Statements], Awaitable[Sequence[Sequence[asyncpg.Record]]]], tenant: str, ahead: _Ahead
+    ) -> None:
+        self._run = run
+        self._tenant = tenant
+        self._xid = ahead.numbers[0] + ahead.id_offset
+
+    async def ids(self, section: Section, *, after: int) -> Sequence[int]:
+        # OFFSET keeps the planner from scanning the tenant by id.
+        statement = f"""SELECT string_agg(int8send(id), '') FROM (
+            SELECT id FROM (SELECT id {_rows_of(section, "$2::xid8")} OFFSET 0) AS found WHERE id > $3
+            ORDER BY id LIMIT {_IDS_PER_SCAN}
+        ) AS next"""
+        (((packed,),),) = await self._run(lambda offset: [(statement, self._tenant, self._xid - offset, after)])
+        ids = array("q", packed or b"")
+        if sys.byteorder == "little":
+            ids.byteswap()
+        return ids
+
+    async def read(self, section: Section, ids: Sequence[int], *, twins: Sequence[Section]) -> CommitChanges:
+        def statements(offset: int) -> Sequence[tuple[Any, ...]]:
+            own = (_by_id(section), self._tenant, list(ids))
+            return [own, *((_twins(section, each), *own[1:], self._xid - offset) for each in twins)]
+
+        changes = CommitChanges()
+        for each, rows in zip((section, *twins), await self._run(statements), strict=True):
+            async for some in in_turns(rows, _ROWS_PER_FETCH):
+                for row in some:
+                    changes.add(each, row[:])
+        return changes
+
+
+def _by_id(section: Section) -> str:
+    """Return the statement for the rows of the tenant $1 with the ids $2, one descent into the primary key each."""
+    return f"""SELECT found.* FROM unnest($2::bigint[]) WITH ORDINALITY AS given (row_id, place) CROSS JOIN LATERAL (
+        SELECT {", ".join(section.table.columns)} FROM ringward.{section.table.name}
+        WHERE tenant = $1 AND id BETWEEN row_id AND row_id ORDER BY id LIMIT 1
+    ) AS found ORDER BY place"""
+
+
+def _twins(of: Section, section: Section) -> str:
+    """Return the statement for the twins of those rows in the transaction $3. The order selects the index by entity."""
+    same_key = " AND ".join(f"{column} = own.{column}" for column in section.key)
+    return f"""SELECT twin.* FROM ({_by_id(of)}) AS own CROSS JOIN LATERAL (
+        SELECT {", ".join(section.table.columns)} FROM (
+            SELECT * FROM ringward.{section.table.name} WHERE tenant = $1 AND {same_key} AND expired >= $3
+            ORDER BY expired OFFSET 0
+        ) AS versions WHERE {"created" if section.is_created else "expired"} = $3
+    ) AS twin"""
 
 
 def _with_all_up_to(number: int, since: Snapshot, view: Snapshot) -> Snapshot:
@@ -178,12 +254,8 @@ def _with_all_up_to(number: int, since: Snapshot, view: Snapshot) -> Snapshot:
     return Snapshot(min(in_progress, default=xmax), xmax, in_progress)
 
 
-def _change(sort: int, columns: Sequence[Any]) -> tuple[ChangeKind, RelationTuple | Attribute | ScheduleRow]:
-    """Return the change in a row of _CHANGES. The driver types its columns as Any."""
-    operation = ChangeKind.DELETE if sort in (_DELETED_TUPLE, _DELETED_ATTRIBUTE, _OLD_TIMES) else ChangeKind.CREATE
-    names, kind, times = columns[:6], columns[6], columns[7:]
-    if sort in (_OLD_TIMES, _NEW_TIMES):
-        return operation, ScheduleRow.of((*names, *times))
-    if sort in (_DELETED_TUPLE, _CREATED_TUPLE):
-        return operation, RelationTuple(*names)
-    return operation, attribute_of((*names[:3], kind, names[3]))
+def _table_columns(section: int, columns: Sequence[Any]) -> Sequence[Any]:
+    """Undo ``_columns_of``."""
+    if section >= Section.DELETED_ATTRIBUTES:
+        return *columns[:3], int(columns[3]), columns[4]
+    return columns if section >= Section.OLD_TIMES else columns[:6]

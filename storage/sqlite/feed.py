@@ -6,26 +6,23 @@ the commit that expired it, and then no snapshot before that commit can be read.
 rows are removed at once, and changes before the deletion are lost. So snapshots from before it are rejected as if they
 were behind the horizon. An erasure is recorded as such a deletion (``storage/erasure.py``).
 """
+# ruff: noqa: S608 - names in statements are constants
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
-from functools import partial
-from typing import Generic, NamedTuple, TypeVar
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import cache, partial
+from typing import NamedTuple
 
 from ringward.model.errors import ErrorCode, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import RelationTuple
-from ringward.storage.base import ChangeKind, Commit
-from ringward.storage.changes import CommitChanges
-from ringward.storage.encoding import attribute_of
-from ringward.storage.schedule import SCHEDULE, ScheduleRow
-from ringward.storage.sqlite.layout import LIVE, ROWS_PER_COMMIT
-from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, run_in_turns
-from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
-
-Item = TypeVar("Item")
+from ringward.storage import commit_changes
+from ringward.storage.base import Commit
+from ringward.storage.commit_changes import VALUE_BYTES_PER_ROW, CommitChanges, Section, count_whole, first_part
+from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT
+from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, run_in_turns
+from ringward.storage.tables import ATTRIBUTES
 
 _COMMITS_BETWEEN = """
 SELECT number FROM commits INDEXED BY commits_by_tenant WHERE tenant = ? AND number > ? AND number <= ?
@@ -34,7 +31,8 @@ ORDER BY number LIMIT ?
 _DELETION = """
 SELECT max(number) FROM deletions_of_tenants INDEXED BY deletions_by_tenant WHERE tenant = ? AND number > ?
 """
-_ROWS_PER_STATEMENT = 500
+_ROWS_PER_STATEMENT = 250
+_IDS_PER_STATEMENT = 2_000
 
 
 class SqliteChangeReader:
@@ -62,20 +60,32 @@ class SqliteChangeReader:
         """
         first = self._commit_range.number_of(since)
         numbers = self.numbers_between(tenant, first, self._commit_range.head, most)
+        sizes: list[Sequence[int]] = []
         commits: list[Commit] = []
 
         def steps_of(execute: Execute) -> Iterator[int]:
             for number in numbers:
+                limit = commit_changes.MAX_WHOLE_ROWS + 1
+                sizes.append([execute(_size(each), (number, -1, limit)).fetchone()[0] for each in Section])
+                yield len(Section) * STATEMENT_COST + sum(sizes[-1]) // 10
+                snapshot = self._commit_range.snapshot_at(number)
+                if count_whole(sizes) < len(sizes):
+                    rows = _LargeCommit(partial(self._read_after, tenant, first), tenant, number)
+                    commits.extend(() if commits else [first_part(snapshot, rows, sizes[0])])
+                    return
                 changes = CommitChanges()
-                for rows in (_TUPLES, _ATTRIBUTES, _SCHEDULE):
-                    for kind in (ChangeKind.DELETE, ChangeKind.CREATE):
-                        yield from rows.read(execute, kind, number, partial(changes.add, kind))
-                commits.append(changes.commit(self._commit_range.snapshot_at(number)))
+                for section in (each for each in Section if sizes[-1][each]):
+                    yield from _read_section(execute, section, number, changes)
+                commits.append(changes.commit(snapshot))
 
         if numbers:
-            await run_in_turns(self._reader, self._commit_range, first, steps_of)
-            self.ensure_complete(tenant, first)
+            await self._read_after(tenant, first, steps_of)
         return commits
+
+    async def _read_after(self, tenant: str, first: int, steps_of: _Steps) -> None:
+        """Run steps that read changes after a commit. Raises as ``ensure_complete``."""
+        await run_in_turns(self._reader, self._commit_range, first, steps_of)
+        self.ensure_complete(tenant, first)
 
     def deletion_after(self, tenant: str, first: int) -> int:
         """Return the last commit after ``first`` that deleted the tenant; 0 if there is none or it is collected."""
@@ -113,42 +123,79 @@ class SqliteChangeReader:
         return [number for (number,) in rows]
 
 
-class _ChangedRows(NamedTuple, Generic[Item]):
-    """Reads the rows of a table that a commit created or expired. make: turns the columns of a row into an item."""
-
-    created: str
-    expired: str
-    make: Callable[[Row], Item]
-
-    def read(self, execute: Execute, kind: ChangeKind, number: int, add: Callable[[Item], object]) -> Iterator[int]:
-        """Pass the items to ``add`` in the order they were written; yield the cost of each statement, in rows."""
-        is_created = kind is ChangeKind.CREATE
-        statement = self.created if is_created else self.expired
-        last = number * ROWS_PER_COMMIT - 1 if is_created else -1
-        while True:
-            rows = execute(statement, (number, last, _ROWS_PER_STATEMENT)).fetchall()
-            for row in rows:
-                add(self.make(row[1:]))
-            yield STATEMENT_COST + len(rows)
-            if len(rows) < _ROWS_PER_STATEMENT:
-                return
-            last = rows[-1][0]
+_Steps = Callable[[Execute], Iterator[int]]
 
 
-def _changed_rows(table: Table, make: Callable[[Row], Item]) -> _ChangedRows[Item]:
-    # ?1 the commit, ?2 the id to continue after, ?3 how many rows. All rows of a commit are of its tenant.
-    selected = f"SELECT id, {', '.join(table.columns)} FROM {table.name}"  # noqa: S608 - names are constants
-    return _ChangedRows(
-        f"{selected} WHERE id > ?2 AND id < (?1 + 1) * {ROWS_PER_COMMIT} ORDER BY id LIMIT ?3",
-        f"{selected} INDEXED BY {table.name}_by_expiry"
-        f" WHERE expired = ?1 AND expired < {LIVE} AND id > ?2 ORDER BY id LIMIT ?3",
-        make,
-    )
+class _LargeCommit(NamedTuple):
+    """Implements ``CommitRows``."""
+
+    run: Callable[[_Steps], Awaitable[None]]
+    tenant: str
+    number: int
+
+    async def ids(self, section: Section, *, after: int) -> Sequence[int]:
+        ids: list[int] = []
+
+        def steps_of(execute: Execute) -> Iterator[int]:
+            ids.extend(each for (each,) in execute(_rows(section, "id"), (self.number, after, _IDS_PER_STATEMENT)))
+            yield STATEMENT_COST + len(ids) // 2
+
+        await self.run(steps_of)
+        return ids
+
+    async def read(self, section: Section, ids: Sequence[int], *, twins: Sequence[Section]) -> CommitChanges:
+        changes, statement = CommitChanges(), _rows(section, ", ".join(section.table.columns))
+
+        def steps_of(execute: Execute) -> Iterator[int]:
+            for start in range(0, len(ids), _ROWS_PER_STATEMENT):
+                some = ids[start : start + _ROWS_PER_STATEMENT]
+                for row in execute(statement, (self.number, some[0] - 1, len(some))).fetchall():
+                    changes.add(section, row)
+                    for each in twins:
+                        for twin in execute(_twins(each), (self.number, self.tenant, *row[: len(each.key)])).fetchall():
+                            changes.add(each, twin)
+                    yield 2 + len(twins) * STATEMENT_COST
+
+        await self.run(steps_of)
+        return changes
 
 
-_TUPLES = _changed_rows(TUPLES, RelationTuple._make)
-_ATTRIBUTES = _changed_rows(ATTRIBUTES, attribute_of)
-_SCHEDULE = _changed_rows(SCHEDULE, ScheduleRow.of)
+def _read_section(execute: Execute, section: Section, number: int, changes: CommitChanges) -> Iterator[int]:
+    """Add all rows of a section; yield the cost of each statement, in rows."""
+    statement, last = _rows(section, ", ".join(("id", *section.table.columns))), -1
+    while True:
+        rows = execute(statement, (number, last, _ROWS_PER_STATEMENT)).fetchall()
+        for row in rows:
+            changes.add(section, row[1:])
+        yield STATEMENT_COST + 2 * len(rows)
+        if len(rows) < _ROWS_PER_STATEMENT:
+            return
+        last = rows[-1][0]
+
+
+@cache
+def _rows(section: Section, columns: str) -> str:
+    """?1 the commit, ?2 the id to continue after, ?3 how many rows. All rows of a commit are of its tenant."""
+    name = section.table.name
+    if section.is_created:
+        found = f"WHERE id > max(?2, ?1 * {ROWS_PER_COMMIT} - 1) AND id < (?1 + 1) * {ROWS_PER_COMMIT}"
+    else:
+        found = f"INDEXED BY {name}_by_expiry WHERE expired = ?1 AND expired < {LIVE} AND id > ?2"
+    return f"SELECT {columns} FROM {name} {found} ORDER BY id LIMIT ?3"
+
+
+@cache
+def _size(section: Section) -> str:
+    weight = f"1 + length(CAST(value AS blob)) / {VALUE_BYTES_PER_ROW}" if section.table is ATTRIBUTES else "1"
+    return f"SELECT coalesce(sum(weight), 0) FROM ({_rows(section, f'{weight} AS weight')})"
+
+
+@cache
+def _twins(section: Section) -> str:
+    """?1 the commit, ?2 the tenant, then the key."""
+    name, same_key = section.table.name, " AND ".join(f"{each} = ?{n}" for n, each in enumerate(section.key, 3))
+    return f"""SELECT {", ".join(section.table.columns)} FROM {name} INDEXED BY {name}_by_entity
+    WHERE tenant = ?2 AND {same_key} AND expired >= ?1 AND {CREATED if section.is_created else "expired"} = ?1"""
 
 
 class SqliteCommitNotifier:

@@ -7,6 +7,7 @@ import grpc
 import pytest
 
 from ringward.api.convert import tuple_from_proto
+from ringward.api.rpc import commit_messages
 from ringward.api.settings import WatchSettings
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
@@ -83,8 +84,12 @@ async def test_heartbeats_pass_the_commits_that_a_filter_leaves_out(channel, cli
         assert texts(arrived.result()) == []
 
 
-async def test_a_filter_keeps_the_parts_of_a_large_commit_together(channel, client, monkeypatch):
-    monkeypatch.setattr("ringward.api.rpc.watch.MAX_RESPONSE_BYTES", 60)  # one change in each part
+@pytest.mark.parametrize("whole_rows", [0, 100], ids=["read in parts", "read whole"])
+async def test_a_filter_keeps_the_parts_of_a_large_commit_together(channel, client, monkeypatch, whole_rows):
+    monkeypatch.setattr("ringward.storage.commit_changes.MAX_WHOLE_ROWS", whole_rows)
+    monkeypatch.setattr(commit_messages, "_STRETCH_BYTES", 0)
+    monkeypatch.setattr(commit_messages, "MAX_RESPONSE_BYTES", 60)  # one change in each part
+    monkeypatch.setattr(commit_messages, "_MAX_CHUNK_BYTES", 0)
     async with feed(channel, relations=["member"]) as read:
         before = (await read()).changes.snap_token
         after = await client.write(MEMBER, OWNER, f"{MEMBER}2", f"{OWNER}2", attributes=["doc:a$size|integer:1"])

@@ -11,15 +11,13 @@ from typing import Any
 import grpc
 import pytest
 
-from ringward.api.rpc.watch import messages_of
 from ringward.api.settings import WatchSettings
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
-from ringward.model.tuples import RelationTuple
 from ringward.node.node import open_node
 from ringward.node.settings import GarbageCollection, GrpcTransport, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.storage.base import Change, ChangeKind, Commit
+from ringward.storage.base import Commit
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from tests.support.api import SCHEMA
 from tests.support.client import TENANT, Client, explanation, tuple_message
@@ -149,18 +147,6 @@ async def test_a_tenant_never_written_to_is_watched_like_any_other(channel: grpc
         await client.write_schema(SCHEMA, "new")
         await client.write("doc:a#viewer@user:1", tenant="new")
         assert await watcher.changes() == ["+doc:a#viewer@user:1"]
-
-
-async def test_building_a_large_message_yields_to_the_event_loop() -> None:
-    rows = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(1000)]
-    commit = Commit(Snapshot.at_commit(7), [Change(ChangeKind.CREATE, row) for row in rows])
-    making, turns = asyncio.ensure_future(messages_of(commit, mark=1)), 0
-    while not making.done():
-        turns += 1
-        await asyncio.sleep(0)
-    (response,) = making.result().watch
-    assert [change.tuple.entity.id for change in response.changes.data_changes] == [str(i) for i in range(1000)]
-    assert turns >= 5
 
 
 # --- where it begins ---

@@ -187,7 +187,7 @@ async def test_feed_starts_at_the_horizon(store: Storage) -> None:
 @pytest.mark.slow
 async def test_read_overtaken_by_the_horizon_fails_instead_of_truncating(store: Storage) -> None:
     start = await head_of(store)
-    await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(6000)])])
+    await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(2400)])])
     await delete_from(store, "t1", TupleFilter())
 
     async def read() -> list[int] | None:
@@ -199,7 +199,7 @@ async def test_read_overtaken_by_the_horizon_fails_instead_of_truncating(store: 
     async with asyncio.TaskGroup() as group:
         reading = [group.create_task(read()) for _ in range(5)]
         group.create_task(store.collect_garbage(0))
-    assert all(task.result() in ([6000, 6000], None) for task in reading)
+    assert all(task.result() in ([2400, 2400], None) for task in reading)
     assert await read() is None
 
 

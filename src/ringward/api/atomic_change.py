@@ -10,12 +10,11 @@ from collections.abc import Collection, Iterable, Mapping
 
 from ringward.api.convert import (
     attribute_filter_from_proto,
-    relationship_from_proto,
     tuple_filter_from_proto,
     tuple_from_proto,
 )
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
-from ringward.model.periods import ALWAYS, Period
+from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.proto.ringward.v1 import changes_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
@@ -59,13 +58,13 @@ def filter_from_proto(message: pb.DataFilter, *, needs_id: bool = True) -> DataF
     return where
 
 
-def periods_from_proto(writes: Iterable[pb.RelationshipWrite]) -> Mapping[RelationTuple, Period]:
+def periods_of(relationships: Iterable[Relationship]) -> Mapping[RelationTuple, Period]:
     """Return the times of the relationships that have any.
 
-    Raises InvalidRequest (VALIDATION), naming the relationship, for invalid times or two different ones.
+    Raises InvalidRequest (VALIDATION), naming the relationship, if it has two different ones.
     """
     periods: dict[RelationTuple, Period] = {}
-    for row, period in map(relationship_from_proto, writes):
+    for row, period in relationships:
         if periods.setdefault(row, period) != period:
             raise InvalidRequest(f"relationship {row} is given twice, with different times", ErrorCode.VALIDATION)
     return {row: period for row, period in periods.items() if period != ALWAYS}

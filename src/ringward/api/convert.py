@@ -78,11 +78,14 @@ def tuple_from_proto(row: pb.Tuple) -> RelationTuple:
 
 def tuple_to_proto(row: RelationTuple) -> pb.Tuple:
     """The message of a relation tuple."""
-    return pb.Tuple(
-        entity=pb.Entity(type=row.entity_type, id=row.entity_id),
-        relation=row.relation,
-        subject=pb.Subject(type=row.subject_type, id=row.subject_id, relation=row.subject_relation),
-    )
+    fill_tuple(message := pb.Tuple(), row)
+    return message
+
+
+def fill_tuple(message: pb.Tuple, row: RelationTuple) -> None:
+    """Set the fields of a message. For a part of a larger one, that is several times as fast as copying it there."""
+    entity, subject = message.entity, message.subject
+    entity.type, entity.id, message.relation, subject.type, subject.id, subject.relation = row
 
 
 def attribute_from_proto(attribute: pb.Attribute) -> Attribute:
@@ -222,6 +225,14 @@ def period_to_proto(period: Period) -> tuple[Timestamp | None, Timestamp | None]
     """The fields ``starts_at`` and ``ends_at``."""
     start, end = (None if bound is None else Timestamp(seconds=bound) for bound in period)
     return start, end
+
+
+def fill_period(message: _Timed, period: Period) -> None:
+    """Set the fields ``starts_at`` and ``ends_at``."""
+    if period.starts_at is not None:
+        message.starts_at.CopyFrom(Timestamp(seconds=period.starts_at))
+    if period.ends_at is not None:
+        message.ends_at.CopyFrom(Timestamp(seconds=period.ends_at))
 
 
 def ensure_names(field: str, names: Collection[str]) -> None:

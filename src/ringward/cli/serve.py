@@ -25,7 +25,7 @@ from ringward.cli.setting_options import SettingsCommand, configuration_of
 from ringward.cli.terminal import give_up, require_unix, say, takes_colour
 from ringward.config.loading import Configuration, InvalidConfiguration, node_settings
 from ringward.config.security_checks import open_to_all
-from ringward.node.memory import ShortCollections, memory_trimmed
+from ringward.node.memory import ShortCollections, memory_trimmed, short_thread_turns
 from ringward.node.node import Node, open_node
 from ringward.node.settings import NodeSettings
 from ringward.schema.cel_library import HAS_CEL, NO_CEL
@@ -155,5 +155,6 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
             listens=node.host or "every interface",
         )
         async with memory_trimmed(), ShortCollections():
-            await node.serve_until(stop)
+            with short_thread_turns():
+                await node.serve_until(stop)
     log.info("node stopped")

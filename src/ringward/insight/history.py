@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from ringward.api.convert import attribute_to_proto, period_to_proto, time_from_proto, time_to_proto, tuple_to_proto
-from ringward.api.rpc.pages import message_page, page_request
+from ringward.api.rpc.pages import copying, fill_page, page_request
 from ringward.model.attributes import Attribute
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.history import Author, HistoryEntry, HistoryFilter, ItemKind
@@ -20,8 +20,9 @@ _DELETIONS = {pb.HISTORY_OPERATION_WRITE: False, pb.HISTORY_OPERATION_DELETE: Tr
 async def history_page(store: HistoryStore, request: pb.HistoryRequest) -> pb.HistoryResponse:
     """Return a page of entries, newest first. Raises InvalidRequest for a malformed filter or token."""
     wanted = page_request(min(request.page_size, _MAX_PAGE_SIZE), request.continuous_token)
-    page = await message_page(partial(store.read, request.tenant_id, _filter_of(request)), wanted, entry_to_proto)
-    return pb.HistoryResponse(entries=page.items, continuous_token=page.next_token)
+    response, read = pb.HistoryResponse(), partial(store.read, request.tenant_id, _filter_of(request))
+    response.continuous_token = await fill_page(response.entries, read, wanted, copying(entry_to_proto))
+    return response
 
 
 def entry_to_proto(entry: HistoryEntry) -> pb.HistoryEntry:

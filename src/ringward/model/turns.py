@@ -1,4 +1,4 @@
-"""Shares the event loop among tenants, and between checks and long work: lookups, explanations, exports, loading.
+"""Shares the event loop among tenants, and between checks and long work: lookups, exports, large writes, loading.
 
 Work runs in slices, and the tenants that wait for one take turns. A turn of the event loop has one slice of checks, so
 health checks, head reads and writes never wait for more.
@@ -12,12 +12,16 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
+from collections.abc import AsyncIterator, Sequence
 from contextvars import Context, ContextVar
 from itertools import chain, islice
 from math import inf
 from time import perf_counter
+from typing import TypeVar
 
 from ringward.model.current_call import current_call, waiting_for
+
+T = TypeVar("T")
 
 SLICE_S = 0.0005
 """How long long work runs before the next ``give_way`` waits."""
@@ -71,6 +75,14 @@ async def give_way() -> None:
         await _slices.of_this_loop().long_work.wait(call.tenant if call else "")
         paused_s = inf if _is_quiet() else perf_counter() - max(now_s, _slices.ends_at_s)
         _slices.ends_at_s = perf_counter() + min(max(SLICE_S, paused_s / 4), SLICE_S * _QUIET_SLICES)
+
+
+async def in_turns(items: Sequence[T], at_once: int) -> AsyncIterator[Sequence[T]]:
+    """Yield items some at a time, and give way in between. A few items cost no turn of the event loop."""
+    for start in range(0, len(items), at_once):
+        if start:
+            await give_way()
+        yield items[start : start + at_once]
 
 
 class _RoundRobin:

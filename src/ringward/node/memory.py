@@ -1,15 +1,17 @@
-"""Limits the memory of a long-running process, and the pauses of Python's garbage collector."""
+"""Limits the memory of a long-running process, and the pauses that Python's garbage collector and threads cause."""
 
 from __future__ import annotations
 
 import asyncio
 import ctypes
 import gc
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+import sys
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from typing import Self
 
 _TRIM_EVERY_S = 5.0
+_THREAD_TURN_S = 0.0002
 
 _YOUNG_OBJECTS = 3_000  # scanned in under a millisecond; Python's default of 700 is reached by a single walk
 
@@ -43,6 +45,20 @@ async def memory_trimmed() -> AsyncIterator[None]:
         trimming = group.create_task(keep_trimming())
         yield
         trimming.cancel()
+
+
+@contextmanager
+def short_thread_turns() -> Iterator[None]:
+    """Have threads, which compile schemas and pack tenants, hand the interpreter's lock back to the event loop soon.
+
+    The loop gives the lock up at each system call, about ten times for a check, and by default then waits 5 ms for it.
+    """
+    usual_s = sys.getswitchinterval()
+    sys.setswitchinterval(_THREAD_TURN_S)
+    try:
+        yield
+    finally:
+        sys.setswitchinterval(usual_s)
 
 
 class ShortCollections:

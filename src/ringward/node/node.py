@@ -19,6 +19,7 @@ from ringward.api.observation import CallIds, CallObserver, Observation
 from ringward.api.rest.host import RestHost
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
+from ringward.api.rpc.commit_messages import CommitMessages, messages_of
 from ringward.api.rpc.data import ChangesService, DataService
 from ringward.api.rpc.feed_options import FeedOptions
 from ringward.api.rpc.inspect import InspectService
@@ -27,7 +28,7 @@ from ringward.api.rpc.playground import PlaygroundService
 from ringward.api.rpc.relationships import RelationshipService
 from ringward.api.rpc.schema import SchemaService
 from ringward.api.rpc.tenancy import TenancyService
-from ringward.api.rpc.watch import CommitMessages, WatchService, messages_of
+from ringward.api.rpc.watch import WatchService
 from ringward.api.services import Services, StreamEndpoint
 from ringward.api.slow_calls import SlowCalls
 from ringward.api.tls import ListenerTls

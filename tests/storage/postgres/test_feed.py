@@ -13,7 +13,6 @@ from ringward.model.errors import InvalidRequest, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, Commit
-from ringward.storage.postgres import feed
 from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
 from ringward.storage.postgres.feed import PostgresChangeReader
 from ringward.storage.postgres.heads import HeadReader
@@ -165,10 +164,10 @@ async def test_snapshot_with_running_or_future_transactions_is_refused(store: Po
 # --- how much at a time ---
 
 
-async def test_a_reading_ends_with_the_commit_that_reaches_enough_rows(
+async def test_a_reading_ends_before_the_commit_that_would_exceed_its_rows(
     store: PostgresStorage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(feed, "_ENOUGH_ROWS", 1200)
+    monkeypatch.setattr("ringward.storage.commit_changes.MAX_WHOLE_ROWS", 1400)
     start = await head_of(store)
     sizes = [700, 0, 700, 3000, 5, 0, 1300, 0]
     for number, size in enumerate(sizes):
@@ -178,7 +177,7 @@ async def test_a_reading_ends_with_the_commit_that_reaches_enough_rows(
     while part := await store.feed.commits_since("t1", since, 100):
         found.append([len(commit.changes) for commit in part])
         since = part[-1].snapshot
-    assert found == [[700, 0, 700], [3000, 5, 0], [1300, 0]]
+    assert found == [[700, 0, 700], [0], [5, 0, 1300, 0]]  # the first part of a large one is empty
 
 
 async def test_feed_of_a_concurrently_deleted_tenant_is_complete_or_refused(store: PostgresStorage) -> None:

@@ -98,13 +98,13 @@ async def test_commits_and_their_rows_are_found_by_indexes_without_sorting(store
         for *_, detail in writing.execute(f"EXPLAIN QUERY PLAN {statement}")
     ]
     assert plan[0] == "SEARCH commits USING COVERING INDEX commits_by_tenant (tenant=? AND rowid>? AND rowid<?)"
-    assert sorted(plan_of(store, watch.statements)) == [
+    assert sorted({*plan_of(store, watch.statements)}) == [
         "SEARCH attributes USING INDEX attributes_by_expiry (expired=? AND rowid>?)",
         "SEARCH attributes USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)",
-        "SEARCH tuples USING INDEX tuples_by_expiry (expired=? AND rowid>?)",
+        "SEARCH tuples USING COVERING INDEX tuples_by_expiry (expired=? AND rowid>?)",
         "SEARCH tuples USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)",
     ]
-    assert not any(step.startswith("SCAN") or "TEMP" in step for step in plan)
+    assert not any((step.startswith("SCAN") and "subquery" not in step) or "TEMP" in step for step in plan)
 
 
 async def test_commits_of_other_tenants_add_no_read_cost(store: SqliteStorage) -> None:

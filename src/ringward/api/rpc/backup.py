@@ -11,7 +11,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from ringward.api.convert import time_from_proto, time_to_proto
 from ringward.api.rpc.author import current_author
-from ringward.api.rpc.pages import message_page, page_request, permitted_tenants
+from ringward.api.rpc.pages import copying, fill_page, page_request, permitted_tenants
 from ringward.api.rpc.tenancy import tenant_to_proto
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.caller import Role, current_caller
@@ -61,8 +61,9 @@ class BackupService:
         """A page of versions, newest first; empty for a tenant without a schema."""
         most = _MAX_READABLE_PER_PAGE if request.readable else _MAX_SCHEMAS_PER_PAGE
         wanted = page_request(min(request.page_size or most, most), request.continuous_token)
-        page = await message_page(partial(self._read_versions, request), wanted, _version_to_proto)
-        return pb.BackupListSchemasResponse(versions=page.items, continuous_token=page.next_token)
+        response, read = pb.BackupListSchemasResponse(), partial(self._read_versions, request)
+        response.continuous_token = await fill_page(response.versions, read, wanted, copying(_version_to_proto))
+        return response
 
     async def write_schemas(self, request: pb.BackupWriteSchemasRequest) -> pb.BackupWriteSchemasResponse:
         """Append versions with their texts unchanged. Raises InvalidSchema, and as ``SchemaStore.restore``.

@@ -10,7 +10,7 @@ import structlog
 from ringward.api.bundle_changes import check_bundle, clipped, mistyped_lists
 from ringward.api.convert import bundle_from_proto, bundle_to_proto
 from ringward.api.rpc.author import current_author
-from ringward.api.rpc.pages import message_page, page_request
+from ringward.api.rpc.pages import copying, fill_page, page_request
 from ringward.model.attributes import MISTYPED_LIST
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -65,8 +65,9 @@ class BundleListService:
     async def list(self, request: BundleListRequest) -> BundleListResponse:
         """A page of bundles by name."""
         page = page_request(request.page_size, request.continuous_token)
-        listed = await message_page(partial(self._bundles.read_page, request.tenant_id), page, bundle_to_proto)
-        return BundleListResponse(bundles=listed.items, continuous_token=listed.next_token)
+        response, read = BundleListResponse(), partial(self._bundles.read_page, request.tenant_id)
+        response.continuous_token = await fill_page(response.bundles, read, page, copying(bundle_to_proto))
+        return response
 
 
 async def find_bundle(bundles: BundleStore, tenant: str, name: str) -> Bundle:

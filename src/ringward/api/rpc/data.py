@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache, partial
 from math import inf
+from typing import TypeVar
 
 import structlog
 from cachetools import FIFOCache
@@ -18,7 +19,7 @@ from ringward.api.atomic_change import (
     admit_filter,
     ensure_can_match,
     filter_from_proto,
-    periods_from_proto,
+    periods_of,
     precondition_from_proto,
 )
 from ringward.api.bundle_changes import changes_of, count_changes, mistyped_results
@@ -26,25 +27,25 @@ from ringward.api.convert import (
     attribute_filter_from_proto,
     attribute_from_proto,
     attribute_to_proto,
+    fill_tuple,
     relationship_from_proto,
     time_from_proto,
     tuple_filter_from_proto,
     tuple_from_proto,
-    tuple_to_proto,
 )
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.bundle import find_bundle, warn_of_lists
-from ringward.api.rpc.pages import message_page, page_request
+from ringward.api.rpc.pages import copying, fill_page, page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.snapshot_resolver import latest_version
 from ringward.cluster.invoker.state import TokenUse
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
-from ringward.model.periods import ALWAYS
+from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
-from ringward.model.turns import give_way
+from ringward.model.turns import in_turns
 from ringward.proto.base.v1 import base_pb2 as pb
 from ringward.proto.base.v1.service_pb2 import (
     AttributeReadRequest,
@@ -72,7 +73,10 @@ from ringward.storage.reads import AttributeFilter, TupleFilter
 
 log = structlog.get_logger(__name__)
 
-_TUPLES_PER_TURN = 250
+M = TypeVar("M")
+T = TypeVar("T")
+
+_ITEMS_PER_TURN = 100
 _MAX_FILTERS = 10_000
 _MAX_REMEMBERED_VERSIONS = 10_000  # one for each tenant, about 300 bytes
 
@@ -112,14 +116,16 @@ class DataService:
 
     async def _relationships(self, request: RelationshipReadRequest, snapshot: Snapshot) -> RelationshipReadResponse:
         read = partial(self._storage.read_tuples, request.tenant_id, snapshot, tuple_filter_from_proto(request.filter))
-        page = await message_page(read, page_request(request.page_size, request.continuous_token), tuple_to_proto)
-        return RelationshipReadResponse(tuples=page.items, continuous_token=page.next_token)
+        response, page = RelationshipReadResponse(), page_request(request.page_size, request.continuous_token)
+        response.continuous_token = await fill_page(response.tuples, read, page, fill_tuple)
+        return response
 
     async def _attributes(self, request: AttributeReadRequest, snapshot: Snapshot) -> AttributeReadResponse:
         where = attribute_filter_from_proto(request.filter)
         read = partial(self._storage.read_attributes, request.tenant_id, snapshot, where)
-        page = await message_page(read, page_request(request.page_size, request.continuous_token), attribute_to_proto)
-        return AttributeReadResponse(attributes=page.items, continuous_token=page.next_token)
+        response, page = AttributeReadResponse(), page_request(request.page_size, request.continuous_token)
+        response.continuous_token = await fill_page(response.attributes, read, page, copying(attribute_to_proto))
+        return response
 
     async def delete(self, request: DataDeleteRequest) -> DataDeleteResponse:
         """Delete what either filter matches; an empty one matches nothing here, and both may not be empty."""
@@ -148,8 +154,9 @@ class DataService:
 
         change = AtomicChange(writes=changesets)
 
-        def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[ApplyResponse]:
-            return self._apply(tenant, _admitted(tenant, schema, change), schema=required, bundle=bundle.name)
+        async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
+            await _admit(tenant, schema, change)
+            return await self._apply(tenant, change, schema=required, bundle=bundle.name)
 
         if any(changes.tuples_written or changes.attributes_written for changes in changesets):
             return BundleRunResponse(snap_token=(await self._under_schema(tenant, "", commit)).snap_token)
@@ -164,8 +171,8 @@ class DataService:
         tenant = request.tenant_id
         preconditions = [precondition_from_proto(message) for message in request.preconditions]
         deletes = [filter_from_proto(message) for message in request.deletes]
-        writes = await self._changeset((write.tuple for write in request.relationships), request.attributes)
-        writes = replace(writes, periods=periods_from_proto(request.relationships))
+        writes, relationships = await self._timed_changeset(request)
+        writes = replace(writes, periods=periods_of(relationships))
         change = AtomicChange(preconditions, deletes, [writes])
         filters = [*(precondition.where for precondition in change.preconditions), *change.deletes]
         written = len(writes.tuples_written) + len(writes.attributes_written)
@@ -176,8 +183,9 @@ class DataService:
             for where in filters:
                 admit_filter(schema, where)
             await ensure_can_match(self._storage.schemas, tenant, schema, change.deletes)
+            await _admit(tenant, schema, change)
             limit.reschedule(None)  # only the store knows whether the commit has begun
-            return await self._apply(tenant, _admitted(tenant, schema, change), schema=required, not_after=not_after)
+            return await self._apply(tenant, change, schema=required, not_after=not_after)
 
         try:
             async with asyncio.timeout(not_after - time.time() if not_after < inf else None) as limit:
@@ -187,17 +195,14 @@ class DataService:
 
     async def add(self, request: AddRequest) -> ApplyResponse:
         """Write without shortening any relationship. Raises as ``write`` and ``schedule.with_additions``."""
-        changes = replace(
-            await self._changeset((write.tuple for write in request.relationships), request.attributes),
-            additions=[*map(relationship_from_proto, request.relationships)],
-        )
-        if all(each.period == ALWAYS for each in changes.additions):  # a plain write shuts out no earlier release
-            changes = replace(changes, additions=())
+        changes, relationships = await self._timed_changeset(request)
+        if any(each.period != ALWAYS for each in relationships):  # a plain write shuts out no earlier release
+            changes = replace(changes, additions=relationships)
         self._bound(len(request.relationships) + len(changes.attributes_written))
 
-        def commit(schema: CompiledSchema, required: RequiredSchema) -> Awaitable[ApplyResponse]:
-            change = _admitted(request.tenant_id, schema, AtomicChange(writes=[changes]))
-            return self._apply(request.tenant_id, change, schema=required)
+        async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
+            await _admit(request.tenant_id, schema, change := AtomicChange(writes=[changes]))
+            return await self._apply(request.tenant_id, change, schema=required)
 
         return await self._under_schema(request.tenant_id, request.schema_version, commit)
 
@@ -212,11 +217,13 @@ class DataService:
         return await self._apply(tenant, AtomicChange(deletes=filters))
 
     async def _write(
-        self, tenant: str, version: str, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]
+        self, tenant: str, version: str, tuple_messages: Sequence[pb.Tuple], attribute_messages: Sequence[pb.Attribute]
     ) -> str:
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
-            changes = await self._changeset(tuple_messages, attribute_messages)  # a missing schema is reported first
-            return await self._apply(tenant, _admitted(tenant, schema, AtomicChange(writes=[changes])), schema=required)
+            tuples = await _converted(tuple_messages, tuple_from_proto)
+            changes = await self._changeset(tuples, attribute_messages)  # a missing schema is reported first
+            await _admit(tenant, schema, change := AtomicChange(writes=[changes]))
+            return await self._apply(tenant, change, schema=required)
 
         return (await self._under_schema(tenant, version, commit)).snap_token
 
@@ -237,21 +244,17 @@ class DataService:
             )
         return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
 
-    async def _changeset(
-        self, tuple_messages: Iterable[pb.Tuple], attribute_messages: Iterable[pb.Attribute]
-    ) -> Changeset:
-        tuples: dict[RelationTuple, None] = {}
-        for number, row in enumerate(tuple_messages, 1):
-            tuples[tuple_from_proto(row)] = None
-            if number % _TUPLES_PER_TURN == 0:
-                await give_way()
+    async def _timed_changeset(self, request: ApplyRequest | AddRequest) -> tuple[Changeset, Sequence[Relationship]]:
+        relationships = await _converted(request.relationships, relationship_from_proto)
+        return await self._changeset((each.key for each in relationships), request.attributes), relationships
+
+    async def _changeset(self, tuples: Iterable[RelationTuple], messages: Sequence[pb.Attribute]) -> Changeset:
         first_values: dict[EntityAttribute, Attribute] = {}
-        for message in attribute_messages:
-            attribute = attribute_from_proto(message)
+        for attribute in await _converted(messages, attribute_from_proto):
             first_values.setdefault(attribute.key, attribute)
-        attributes = tuple(first_values.values())
-        self._bound(len(tuples) + len(attributes))
-        return Changeset(tuple(tuples), attributes)
+        changes = Changeset(tuple(dict.fromkeys(tuples)), tuple(first_values.values()))
+        self._bound(len(changes.tuples_written) + len(changes.attributes_written))
+        return changes
 
     async def _under_schema(
         self, tenant: str, version: str, commit: Callable[[CompiledSchema, RequiredSchema], Awaitable[ApplyResponse]]
@@ -301,16 +304,23 @@ def _deletion_by(*filters: TupleFilter | AttributeFilter) -> AtomicChange:
     return AtomicChange(deletes=deletes)
 
 
-def _admitted(tenant: str, schema: CompiledSchema, change: AtomicChange) -> AtomicChange:
-    """Return the change. Raises for the first tuple, or else attribute, that the schema does not admit."""
-    for row in change.tuples_written:
-        admit_tuple(schema, row)
-        if row.looks_like_wildcard and is_undeclared_wildcard(schema, row):
-            _warn_of_plain_id(tenant, row._replace(entity_id="…"))
-    for changes in change.writes:
-        for attribute in changes.attributes_written:
+async def _converted(messages: Sequence[M], convert: Callable[[M], T]) -> Sequence[T]:
+    items: list[T] = []
+    async for some in in_turns(messages, _ITEMS_PER_TURN):
+        items += map(convert, some)
+    return items
+
+
+async def _admit(tenant: str, schema: CompiledSchema, change: AtomicChange) -> None:
+    """Raise for the first tuple, or else attribute, that the schema does not admit."""
+    async for rows in in_turns([*change.tuples_written], _ITEMS_PER_TURN):
+        for row in rows:
+            admit_tuple(schema, row)
+            if row.looks_like_wildcard and is_undeclared_wildcard(schema, row):
+                _warn_of_plain_id(tenant, row._replace(entity_id="…"))
+    async for attributes in in_turns([each for w in change.writes for each in w.attributes_written], _ITEMS_PER_TURN):
+        for attribute in attributes:
             admit_attribute(schema, attribute)
-    return change
 
 
 @lru_cache(1024)

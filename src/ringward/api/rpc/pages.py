@@ -1,6 +1,6 @@
 """Divides long answers into pages.
 
-A page has at most ``MOST_ITEMS`` items, whatever the client asks for: a response is built and sent in one piece, and
+A page has at most ``MOST_ITEMS`` items, whatever the client asks for: a response is sent in one piece, and
 other calls wait meanwhile. It has at most ``MAX_RESPONSE_BYTES``, since gRPC clients refuse more by default.
 
 The continuous token of a lookup holds the whole position: snapshot, schema version and the last id returned. So pages
@@ -9,17 +9,16 @@ fit together whatever is written between them, and any node can continue a list.
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
-from itertools import accumulate
 from typing import NamedTuple, Protocol, TypeVar
 
+from google.protobuf.internal.containers import RepeatedCompositeFieldContainer as Repeated
 from google.protobuf.message import Message
 
 from ringward.cluster.invoker.invoker import Lookup
 from ringward.model.caller import current_caller
-from ringward.model.turns import give_way
+from ringward.model.turns import in_turns
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
@@ -27,9 +26,11 @@ MOST_ITEMS = 10_000
 MAX_RESPONSE_BYTES = 4_000_000  # of the items; that leaves room for a token below 4 MiB
 ITEM_BYTES = 5  # the tag and the length before an item
 _DEFAULT_ITEMS = 50
-_ITEMS_PER_TURN = 500  # a few milliseconds
+_ITEMS_PER_TURN = 100
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
+Fill = Callable[[M, T], None]
+"""Sets the fields of an empty message to those of an item."""
 
 
 def page_request(asked: int, token: str) -> PageRequest:
@@ -56,31 +57,39 @@ async def permitted_tenants(
     return Page(found[: page.size], token_of(id_of(found[page.size])) if len(found) > page.size else "")
 
 
-async def message_page(
-    read: Callable[[PageRequest], Awaitable[Page[T]]], page: PageRequest, message_of: Callable[[T], M]
-) -> Page[M]:
-    """Read a page as messages; if they are too large for one response, a shorter one."""
+async def fill_page(
+    messages: Repeated[M], read: Callable[[PageRequest], Awaitable[Page[T]]], page: PageRequest, fill: Fill[M, T]
+) -> str:
+    """Read a page into a response, or a shorter one if it is too large. Returns the token of the next page."""
     while True:
-        found = await read(page)
-        messages = await messages_of(found.items, message_of)
-        if (size := count_fitting(messages)) >= len(messages):
-            return Page(messages, found.next_token)
-        page = PageRequest(size, page.token)
+        found, room = await read(page), Room()
+        if await room.add(messages, found.items, fill):
+            return found.next_token
+        page = PageRequest(len(messages), page.token)
+        del messages[:]
 
 
-def count_fitting(messages: Sequence[Message]) -> int:
-    """How many of the messages fit into one response; at least one."""
-    return max(1, bisect_right([*accumulate(ITEM_BYTES + each.ByteSize() for each in messages)], MAX_RESPONSE_BYTES))
+def copying(message_of: Callable[[T], M]) -> Fill[M, T]:
+    """A ``Fill`` from a function that returns the message."""
+    return lambda message, item: message.CopyFrom(message_of(item))
 
 
-async def messages_of(items: Sequence[T], message_of: Callable[[T], M]) -> list[M]:
-    """The message of each item; others have turns meanwhile."""
-    messages: list[M] = []
-    for start in range(0, len(items), _ITEMS_PER_TURN):
-        if start:
-            await give_way()
-        messages += map(message_of, items[start : start + _ITEMS_PER_TURN])
-    return messages
+class Room:
+    """What is left of the size of one response."""
+
+    def __init__(self) -> None:
+        self._left_bytes = MAX_RESPONSE_BYTES
+
+    async def add(self, messages: Repeated[M], items: Sequence[T], fill: Fill[M, T]) -> bool:
+        """Add a message for each item, in turns; False if only some fit. The first always does."""
+        async for some in in_turns(items, _ITEMS_PER_TURN):
+            for item in some:
+                fill(message := messages.add(), item)
+                self._left_bytes -= ITEM_BYTES + message.ByteSize()
+                if self._left_bytes < 0 and len(messages) > 1:
+                    del messages[-1]
+                    return False
+        return True
 
 
 class PageCursor(NamedTuple):

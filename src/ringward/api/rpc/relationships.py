@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
 from ringward.api.atomic_change import ensure_can_match
-from ringward.api.convert import ensure_names, period_to_proto, tuple_filter_from_proto, tuple_to_proto
-from ringward.api.rpc.pages import count_fitting, messages_of, page_request
+from ringward.api.convert import ensure_names, fill_period, fill_tuple, tuple_filter_from_proto
+from ringward.api.rpc.pages import Room, page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.errors import ErrorCode, InvalidRequest
-from ringward.model.periods import ALWAYS, Period, Relationship
+from ringward.model.periods import Period, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import relationships_pb2 as pb
@@ -59,8 +60,9 @@ class RelationshipService:
         while True:
             read, token = partial(self._read, request, selection, size), _cursor_of(request)[0]
             response = await read_rows(self._invoker, request.tenant_id, read, snap_token=token, before=before)
-            if (size := count_fitting(response.relationships)) >= len(response.relationships):
+            if response.snap_token:
                 return response
+            size = len(response.relationships)
 
     async def count(self, request: pb.CountRelationshipsRequest) -> pb.CountRelationshipsResponse:
         """The number of relationships that hold."""
@@ -85,23 +87,27 @@ class RelationshipService:
     async def _read(
         self, request: pb.ReadRelationshipsRequest, selection: _Selection, size: int, snapshot: Snapshot
     ) -> pb.ReadRelationshipsResponse:
+        """A page; if it is too large, only the relationships that fit, without a snap token."""
         snap_token = encode_snap_token(snapshot, self._storage.mark)
-        response = partial(pb.ReadRelationshipsResponse, snap_token=snap_token, is_narrowed=selection.is_narrowed)
-        _, state, position = _cursor_of(request)
-        found: list[pb.Relationship] = []
+        response, room = pb.ReadRelationshipsResponse(is_narrowed=selection.is_narrowed), Room()
+        found, (_, state, position) = response.relationships, _cursor_of(request)
         if state == ACTIVE:
             page = await self._read_active(selection, snapshot, PageRequest(size, position))
             periods = await self._storage.schedule.read_periods(selection.tenant, snapshot, page.items)
-            found += await messages_of(page.items, lambda row: _message_of(row, periods.get(row, ALWAYS)))
+            if not await room.add(found, page.items, partial(_fill_active, periods)):
+                return response
             state, position = ACTIVE if page.next_token else PENDING, page.next_token
+        is_last = False
         if state == PENDING:
-            room = size - len(found)
-            pending = await self._read_pending(selection, snapshot, PageRequest(room or 1, position))
-            if room or not pending.items:
-                found += await messages_of(pending.items, lambda row: _message_of(*row, is_pending=True))
-                if not (position := pending.next_token):
-                    return response(relationships=found)
-        return response(relationships=found, continuous_token=token_of(f"{snap_token} {state} {position}"))
+            left = size - len(found)
+            pending = await self._read_pending(selection, snapshot, PageRequest(left or 1, position))
+            if left or not pending.items:
+                if not await room.add(found, pending.items, _fill_pending):
+                    return response
+                is_last = not (position := pending.next_token)
+        response.snap_token = snap_token
+        response.continuous_token = "" if is_last else token_of(f"{snap_token} {state} {position}")
+        return response
 
     async def _read_active(self, selection: _Selection, snapshot: Snapshot, page: PageRequest) -> Page[RelationTuple]:
         if not selection.is_narrowed:
@@ -144,6 +150,13 @@ def _cursor_of(request: pb.ReadRelationshipsRequest) -> tuple[str, str, str]:
     return parts[0], parts[1], parts[2]
 
 
-def _message_of(row: RelationTuple, period: Period, *, is_pending: bool = False) -> pb.Relationship:
-    starts_at, ends_at = period_to_proto(period)
-    return pb.Relationship(tuple=tuple_to_proto(row), starts_at=starts_at, ends_at=ends_at, pending=is_pending)
+def _fill_active(periods: Mapping[RelationTuple, Period], message: pb.Relationship, row: RelationTuple) -> None:
+    fill_tuple(message.tuple, row)
+    if periods and row in periods:
+        fill_period(message, periods[row])
+
+
+def _fill_pending(message: pb.Relationship, row: Relationship) -> None:
+    fill_tuple(message.tuple, row.key)
+    fill_period(message, row.period)
+    message.pending = True

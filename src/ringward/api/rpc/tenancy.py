@@ -7,7 +7,7 @@ from functools import partial
 
 from ringward.api.convert import time_to_proto
 from ringward.api.rpc.author import current_author
-from ringward.api.rpc.pages import message_page, page_request, permitted_tenants
+from ringward.api.rpc.pages import copying, fill_page, page_request, permitted_tenants
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.proto.base.v1 import base_pb2
@@ -47,8 +47,9 @@ class TenancyService:
         """A page of the caller's tenants, by id."""
         page = page_request(request.page_size, request.continuous_token)
         read = partial(permitted_tenants, self._tenants.read_page, id_of=lambda tenant: tenant.id)
-        listed = await message_page(read, page, tenant_to_proto)
-        return pb.TenantListResponse(tenants=listed.items, continuous_token=listed.next_token)
+        response = pb.TenantListResponse()
+        response.continuous_token = await fill_page(response.tenants, read, page, copying(tenant_to_proto))
+        return response
 
 
 def tenant_to_proto(tenant: Tenant) -> base_pb2.Tenant:
