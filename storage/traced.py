@@ -18,7 +18,7 @@ from ringward.storage.reads import (
     TimedPair,
     TypedRelation,
 )
-from ringward.storage.versions import IndexedStore, Versions
+from ringward.storage.versions import Gap, IndexedStore, VersionPage, Versions
 from ringward.telemetry.spans import SpanKind, child_span, current_span
 
 
@@ -51,6 +51,12 @@ class TracedReads:
         """See IndexedStore."""
         found = self._reads.read_versions(tenant, snapshot, entities)
         return found if current_span() is None else _traced("storage.read", found, len(entities))
+
+    def read_changes(
+        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int
+    ) -> Coroutine[Any, Any, Sequence[VersionPage] | None]:
+        """See IndexedStore. It has no span, since it runs apart from any call."""
+        return self._reads.read_changes(tenant, gap, max_rows=max_rows, max_bytes=max_bytes)
 
     def scan_timed(
         self, tenant: str, snapshot: Snapshot, relation: TypedRelation, *, since: Snapshot | None = None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Collection, Iterator, Mapping, Sequence
 from math import inf
 from typing import Any, NamedTuple, Protocol
 
@@ -23,8 +23,11 @@ index like tuples.
 AttributeVersion = tuple[str, str, str, AttributeValue, int, int]
 """The four fields of an ``Attribute``, then the transactions that created and expired it, as in ``TupleVersion``."""
 
-MAX_CHANGED_ROWS = 20_000
-"""The most row versions in one ``TenantUpdate``."""
+MAX_CHANGED_ROWS = 100
+"""The most row versions in one ``TenantUpdate``. All checks of a node wait while it applies them, about 2 ms."""
+
+CHANGES_PER_PAGE = 100
+"""The most row versions in a page of ``read_changes``; an index applies them in about a millisecond."""
 
 MAX_ENTITY_ROWS = 200
 """The most row versions of an entity that ``read_versions`` returns."""
@@ -71,6 +74,11 @@ class VersionPage(NamedTuple):
             yield cls._make([*("\0".join((*each, "")).encode() for each in texts), *map(_pack_ids, (created, expired))])
 
     @property
+    def rows(self) -> int:
+        """How many it has."""
+        return len(self.created) // 8
+
+    @property
     def size_bytes(self) -> int:
         """Its memory."""
         return 400 + sum(map(len, self))
@@ -78,6 +86,10 @@ class VersionPage(NamedTuple):
     def texts(self, column: int) -> Sequence[str]:
         """Return one of the first six columns."""
         return self[column][:-1].decode().split("\0")
+
+    def entities(self) -> set[str]:
+        """Return the keys of its entities."""
+        return {*map(":".join, zip(self.texts(0), self.texts(1), strict=True))}
 
     def versions(self) -> Versions:
         """Return the rows."""
@@ -144,6 +156,13 @@ class StoreHead(NamedTuple):
         return self.snapshot.covers(snapshot) and self.epochs.has(snapshot)
 
 
+class Gap(NamedTuple):
+    """The changes that a head shows and an earlier snapshot does not."""
+
+    since: Snapshot
+    until: StoreHead
+
+
 class TenantUpdate(NamedTuple):
     """The state of one tenant at a head.
 
@@ -151,6 +170,7 @@ class TenantUpdate(NamedTuple):
     erased subject; 0 if there is none or the horizon has passed it. changes: the versions whose creation or expiry the
     head sees and the given snapshot does not, in any order. None if no snapshot was given, it has expired, is not
     covered by the head or misses ``deleted_by``, the head does not continue the previous one, or there are too many.
+    has_gap: they are None only because there are too many, so ``read_changes`` has them.
 
     due_at: the Unix time of the earliest start or end that the head does not show. timed_by: the newest transaction
     that applied, replaced or deleted times; 0 if there is none or it has been collected.
@@ -161,6 +181,7 @@ class TenantUpdate(NamedTuple):
     changes: Versions | None
     due_at: float = inf
     timed_by: int = 0
+    has_gap: bool = False
 
 
 class StoreUpdate(NamedTuple):
@@ -184,6 +205,14 @@ class IndexedStore(GraphReader, Protocol):
     ) -> Sequence[Versions | None]:
         """Return the versions of each entity that are visible at a snapshot; None for an entity with too many."""
 
+    async def read_changes(
+        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int
+    ) -> Sequence[VersionPage] | None:
+        """Return what ``TenantUpdate.changes`` would have without its limit; None if that is more than these limits.
+
+        Raises SnapshotExpired if rows may have been removed, or the timeline has ended.
+        """
+
     def scan_timed(
         self, tenant: str, snapshot: Snapshot, relation: TypedRelation, *, since: Snapshot | None = None
     ) -> AsyncGenerator[Sequence[TimedPair]]:
@@ -206,15 +235,6 @@ class VersionReader(IndexedStore, Protocol):
         each with the snapshot at which the caller knows it. due: ``due_at`` of some at that snapshot, which spares a
         store the search among applied transitions. Raises Unavailable if the server does not accept writes,
         since another server may.
-        """
-
-    async def read_changes(
-        self, tenant: str, since: Snapshot, until: StoreHead, *, take: Callable[[Versions], bool]
-    ) -> bool:
-        """Pass what ``TenantUpdate.changes`` would have without its limit to ``take``, some hundred rows at a time.
-
-        Returns whether that was all: False once ``take`` does, or if rows may have been removed or the timeline has
-        ended. After False or an error, what was passed must not be used.
         """
 
     async def apply_due(self, tenant: str) -> None:

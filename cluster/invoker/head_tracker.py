@@ -3,6 +3,8 @@
 An exact answer shows every write acknowledged before its call arrived, so it needs a head read that began after that.
 One read runs at a time, for all waiting calls of all tenants, and tells which tenants changed. The unchanged ones share
 one ``HeadReading`` and advance with it at no cost. A changed tenant keeps its old reading until a call asks for it.
+A read brings only a few changed rows, so it is always short. Of more it learns only that there is a *gap*, which is
+read behind the checks (``index/gaps.py``).
 
 Calls may accept older heads (docs/design/consistency.md). A head's age counts from the start of its read. A head from
 before a write that this node acknowledged is never accepted.
@@ -17,7 +19,7 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
@@ -32,7 +34,7 @@ from ringward.model.current_call import waiting_for
 from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded, OutcomeUnknown, Unavailable
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.statement_batcher import StatementBatcher
-from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, VersionReader, Versions
+from ringward.storage.versions import Gap, StoreHead, StoreUpdate, TenantUpdate, VersionReader, Versions
 from ringward.telemetry.spans import SpanKind, child_span
 
 MAX_TENANTS = 50_000
@@ -41,6 +43,7 @@ MAX_TENANTS = 50_000
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
 _BUSY_S = 0.2
 _TRANSITION_S = 0.03  # from its second on, checks wait so long for a transition, which keeps them in memory
+_READ_BACK_S = 2.0
 _CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
 
 # Time spent suspended counts: a machine that wakes up must not take the heads it knows for new.
@@ -68,13 +71,31 @@ class HeadReading:
 
 
 @dataclass(slots=True, eq=False)
+class UnreadGap:
+    """A gap with its step of the tenant's log. is_read: set once an index has it, or has given up on it."""
+
+    gap: Gap
+    step: int
+    noticed_at: float = field(default_factory=time.monotonic)
+    is_read: asyncio.Event = field(default_factory=asyncio.Event)
+
+    async def wait(self, limit_s: float) -> None:
+        """Wait until it is read, but not beyond this time after it was noticed."""
+        if not self.is_read.is_set() and (left_s := self.noticed_at + limit_s - time.monotonic()) > 0:
+            with suppress(TimeoutError), waiting_for("store"):
+                async with asyncio.timeout(left_s):
+                    await self.is_read.wait()
+
+
+@dataclass(slots=True, eq=False)
 class TenantHead:
     """What is known of a tenant. Replaced by a new object, with a new log, whenever changes may have been missed.
 
     changed_at: every snapshot between this one and the head shows the same data. revision: replaced whenever an answer
     may change. written_at: when this node last acknowledged a write. serves_stale: a call has accepted an older head.
     busy_until: it changed recently, so until then each read asks for its changes right away. due_at, timed_by: see
-    ``TenantUpdate``. lineage: that of the ``StoreHead``, and how often a timeline may have gone back.
+    ``TenantUpdate``. lineage: that of the ``StoreHead``, and how often a timeline may have gone back. last_gap: the
+    newest, which may have been read since.
     """
 
     name: str
@@ -93,6 +114,7 @@ class TenantHead:
     timed_by: int = 0
     columns: ColumnTracker = field(default_factory=ColumnTracker)
     lineage: tuple[str, int] = ("", 0)
+    last_gap: UnreadGap | None = None
 
     @property
     def is_due(self) -> bool:
@@ -136,8 +158,8 @@ class HeadTracker:
     """The heads of all tenants this node is asked about. Used from one event loop.
 
     replica: where data is read, if not from the writer. clock: seconds that never go back; also ``now``. on_change:
-    called with the changes of each step, and with None for a head that is new or dropped. database: that of the last
-    read. has_peers: other nodes can answer, so no batch waits for a lost writer.
+    called with the changes or the gap of each step, and with None for a head that is new or dropped. database: that of
+    the last read. has_peers: other nodes can answer, so no batch waits for a lost writer.
     """
 
     def __init__(
@@ -148,7 +170,7 @@ class HeadTracker:
         self.has_peers = False
         self.outage = WriterOutage()
         self.transitions = Transitions(lambda name: store.apply_due(name))  # noqa: PLW0108 - looked up when called
-        self.on_change: Callable[[TenantHead, Versions | None], None] = lambda _tenant, _changes: None
+        self.on_change: Callable[[TenantHead, Versions | UnreadGap | None], None] = lambda _tenant, _changes: None
         self.store = store
         self._replica = replica
         self._reading: HeadReading | None = None
@@ -161,6 +183,11 @@ class HeadTracker:
 
     def __repr__(self) -> str:
         return f"HeadTracker({len(self._tenants)} tenants)"
+
+    @property
+    def tenant_count(self) -> int:
+        """How many tenants are known."""
+        return len(self._tenants)
 
     @property
     def read_at(self) -> float:
@@ -185,6 +212,12 @@ class HeadTracker:
         """The tenants, with heads that were read after this call. Raises as ``VersionReader.read_head``."""
         with child_span("storage.head", SpanKind.CLIENT), waiting_for("head"):
             return await self._batcher.ask(names) or ()
+
+    async def read_back(self, name: str) -> None:
+        """Bring a write into this node's memory; for a large one, wait only a while. Raises as ``read``."""
+        (tenant,) = await self.read([name])
+        if tenant.last_gap is not None:
+            await tenant.last_gap.wait(_READ_BACK_S)
 
     async def read_unless_lost(self, names: Sequence[str], *, accepts_stale: bool = False) -> Sequence[TenantHead]:
         """As ``read``; empty if the writer is lost, or turns out to be. See ``WriterOutage.read``."""
@@ -243,7 +276,7 @@ class HeadTracker:
         committed_at = self.now()
         if (tenant := self._tenants.get(name)) is not None and tenant.serves_stale:
             try:
-                (tenant,) = await self.read([name])
+                await self.read_back(name)
             except AuthzError as error:
                 message = f"the write was committed, but reading it back failed, so checks may not show it yet: {error}"
                 raise OutcomeUnknown(message, ErrorCode.DATASTORE) from error
@@ -278,7 +311,7 @@ class HeadTracker:
         update = await self.store.read_head(self._reading.head if self._reading else None, since, due)
         reading, took_s = self._advance(update, began_at), self.now() - began_at
         for name, of_tenant in update.tenants.items():
-            self._update(name, of_tenant, reading)
+            self._update(name, of_tenant, reading, since[name])
         self.outage.record_read(took_s)
 
     def _advance(self, update: StoreUpdate, began_at: float) -> HeadReading:
@@ -304,17 +337,12 @@ class HeadTracker:
         shared.head, shared.read_at, shared.time = head, began_at, update.time
         return shared
 
-    def _update(self, name: str, update: TenantUpdate, reading: HeadReading) -> None:
+    def _update(self, name: str, update: TenantUpdate, reading: HeadReading, since: Snapshot | None) -> None:
         tenant, changes, head = self._tenants.get(name), update.changes, reading.head
-        is_new = tenant is None or changes is None
-        if tenant is None or changes is None:
-            serves_stale = tenant is not None and tenant.serves_stale
-            self._drop([tenant] if tenant else [])
-            tenant = TenantHead(name, self.database, reading, head.snapshot, reading.read_at)
-            tenant.written_at, tenant.serves_stale = self._written_at, serves_stale
-            tenant.lineage = head.lineage, self._setbacks
-            self._tenants[name], changes = tenant, Versions()
-        has_changed = bool(changes.tuples or changes.attributes)
+        is_new = tenant is None or (changes is None and not update.has_gap)
+        if tenant is None or is_new:
+            tenant, changes = self._replace(name, reading), Versions()
+        has_changed = changes is None or bool(changes.tuples or changes.attributes)
         known = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by, tenant.deleted_by
         if has_changed or known != (update.schema_version, head.horizon, update.timed_by, update.deleted_by):
             tenant.revision = object()
@@ -323,10 +351,24 @@ class HeadTracker:
         tenant.columns.follow(head, changes, has_times=tenant.has_times)
         if has_changed:
             tenant.changed_at, tenant.busy_until = head.snapshot, reading.read_at + _BUSY_S
+        if changes is None:
+            assert since is not None, "a gap begins at the snapshot that was given"
+            tenant.last_gap = UnreadGap(Gap(since, head), tenant.log.open_gap())
+            self.on_change(tenant, tenant.last_gap)
+        elif has_changed:
             tenant.log.advance(changes, len(self._tenants))
             self.on_change(tenant, changes)
         elif is_new:
             self.on_change(tenant, None)
+
+    def _replace(self, name: str, reading: HeadReading) -> TenantHead:
+        """Begin anew with a tenant whose changes may have been missed."""
+        old = self._tenants.get(name)
+        self._drop([old] if old else [])
+        tenant = self._tenants[name] = TenantHead(name, self.database, reading, reading.head.snapshot, reading.read_at)
+        tenant.written_at, tenant.serves_stale = self._written_at, old is not None and old.serves_stale
+        tenant.lineage = reading.head.lineage, self._setbacks
+        return tenant
 
     def _drop(self, tenants: Collection[TenantHead]) -> None:
         for tenant in tenants:

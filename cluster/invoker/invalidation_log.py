@@ -4,13 +4,16 @@ The log moves in *steps*, one for each head read that brings changes. A result f
 no step in between changed an entity that it read, in an *aspect* that it can see. A direct subject matters only to
 checks about that subject and to arrows over its relation: a group may gain a thousand members without invalidating what
 is known about the others. A pruned result skipped entities, so a new tuple is also recorded by its subject.
+
+A *gap* has too many rows for that. It invalidates all pruned results, and the others by entity alone. Its entities are
+recorded once it has been read, and until then nothing from before it holds.
 See docs/adr/0010-the-exact-cache.md.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from ringward.engine.decisions import ANY_ENTITY, holders_key
 from ringward.engine.records import EntityKey, slot_of
@@ -20,8 +23,8 @@ from ringward.storage.versions import Versions
 MAX_KEYS = 100_000
 """Changes that all logs together remember, at about 200 bytes each; a tuple makes up to five."""
 
-MAX_ROWS_PER_STEP = 1_000
-"""A step with more rows invalidates everything, since recording it would block the event loop."""
+MAX_GAP_ROWS = 20_000
+"""A larger gap invalidates everything, since its entities would push the others out of the log."""
 
 _MAX_SHARES = 1_000  # so that each log remembers some writes, however many tenants there are
 _ALL_CHECKS = ""  # the aspect of usersets, wildcards and attributes
@@ -33,43 +36,66 @@ _Key = EntityKey | tuple[EntityKey, str]
 class InvalidationLog:
     """The log of one tenant in one timeline. is_closed: the tenant is no longer followed by this log."""
 
-    __slots__ = ("_changes", "_forgotten", "is_closed", "step")
+    __slots__ = ("_changes", "_forgotten", "_known_from", "_last_gap", "_open_gaps", "is_closed", "step")
 
     def __init__(self) -> None:
         self.step = 0
         self.is_closed = False
         self._forgotten = 0  # changes up to this step may be missing
+        self._open_gaps: tuple[int, ...] = ()  # the steps whose changes are still to be recorded
+        self._known_from = 0  # the latest of all these
+        self._last_gap = 0
         self._changes: OrderedDict[_Key, int] = OrderedDict()  # oldest first
 
     def advance(self, changes: Versions, logs: int = 1) -> None:
         """Add a step, and forget the oldest changes beyond this log's share. logs: how many there are."""
         self.step += 1
-        if len(changes.tuples) + len(changes.attributes) > MAX_ROWS_PER_STEP:
-            self._forget()
-            return
         for row in changes.tuples:
             is_set, subject = row[5] or row[4] == WILDCARD, f"{row[3]}:{row[4]}"
             self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if is_set else (row[2], subject))
             if not row[-1]:
                 self._changes[key := holders_key(row[0], slot_of(row[2], row[3], row[5]), subject)] = self.step
                 self._changes.move_to_end(key)
-        for attribute in changes.attributes:
-            self._record(f"{attribute[0]}:{attribute[1]}", (_ALL_CHECKS,))
+        self.record_entities([f"{attribute[0]}:{attribute[1]}" for attribute in changes.attributes], logs)
+
+    def open_gap(self) -> int:
+        """Add a step whose changes are unknown, and return it."""
+        self.step = self._known_from = self._last_gap = self.step + 1
+        self._open_gaps += (self.step,)
+        return self.step
+
+    def record_entities(self, entities: Iterable[EntityKey], logs: int = 1) -> None:
+        """Record that entities have changed in every aspect. logs: see ``advance``.
+
+        They count for the newest step. For those of a gap that may be later than it was, which only invalidates more.
+        """
+        for entity in entities:
+            self._record(entity, (_ALL_CHECKS,))
         while len(self._changes) > MAX_KEYS // min(logs, _MAX_SHARES):
-            _, self._forgotten = self._changes.popitem(last=False)
+            self._forgotten = max(self._forgotten, self._changes.popitem(last=False)[1])
+            self._known_from = max(self._known_from, self._forgotten)
+
+    def close_gap(self, step: int, *, is_recorded: bool) -> None:
+        """Say that all entities of a gap have been recorded, or that they stay unknown."""
+        self._forgotten = max(self._forgotten, 0 if is_recorded else step)
+        self._open_gaps = tuple(each for each in self._open_gaps if each != step)
+        self._known_from = max((self._forgotten, *self._open_gaps))
 
     def close(self) -> None:
         """Free the memory; cache entries may refer to the log for a long time."""
         self.is_closed = True
-        self._forget()
+        self._changes.clear()
+        self._forgotten = self._known_from = self.step
 
     def last_change(self, entity: EntityKey) -> int:
         """The last step that may have changed an entity."""
-        return self._changes.get(entity, self._forgotten)
+        return max(self._changes.get(entity, 0), self._known_from)
 
-    def is_unchanged(self, step: int, entities: Iterable[EntityKey], subject: EntityKey, arrows: Iterable[str]) -> bool:
+    def is_unchanged(
+        self, step: int, entities: Collection[EntityKey], subject: EntityKey, arrows: Iterable[str]
+    ) -> bool:
         """True if no later step changed the entities for a subject. arrows: see ``Plan.arrow_relations``."""
-        if step < self._forgotten:
+        if step < self._known_from or (step < self._last_gap and any(each.startswith("@") for each in entities)):
             return False
         last = self._changes.get
         for entity in entities:
@@ -86,7 +112,3 @@ class InvalidationLog:
             for key in (*keys, changed):
                 changes[key] = self.step
                 changes.move_to_end(key)
-
-    def _forget(self) -> None:
-        self._changes.clear()
-        self._forgotten = self.step

@@ -13,14 +13,15 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Collection, Sequence, Set
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from contextvars import Context
 from dataclasses import dataclass, field
 
-from ringward.model.errors import AuthzError, FailedPrecondition
+from ringward.model.errors import AuthzError, FailedPrecondition, SnapshotExpired
 from ringward.model.snapshot import Snapshot
+from ringward.model.turns import give_way
 from ringward.storage.reads import TimedPair, TypedRelation, WithSeveral
-from ringward.storage.versions import IndexedStore, StoreHead, Versions
+from ringward.storage.versions import Gap, IndexedStore, StoreHead, Versions
 
 MAX_SEVERAL = 10_000
 """With more entities that have several subjects, a relation is no column."""
@@ -29,6 +30,7 @@ MAX_TIMED = 50_000
 """The timed relationships of one relation that are kept in memory, at about 200 bytes each."""
 
 _MAX_CHANGED = 100_000  # then the relation is scanned again when it is needed
+_MAX_GAP_BYTES = 2**25
 _MAX_CLEARED = 10_000
 _IDS_PER_READ = 1_000
 _EMPTY = Snapshot.at_commit(0)
@@ -74,7 +76,8 @@ class ColumnTracker:
     """The candidates of one tenant.
 
     head, horizon: as last followed. changed_at: the first head that showed the present tuples. timed_at: the last head
-    at which the tenant had times; None if there was none.
+    at which the tenant had times; None if there was none. gap: covers the changes that ``several`` has not seen;
+    the next filter reads it. reading: that read, which outlives a call that gives up.
     """
 
     head: Snapshot = _EMPTY
@@ -83,25 +86,37 @@ class ColumnTracker:
     timed_at: Snapshot | None = None
     several: dict[TypedRelation, _Several] = field(default_factory=dict)
     timed: dict[TypedRelation, _Timed] = field(default_factory=dict)
+    gap: Gap | None = None
+    reading: asyncio.Task[AuthzError | None] | None = None
 
-    def follow(self, head: StoreHead, changes: Versions, *, has_times: bool) -> None:
-        """Record an update of the tenant. Needs each one, even without changes: a pending start changes no tuple."""
+    def follow(self, head: StoreHead, changes: Versions | None, *, has_times: bool) -> None:
+        """Record an update of the tenant. Needs each one, even without changes: a pending start changes no tuple.
+
+        changes: None for a gap.
+        """
         previous, self.head, self.horizon = self.head, head.snapshot, head.horizon
         if has_times:
             self.timed_at = self.head
-        if changes.tuples or previous is _EMPTY:
+        if changes is None or changes.tuples or previous is _EMPTY:
             self.changed_at = self.head
+        if changes is not None:
+            self.record(changes, since=previous)
+        elif self.several:
+            self.gap = Gap(self.gap.since if self.gap else previous, head)
+
+    def record(self, changes: Versions, *, since: Snapshot) -> None:
+        """Note the entities that have gained a subject since a snapshot."""
         for relation, several in [*self.several.items()]:
             for row in changes.tuples:
                 # A new row counts even if it has expired: a snapshot between the two heads may see it.
-                if (row[0], row[2], row[3], row[5]) == relation and not previous.sees(row[6]):
+                if (row[0], row[2], row[3], row[5]) == relation and not since.sees(row[6]):
                     several.changed[row[1]] = self.head
             if len(several.changed) > _MAX_CHANGED:
                 del self.several[relation]
 
 
 class ColumnCandidates:
-    """The candidates for one filter. The tracker must have followed every change that the snapshot sees.
+    """The candidates for one filter. The tracker must have followed the head up to the snapshot.
 
     Methods raise as ``GraphReader``.
     """
@@ -116,6 +131,10 @@ class ColumnCandidates:
     async def several(self, relation: TypedRelation) -> Set[str] | None:
         """Return a superset of ``scan_several``; None if the snapshot is too old for that. Raises as it does."""
         tracker = self._tracker
+        while tracker.gap and not tracker.gap.since.covers(self._snapshot):
+            tracker.reading = tracker.reading or asyncio.create_task(self._read_gap(tracker.gap), context=Context())
+            if error := await asyncio.shield(tracker.reading):
+                raise error
         if relation not in tracker.several:
             head = self._snapshot if self._snapshot.covers(tracker.changed_at) else tracker.head
             scan = asyncio.create_task(self._first_scan(relation, head), context=Context())
@@ -181,6 +200,27 @@ class ColumnCandidates:
         finally:
             timed.scan = None
         timed.newest = self._snapshot
+        return None
+
+    async def _read_gap(self, gap: Gap) -> AuthzError | None:
+        """Record the changes of a gap. If they are too many or gone, the relations are scanned again."""
+        tracker, pages = self._tracker, None
+        try:
+            with suppress(SnapshotExpired):
+                pages = await self._store.read_changes(
+                    self._tenant, gap, max_rows=_MAX_CHANGED, max_bytes=_MAX_GAP_BYTES
+                )
+            for page in pages or ():
+                tracker.record(page.versions(), since=gap.since)
+                await give_way()
+        except AuthzError as error:
+            return error
+        finally:
+            tracker.reading = None
+        if pages is None:
+            tracker.several.clear()
+        has_grown = tracker.several and tracker.gap is not gap
+        tracker.gap = tracker.gap._replace(since=gap.until.snapshot) if has_grown and tracker.gap else None
         return None
 
     async def _first_scan(self, relation: TypedRelation, head: Snapshot) -> Set[str] | AuthzError:

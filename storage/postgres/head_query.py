@@ -20,6 +20,7 @@ start would read each time.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from itertools import groupby
 from math import inf
@@ -68,7 +69,8 @@ With ``tenant =`` the order would be that of ``schedule_by_time`` too, and the p
 NEXT_DUE = f"(SELECT due_at FROM ringward.schedule WHERE {IN_ORDER_OF_TIME.format('{0}', '>= {1}')} LIMIT 1)"  # noqa: S608
 """SQL, to be formatted with a tenant and a time: its first start or end from then on; null if there is none."""
 
-_MAX_ROWS_TOGETHER = 3 * MAX_CHANGED_ROWS  # of all tenants; beyond that, none with new transactions gets its changes
+# The limit for the changed rows of all tenants. Beyond it, each with new transactions has a gap.
+_MAX_ROWS_TOGETHER, _MORE_ROWS_PER_TENANT = 3 * MAX_CHANGED_ROWS, 5
 _MAX_TRANSACTIONS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
 _MAX_IDS_BETWEEN = 2**30  # the same; xmin has 32 bits
 _MAX_SCHEMA_BYTES = 2 * 2**20  # of the table without long texts: a few thousand versions
@@ -173,7 +175,7 @@ _CHANGED_ROWS = f"""(
         LIMIT {MAX_CHANGED_ROWS + 1}
     ) AS changed
     WHERE cardinality(asked.xids) <= {MAX_CHANGED_ROWS}
-    LIMIT {_MAX_ROWS_TOGETHER + 1}
+    LIMIT (SELECT {_MAX_ROWS_TOGETHER + 1} + {_MORE_ROWS_PER_TENANT} * cardinality($2::text[]))
 )"""  # noqa: S608 - names are constants
 
 # The server sets up every part of a plan, even one that reads nothing, so parts that are not needed are left out.
@@ -193,10 +195,10 @@ SELECT found.* FROM (SELECT $1::text AS tenant, $2::pg_snapshot AS since) AS ask
 CROSS JOIN LATERAL unnest(ARRAY(SELECT id FROM {_ALL_UNSEEN} WHERE pg_visible_in_snapshot(id, $3))) AS xid
 CROSS JOIN LATERAL ({_ROWS_OF_XID.format(is_expired="pg_visible_in_snapshot(expired, $3)")}) AS found
 """  # noqa: S608 - names are constants
-"""SQL: the changes of the tenant $1 between the snapshots $2 and $3, as rows for ``versions_of``."""
+"""SQL: the changes of the tenant $1 between the snapshots $2 and $3, as rows like those of a head."""
 
 
-def versions_of(rows: Sequence[Any], id_offset: int) -> Versions:
+def _versions_of(rows: Sequence[Any], id_offset: int) -> Versions:
     """Return the versions in rows of changes."""
     tuples = [row[:8] for row in rows if row[8] == _TUPLE]
     attributes = [attribute_version_of(row[:5] + row[6:8]) for row in rows if row[8] == _ATTRIBUTE]
@@ -233,7 +235,11 @@ class HeadRows:
         if (_HEAD, 0) not in self._rows:
             raise StorageFailed("the database has lost its horizon; restore it from a backup", ErrorCode.DATASTORE)
         (self._head,) = self._rows[_HEAD, 0]
-        self._is_truncated = len(rows) > _MAX_ROWS_TOGETHER
+        counts = Counter[int]()
+        for (kind, _), found in self._rows.items():
+            counts[kind] += len(found)
+        max_rows = _MAX_ROWS_TOGETHER + _MORE_ROWS_PER_TENANT * counts[_TENANT]
+        self._is_truncated = counts[_TUPLE] + counts[_ATTRIBUTE] > max_rows
         self.timeline: str | None = self._head[0]
         self.id_offset = int(self._head[3])
 
@@ -275,9 +281,10 @@ class HeadRows:
         deleted_by = deletion + self.id_offset if deletion else 0
         if head.horizon.sees(deleted_by):
             deleted_by = 0
-        is_complete = (
+        rows = [*self._rows.get((_TUPLE, place), ()), *self._rows.get((_ATTRIBUTE, place), ())]
+        has_gap = len(rows) > MAX_CHANGED_ROWS or int(transactions) > (0 if self._is_truncated else MAX_CHANGED_ROWS)
+        is_kept = (
             since is not None
-            and int(transactions) <= (0 if self._is_truncated else MAX_CHANGED_ROWS)
             and is_possible(since)
             and since.sees(deleted_by)
             and since.covers(head.horizon)
@@ -286,11 +293,8 @@ class HeadRows:
         return TenantUpdate(
             version or "",
             deleted_by,
-            self._changes(place) if is_complete else None,
+            _versions_of(rows, self.id_offset) if is_kept and not has_gap else None,
             due_at=inf if due_at is None else int(due_at),
             timed_by=timed_by + self.id_offset if timed_by else 0,
+            has_gap=is_kept and has_gap,
         )
-
-    def _changes(self, place: int) -> Versions | None:
-        rows = [*self._rows.get((_TUPLE, place), ()), *self._rows.get((_ATTRIBUTE, place), ())]
-        return versions_of(rows, self.id_offset) if len(rows) <= MAX_CHANGED_ROWS else None

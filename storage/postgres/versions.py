@@ -7,14 +7,14 @@ item have increasing ids, so its live version stays its last when it expires.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Iterable, Sequence
 
-import asyncpg
-
+from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
+from ringward.model.turns import give_way
 from ringward.storage.encoding import decode_value
-from ringward.storage.postgres.head_query import ALL_CHANGES, versions_of
+from ringward.storage.postgres.head_query import ALL_CHANGES
 from ringward.storage.postgres.heads import HeadReader
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pools import Pool
@@ -24,9 +24,10 @@ from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visib
 from ringward.storage.statement_batcher import KeyedStatementBatcher
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import (
+    CHANGES_PER_PAGE,
     MAX_ENTITY_ROWS,
     AttributeVersion,
-    StoreHead,
+    Gap,
     TupleVersion,
     VersionPage,
     Versions,
@@ -36,13 +37,37 @@ _ATTRIBUTES_PER_PAGE = 1000  # values may be long
 _ENTITIES_PER_STATEMENT = 500
 
 _NUL = "decode('00', 'hex')"
-_PROOF_OF_CHANGES = f"""
-SELECT snapshot, {TIMELINE}, id_offset,
-    EXISTS (SELECT FROM ringward.deletions_of_tenants WHERE tenant = $1 AND NOT pg_visible_in_snapshot(id, $2))
-FROM {HORIZON}
+
+
+def _joined(texts: Iterable[str]) -> str:
+    """Return the SQL for the first six columns of a ``VersionPage``."""
+    return ", ".join(f"string_agg(textsend({text}), {_NUL}) || {_NUL} AS texts_{n}" for n, text in enumerate(texts))
+
+
+# Parameters: those of ALL_CHANGES, $4 the most rows, $5 the most bytes. No index orders the rows of a transaction, so
+# one statement returns them all. Its first row proves that none was removed, and says whether they are too many.
+_CHANGED_PAGES = f"""
+WITH pages AS MATERIALIZED (
+    SELECT {_joined(f"text_{place}" for place in range(6))},
+        string_agg(xid8send(created), '') AS created, string_agg(xid8send(expired), '') AS expired
+    FROM (
+        SELECT text_0, text_1, text_2, CASE WHEN relation IS NULL THEN '' ELSE kind END AS text_3,
+            CASE WHEN relation IS NULL THEN kind || ':' || id ELSE id END AS text_4, coalesce(relation, '') AS text_5,
+            created, expired, (row_number() OVER () - 1) / {CHANGES_PER_PAGE} AS page
+        FROM ({ALL_CHANGES} LIMIT (SELECT $4::bigint + 1))
+            AS changed (text_0, text_1, text_2, kind, id, relation, created, expired)
+    ) AS numbered GROUP BY page
+), proof AS MATERIALIZED (
+    SELECT snapshot, {TIMELINE} AS timeline, id_offset,
+        EXISTS (SELECT FROM ringward.deletions_of_tenants WHERE tenant = $1 AND NOT pg_visible_in_snapshot(id, $2)), (
+            SELECT sum(length(created)) / 8 > $4::bigint
+                OR sum({" + ".join(f"length(texts_{place})" for place in range(6))} + 2 * length(created)) > $5::bigint
+            FROM pages
+        ) AS is_too_many
+    FROM {HORIZON}
+)
+SELECT proof.*, pages.* FROM proof LEFT JOIN pages ON NOT is_too_many
 """  # noqa: S608 - names are constants
-_DECLARE_CHANGES = f"DECLARE versions NO SCROLL CURSOR FOR {ALL_CHANGES}"
-_FETCH_CHANGES = "FETCH 1000 FROM versions"
 
 _COUNT = f"""
 SELECT count(*) FROM (
@@ -93,26 +118,22 @@ class PostgresVersionReader:
                 after = [*(page[each][page[each].rfind(0, 0, -1) + 1 : -1].decode() for each in key), last_expiry]
 
     async def read_changes(
-        self, tenant: str, since: Snapshot, until: StoreHead, *, take: Callable[[Versions], bool]
-    ) -> bool:
-        """See ``VersionReader.read_changes``. No index orders the rows of a transaction, so it needs a cursor."""
-        offset, has_begun = self._heads.id_offset, False
-        first, last = (wire_of(raised(snapshot, -offset)) for snapshot in (since, until.snapshot))
-
-        async def read(connection: asyncpg.Connection) -> bool:
-            nonlocal has_begun
-            ((horizon, *found),) = await connection.fetch(_PROOF_OF_CHANGES, _or_null(tenant), first)
-            is_kept = since.covers(raised(snapshot_of(horizon), offset)) and found == [until.timeline, offset, False]
-            if has_begun or not is_kept:  # a retry would repeat rows
-                return False
-            await connection.execute(_DECLARE_CHANGES, _or_null(tenant), first, last)
-            while rows := await connection.fetch(_FETCH_CHANGES):
-                has_begun = True
-                if not take(versions_of(rows, offset)):
-                    return False
-            return True
-
-        return await self._writer.read_in_transaction(read)
+        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int
+    ) -> Sequence[VersionPage] | None:
+        """See ``IndexedStore.read_changes``."""
+        offset = self._heads.id_offset
+        first, last = (wire_of(raised(snapshot, -offset)) for snapshot in (gap.since, gap.until.snapshot))
+        rows = await self._writer.fetch(_CHANGED_PAGES, _or_null(tenant), first, last, max_rows, max_bytes)
+        horizon, *found, is_too_many = rows[0][:5]
+        if not gap.since.covers(raised(snapshot_of(horizon), offset)) or found != [gap.until.timeline, offset, False]:
+            raise SnapshotExpired(f"the changes of tenant {tenant!r} after transaction {gap.since.xmax - 1} are gone")
+        if is_too_many is None:
+            return ()
+        pages = []
+        for row in rows if not is_too_many else ():
+            pages.append(VersionPage(*row[5:]).raised(offset))
+            await give_way()
+        return pages or None
 
     async def read(self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]) -> Sequence[Versions | None]:
         """See ``VersionReader.read_versions``."""
@@ -153,9 +174,8 @@ def _page_statement(table: Table) -> str:
     """
     key = (*table.indexes[0].columns, "expired")
     texts = table.columns if table is TUPLES else (*key[:3], "''", "kind || ':' || value", "''")
-    columns = (f"string_agg(textsend({text}), {_NUL}) || {_NUL} AS texts_{place}" for place, text in enumerate(texts))
     return f"""
-    SELECT {", ".join(columns)}, string_agg(xid8send(created), '') AS created,
+    SELECT {_joined(texts)}, string_agg(xid8send(created), '') AS created,
         string_agg(xid8send(CASE WHEN pg_visible_in_snapshot(expired, {{at}}) THEN expired ELSE '0' END), '') AS seen,
         count(*) AS count, (array_agg(expired))[count(*)] AS last_expiry
     FROM (

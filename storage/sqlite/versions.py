@@ -21,9 +21,11 @@ from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute,
 from ringward.storage.sqlite.schedule import NEXT_DUE, TIMED_BY
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import (
+    CHANGES_PER_PAGE,
     MAX_CHANGED_ROWS,
     MAX_ENTITY_ROWS,
     NONE_DUE,
+    Gap,
     StoreHead,
     StoreUpdate,
     TenantUpdate,
@@ -33,6 +35,7 @@ from ringward.storage.versions import (
 )
 
 _ROWS_PER_STATEMENT = 500  # about a millisecond
+_CHANGES_PER_STATEMENT = 2 * CHANGES_PER_PAGE  # a head read stops after the first
 _ROWS_PER_COUNT = 5000
 _MAX_COMMITS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
 
@@ -60,7 +63,7 @@ class _Statements:
         WHERE tenant = ?1 AND entity_type = ?3 AND entity_id = ?4 AND {CREATED} <= ?2 AND expired > ?2
         ORDER BY {order} LIMIT {MAX_ENTITY_ROWS + 1}"""
         # ?3 a commit, ?4 the row id to start behind, ?5 the row id to end before. A commit has one tenant.
-        by_id = f"id > ?4 AND id < ?5 ORDER BY id LIMIT {_ROWS_PER_STATEMENT}"
+        by_id = f"id > ?4 AND id < ?5 ORDER BY id LIMIT {_CHANGES_PER_STATEMENT}"
         self.created = f"{select}, id FROM {name} WHERE {by_id}"
         self.expired = f"""
         {select}, id FROM {name} INDEXED BY {name}_by_expiry WHERE expired = ?3 AND expired < {LIVE} AND {by_id}"""
@@ -127,19 +130,26 @@ class SqliteVersionReader:
                 await give_way()
 
     async def read_changes(
-        self, tenant: str, since: Snapshot, until: StoreHead, *, take: Callable[[Versions], bool]
-    ) -> bool:
-        """See VersionReader."""
-        with suppress(SnapshotExpired):
-            done = first = self._commit_range.number_of(since)
-            last = self._commit_range.number_of(until.snapshot)
-            while numbers := self._feed.numbers_between(tenant, done, last, _ROWS_PER_STATEMENT):
-                if not await self._pass_changes(tenant, numbers, first=first, last=last, take=take):
-                    return False
-                done = numbers[-1]
-            await self._ensure_complete(tenant, since)
-            return True
-        return False
+        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int
+    ) -> Sequence[VersionPage] | None:
+        """See IndexedStore."""
+        pages: list[VersionPage] = []
+
+        def take(versions: Versions) -> bool:
+            nonlocal max_rows, max_bytes
+            for page in VersionPage.split(versions, CHANGES_PER_PAGE):
+                pages.append(page)
+                max_rows, max_bytes = max_rows - page.rows, max_bytes - sum(map(len, page))
+            return min(max_rows, max_bytes) >= 0
+
+        done = first = self._commit_range.number_of(gap.since)
+        last = self._commit_range.number_of(gap.until.snapshot)
+        while numbers := self._feed.numbers_between(tenant, done, last, _ROWS_PER_STATEMENT):
+            if not await self._pass_changes(tenant, numbers, first=first, last=last, take=take):
+                return None
+            done = numbers[-1]
+        await self._ensure_complete(tenant, gap.since)
+        return pages
 
     async def read(self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]) -> Sequence[Versions | None]:
         """See ``VersionReader.read_versions``."""
@@ -181,17 +191,18 @@ class SqliteVersionReader:
                 updates[tenant] = TenantUpdate("", 0, Versions() if since else None)
                 continue
             versions = self._reader.rows(_SCHEMA_VERSION, (tenant, schema))
-            changes = None
+            changes, has_gap = None, False
             with suppress(SnapshotExpired, InvalidRequest):
                 if since and head.snapshot.covers(since):
                     changes = await self._changes(tenant, self._commit_range.number_of(since), number)
+                    has_gap = changes is None
             ((due_at,),) = self._reader.rows(NEXT_DUE, (tenant,))
             ((timed_by,),) = self._reader.rows(TIMED_BY, (tenant,))  # second, so that it reveals a commit between
             deleted_by = self._feed.deletion_after(tenant, horizon)
             if max(deleted_by, timed_by or 0) > number:
                 return None
             version = versions[0][0] if versions else ""
-            updates[tenant] = TenantUpdate(version, deleted_by, changes, due_at or inf, timed_by or 0)
+            updates[tenant] = TenantUpdate(version, deleted_by, changes, due_at or inf, timed_by or 0, has_gap)
         return StoreUpdate(head, changed, updates, self._clock()) if horizon == self._commit_range.horizon else None
 
     def _changed_tenants(self, previous: StoreHead, number: int, schema: int) -> Collection[str] | None:
@@ -237,7 +248,7 @@ class SqliteVersionReader:
                         if rows and not take(_versions_in(table, rows)):
                             return
                         yield STATEMENT_COST + len(rows)
-                        if len(rows) < _ROWS_PER_STATEMENT:
+                        if len(rows) < _CHANGES_PER_STATEMENT:
                             break
                         after = rows[-1][-1]
             is_complete = True

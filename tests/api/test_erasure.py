@@ -149,7 +149,7 @@ async def test_a_watcher_gets_the_deletion_and_goes_on(any_store, monkeypatch):
         call = watch(pb.WatchRequest(tenant_id=TENANT, snap_token=token).SerializeToString(), timeout=PATIENCE_S)
         await call.initial_metadata()
         deletion = asyncio.ensure_future(call.read())
-        monkeypatch.setattr(erasure, "_settle", lambda: asyncio.wait([deletion]))
+        monkeypatch.setattr(erasure, "_settle", lambda _: asyncio.wait([deletion]))
         await erase(client)
         assert [change.operation for change in deletion.result().changes.data_changes] == [2]
         await client.write("doc:2#viewer@user:ann")
@@ -310,7 +310,7 @@ async def test_the_method_that_older_nodes_have_refuses_options(client, option):
 
 
 async def test_a_repeat_finishes_an_erasure_that_failed_after_the_deletion(any_store, monkeypatch):
-    async def fail():
+    async def fail(_):
         raise Unavailable("stopped")
 
     async with node_with(any_store) as (client, _):

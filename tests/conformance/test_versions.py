@@ -10,7 +10,7 @@ from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.storage.base import Changeset, Storage
-from ringward.storage.versions import MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, TenantUpdate, Versions
+from ringward.storage.versions import CHANGES_PER_PAGE, MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, Gap, TenantUpdate, Versions
 from tests.conformance.factories import DURABLE_KINDS, StoreFactory
 from tests.support.store_examples import EVERY_TUPLE, attributes, tuples
 from tests.support.store_reads import DOC, scanned, update_since, viewers, xid
@@ -56,14 +56,13 @@ async def test_changes_have_each_version_once(store: Storage) -> None:
     assert sorted(changes.attributes) == [(*SMALL, one, two), (*LARGE, two, 0)]
 
 
-@pytest.mark.slow
 async def test_too_many_changes_affect_only_their_tenant(store: Storage) -> None:
     start = await write_to(store, "t1", [])
     second = await write_to(store, "t1", [Changeset(attributes_written=[SMALL])])
     await write_to(store, "t1", [Changeset(viewers(MAX_CHANGED_ROWS))])
     written = await write_to(store, "other", [Changeset([ANN])])
     tenants = (await store.read_head(None, {"t1": start, "other": start})).tenants
-    assert tenants["t1"].changes is None
+    assert (tenants["t1"].changes, tenants["t1"].has_gap, tenants["other"].has_gap) == (None, True, False)
     assert tenants["other"].changes == Versions(((*ANN, xid(written), 0),))
     changes = (await update_since(store, second)).changes
     assert changes is not None
@@ -76,7 +75,8 @@ async def test_too_many_changes_affect_only_their_tenant(store: Storage) -> None
 )
 async def test_foreign_snapshot_has_no_changes(store: Storage, since: Snapshot) -> None:
     await write_to(store, "t1", [Changeset([ANN])])
-    assert (await update_since(store, since)).changes is None
+    update = await update_since(store, since)
+    assert (update.changes, update.has_gap) == (None, False)
 
 
 async def test_head_of_another_timeline_has_no_changes(store: Storage) -> None:
@@ -214,20 +214,22 @@ async def test_reopened_store_has_earlier_changes_and_schemas(factory: StoreFact
     await store.close()
 
 
-async def test_changes_are_read_in_parts_up_to_an_earlier_head(store: Storage) -> None:
+async def test_a_gap_is_read_in_pages_up_to_an_earlier_head(store: Storage) -> None:
     since = await write_to(store, "t1", [Changeset([ANN, BOB], [SMALL])])
-    await write_to(store, "t1", [Changeset([TEAM, *viewers(1100)], [LARGE], [ANN])])
+    second = xid(await write_to(store, "t1", [Changeset([TEAM, *viewers(1100)], [LARGE], [ANN])]))
     await write_to(store, "t2", [Changeset([ANN])])
-    await write_to(store, "t1", [Changeset(tuples_deleted=[TEAM])])
-    head, _, tenants, _ = await store.read_head(None, {"t1": since})
+    third = xid(await write_to(store, "t1", [Changeset(tuples_deleted=[TEAM])]))
+    gap = Gap(since, (await store.read_head(None, {})).head)
     await delete_from(store, "t1", EVERY_TUPLE)
     await write_to(store, "t1", [Changeset([ANN], [SMALL])])
-    parts = []
-    assert await store.read_changes("t1", since, head, take=lambda part: not parts.append(part))
-    assert len(parts) > 1
-    for place, expected in enumerate(tenants["t1"].changes):
-        assert sorted(row for part in parts for row in part[place]) == sorted(expected)
-    assert not await store.read_changes("t1", since, head, take=lambda _: False)
+    pages = await store.read_changes("t1", gap, max_rows=1104, max_bytes=10**6)
+    assert max(page.rows for page in pages) == CHANGES_PER_PAGE
+    found = [sorted(row for page in pages for row in page.versions()[place]) for place in (0, 1)]
+    expected = [(*ANN, xid(since), second), (*TEAM, second, third), *((*row, second, 0) for row in viewers(1100))]
+    assert found == [sorted(expected), [(*SMALL, xid(since), second), (*LARGE, second, 0)]]
+    assert await store.read_changes("t1", gap, max_rows=1103, max_bytes=10**6) is None
+    assert await store.read_changes("t1", gap, max_rows=1104, max_bytes=10**4) is None
+    assert [*await store.read_changes("quiet", gap, max_rows=0, max_bytes=0)] == []
 
 
 @pytest.mark.parametrize("cause", ["collection", "deletion"])
@@ -236,4 +238,5 @@ async def test_changes_that_may_be_removed_are_incomplete(store: Storage, cause:
     await delete_from(store, "t1", EVERY_TUPLE)
     head = (await store.read_head(None, {})).head
     await (store.collect_garbage(0) if cause == "collection" else store.tenants.delete("t1"))
-    assert not await store.read_changes("t1", since, head, take=lambda _: True)
+    with pytest.raises(SnapshotExpired):
+        await store.read_changes("t1", Gap(since, head), max_rows=10, max_bytes=10**6)

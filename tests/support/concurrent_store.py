@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from types import SimpleNamespace
 
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.errors import SnapshotExpired
+from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import SchemaRecord
@@ -137,9 +137,7 @@ class ConcurrentStore:
         snapshot = self.snapshot()
         head = StoreHead(str(self.timelines), snapshot, self.horizon, str((snapshot, self.horizon, len(self._schemas))))
         version = str(len(self._schemas) - 1) if len(self._schemas) > self._first_schema else ""
-        updates = {
-            name: TenantUpdate(version, self.deleted_by, self._changes(since)) for name, since in tenants.items()
-        }
+        updates = {name: self._update(version, since) for name, since in tenants.items()}
         await self._pause()
         if head == previous:
             return StoreUpdate(previous, (), updates)
@@ -160,15 +158,16 @@ class ConcurrentStore:
             for page in VersionPage.split(_versions(rows, snapshot), size):
                 yield page
 
-    async def read_changes(self, _tenant, since, until, *, take):
+    async def read_changes(self, _tenant, gap, *, max_rows, max_bytes):
         await self._pause()
-        if self.has_expired(since) or until.timeline != str(self.timelines):
-            return False
-        for part in self.changes_between(since, until.snapshot).parts(2):
-            if not take(part):
-                return False
-            await self._pause()
-        return True
+        if self.has_expired(gap.since) or gap.until.timeline != str(self.timelines):
+            raise SnapshotExpired(f"{gap} has expired")
+        if self._chance.random() < 0.1:
+            raise Unavailable("the connection broke")
+        pages = [*VersionPage.split(self.changes_between(gap.since, gap.until.snapshot), 2)]
+        await self._pause()
+        is_small = sum(page.rows for page in pages) <= max_rows and sum(page.size_bytes for page in pages) <= max_bytes
+        return pages if is_small else None
 
     async def read_versions(self, _tenant, snapshot, entities):
         """Entities with more than four rows have too many."""
@@ -205,12 +204,13 @@ class ConcurrentStore:
         rows = (row for row in self._rows if row.created > self.deleted_by)
         return [row for row in rows if not (row.expired and self.horizon.sees(row.expired))]
 
-    def _changes(self, since):
+    def _update(self, version, since):
         head = self.snapshot()
         if since is None or self.has_expired(since) or not head.covers(since):
-            return None
+            return TenantUpdate(version, self.deleted_by, None)
         changes = self.changes_between(since, head)
-        return changes if sum(map(len, changes)) <= self._max_changes else None
+        has_gap = sum(map(len, changes)) > self._max_changes
+        return TenantUpdate(version, self.deleted_by, None if has_gap else changes, has_gap=has_gap)
 
     def changes_between(self, since, head):
         new = {xid for xid in range(since.xmin, head.xmax) if head.sees(xid) and not since.sees(xid)}

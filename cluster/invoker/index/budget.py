@@ -44,6 +44,11 @@ class IndexBudget:
         """Return the budget that has room for so much beside the tenants in use."""
         return (self.complete_bytes - sum(self._sizes[one] for one in self._evictable()) + size_bytes) / _COMPLETE_SHARE
 
+    def room_bytes(self, loaded: LoadedTenant) -> int:
+        """Return by how much a tenant can grow, if idle ones are evicted."""
+        idle = sum(self._sizes[one] for one in self._evictable() if one is not loaded)
+        return self._max_complete_bytes - self.complete_bytes + idle
+
     def add(self, loaded: LoadedTenant) -> None:
         """Add a tenant that is still empty."""
         self.tenants[loaded.head.name], self._sizes[loaded] = loaded, 0

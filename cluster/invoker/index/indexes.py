@@ -1,19 +1,19 @@
 """Decides which tenants are in memory, loads them in the background, and keeps them at the newest head.
 
 A tenant is loaded after its first use, at the head of that moment; changes that arrive meanwhile wait in its journal.
-Background work runs in four lanes, each with one job and one statement at a time, so that a rollout doesn't overload
+Background work runs in four lanes, each with one or two statements at a time, so that a rollout doesn't overload
 the database, and minutes of packing delay no small tenant:
 
     loading    counts a tenant's rows, and loads a small one
     packing    loads a large tenant, packs one that has grown, or merges changes; the old index answers meanwhile
-    gaps       reads the changes that a head read did not bring (``loaded_tenant.py``)
+    gaps       reads the changes that a head read did not bring (``gaps.py``)
     chores     applies pending changes, and frees indexes
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import aclosing, suppress
 from functools import partial
 from math import ceil, inf
@@ -21,15 +21,17 @@ from math import ceil, inf
 import structlog
 from cachetools import LRUCache
 
-from ringward.cluster.invoker.head_tracker import MAX_TENANTS, HeadTracker, TenantHead
+from ringward.cluster.invoker.head_tracker import MAX_TENANTS, HeadTracker, TenantHead, UnreadGap
 from ringward.cluster.invoker.index import building, loaded_tenant
 from ringward.cluster.invoker.index.budget import IndexBudget
-from ringward.cluster.invoker.index.loaded_tenant import Gap, LoadedTenant
+from ringward.cluster.invoker.index.gaps import GapReader
+from ringward.cluster.invoker.index.lanes import Lane
+from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.packed_index import PackedIndex
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.model.turns import give_way
-from ringward.storage.versions import VersionPage, VersionReader, Versions
+from ringward.storage.versions import VersionReader, Versions
 from ringward.text.value_forms import print_size
 
 log = structlog.get_logger(__name__)
@@ -39,9 +41,6 @@ IDLE_S = 60.0
 
 MIN_RESUMED_ROWS = 1_000
 """A smaller tenant is dropped with its head, since loading it costs no more than reading a gap."""
-
-MIN_GAP_ROWS = 200_000
-"""After a gap with more rows than this and than the tenant had, loading it again costs less."""
 
 _MIN_ROW_BYTES, _MIN_PACKING_BYTES = 150, 50  # a tenant that does not fit at this size is not tried
 _USUAL_ROW_BYTES, _USUAL_PACKING_BYTES = 300, 130  # with UUIDs; for the warning about a tenant that is not tried
@@ -77,7 +76,9 @@ class Indexes:
         )
         self.hot, self.shrink_hot, self._loaded = budget.hot, budget.shrink_hot, budget.tenants
         self._wanted: set[str] = set()
-        self._lanes = self._loading, self._packing, self._gaps, self._chores = _Lane(), _Lane(), _Lane(), _Lane()
+        self._loading, self._packing, self._chores = Lane(), Lane(), Lane()
+        self._gaps = GapReader(store, heads, budget=budget, chores=self._chores, on_change=self._update)
+        self._lanes = self._loading, self._packing, self._gaps.lane, self._chores
         self._retry_at: LRUCache[str, float] = LRUCache(MAX_TENANTS)
         self._next_warning_at = -inf
         heads.on_change = self._follow
@@ -128,6 +129,11 @@ class Indexes:
                 self._loading.add(name, partial(self._try_to_load, name))
         return None
 
+    def is_behind(self, tenant: TenantHead) -> bool:
+        """Whether the tenant is loaded, but has a gap that is not read yet."""
+        loaded = self._loaded.get(tenant.name)
+        return loaded is not None and loaded.horizon is not None and bool(loaded.unread)
+
     def is_loading(self, name: str) -> bool:
         """Whether a tenant is being loaded, or waits for that."""
         return name in self._wanted
@@ -141,7 +147,7 @@ class Indexes:
         """Do the background work. Never ends."""
         async with asyncio.TaskGroup() as group:
             for lane in self._lanes:
-                group.create_task(lane.run())
+                lane.start(group)
 
     def _is_idle(self, loaded: LoadedTenant) -> bool:
         """A long load counts as use, since other nodes may answer the tenant's calls meanwhile."""
@@ -262,29 +268,30 @@ class Indexes:
 
     # --- following ---
 
-    def _follow(self, tenant: TenantHead, changes: Versions | None) -> None:
+    def _follow(self, tenant: TenantHead, changes: Versions | UnreadGap | None) -> None:
         if tenant.log.is_closed:
             self._release_hot(tenant)
-        if (loaded := self._loaded.get(tenant.name)) is None:
-            return
-        if changes is None:
-            is_kept = loaded.rows >= MIN_RESUMED_ROWS if tenant.log.is_closed else loaded.resume(tenant)
-        else:
-            is_full = isinstance(loaded.index, TenantIndex) and loaded.index.dropped
-            is_collected = is_full and loaded.horizon not in (None, tenant.reading.head.horizon)
-            is_kept = not (is_collected and self._heads.now() - loaded.loaded_at > _RELOAD_S)
-            loaded.follow(changes)
-        if is_kept:
-            self._update(loaded)
-        else:
-            self._budget.drop(loaded)
+        if (loaded := self._loaded.get(tenant.name)) is not None:
+            if changes is not None:
+                loaded.follow(changes)
+                is_kept = not self._needs_reload(loaded)
+            elif tenant.log.is_closed:
+                is_kept = loaded.rows >= MIN_RESUMED_ROWS
+            else:
+                is_kept = (changes := loaded.resume(tenant)) is not None
+            (self._update if is_kept else self._budget.drop)(loaded)
+        if isinstance(changes, UnreadGap):
+            self._gaps.start(tenant, changes)
+
+    def _needs_reload(self, loaded: LoadedTenant) -> bool:
+        is_full = isinstance(loaded.index, TenantIndex) and loaded.index.dropped
+        is_collected = is_full and loaded.horizon not in (None, loaded.head.reading.head.horizon)
+        return bool(is_collected) and self._heads.now() - loaded.loaded_at > _RELOAD_S
 
     def _update(self, loaded: LoadedTenant) -> None:
         """Count a tenant's memory, and queue the work that it needs."""
         if not self._budget.update(loaded):
             return
-        if loaded.unread:
-            self._gaps.add(loaded, partial(self._read_gaps, loaded))
         if loaded.needs_packing and loaded.next_packing_at <= self._heads.now():
             self._packing.add(loaded, partial(self._repack, loaded))
         if loaded.can_catch_up:
@@ -295,30 +302,6 @@ class Indexes:
     def _release_hot(self, tenant: TenantHead) -> None:
         if self.hot.has_many_of(tenant.log):
             self._chores.add(tenant.log, partial(_in_turns, self.hot.forget(tenant.log)))
-
-    async def _read_gaps(self, loaded: LoadedTenant) -> None:
-        rows_left = max(loaded.rows, MIN_GAP_ROWS)
-
-        def take(versions: Versions) -> bool:
-            nonlocal rows_left
-            rows_left -= len(versions.tuples) + len(versions.attributes)
-            for page in VersionPage.split(versions, loaded_tenant.ROWS_PER_TURN):
-                loaded.add(page)
-            return self._budget.update(loaded) and rows_left >= 0
-
-        try:
-            while loaded.unread and loaded in self._budget:
-                if not isinstance(first := loaded.unread[0], Gap):
-                    loaded.add(first)
-                    loaded.unread_bytes -= first.size_bytes
-                elif not await self._store.read_changes(loaded.head.name, *first, take=take):
-                    self._budget.drop(loaded)
-                loaded.unread.popleft()
-                await give_way()
-        except AuthzError as error:
-            self._budget.drop(loaded)
-            log.warning("a large change could not be read into memory", tenant=loaded.head.name, reason=str(error))
-        self._update(loaded)
 
     async def _catch_up(self, loaded: LoadedTenant) -> None:
         for _ in range(_PAGES_PER_CHORE):
@@ -349,25 +332,3 @@ class Indexes:
 async def _in_turns(steps: Iterator[None]) -> None:
     for _ in steps:
         await give_way()
-
-
-class _Lane:
-    """Runs jobs one at a time. A job is not added while another with its key waits."""
-
-    def __init__(self) -> None:
-        self.jobs: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
-        self._keys: set[Hashable] = set()
-
-    def add(self, key: Hashable, job: Callable[[], Awaitable[None]]) -> None:
-        def start() -> Awaitable[None]:
-            self._keys.remove(key)
-            return job()
-
-        if key not in self._keys:
-            self._keys.add(key)
-            self.jobs.put_nowait(start)
-
-    async def run(self) -> None:
-        while True:
-            await (await self.jobs.get())()
-            self.jobs.task_done()

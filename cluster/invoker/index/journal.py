@@ -52,8 +52,7 @@ class Journal:
         self.pending.append(page)
         self.page_bytes += page.size_bytes
         marks, count, number = self._marks, len(self._marks), self._applied + len(self.pending)
-        keys = {f"{kind}:{name}" for kind, name in zip(page.texts(0), page.texts(1), strict=True)}
-        subjects = zip(page.texts(3), page.texts(4), strict=True)
+        keys, subjects = page.entities(), zip(page.texts(3), page.texts(4), strict=True)
         keys.update([f"{AS_SUBJECT}{kind}:{kind and name}" for kind, name in subjects])
         for hashed in map(hash, keys):
             marks[hashed % count] = marks[hashed // count % count] = number

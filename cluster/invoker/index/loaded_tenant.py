@@ -1,22 +1,23 @@
 """Keeps the index of one tenant in step with its head: applies changes, and notes what is left to do.
 
-A head read brings at most 20 000 changed rows. After more, or a failover, the tracker starts a new ``TenantHead``.
-If the history proves that nothing was lost, the index goes on with that one, and the *gap* between the two is read
-afterwards. Until then it is unknown what the gap touches, so the index answers nothing.
+Changes must be applied in order. So those that come after a gap wait in ``unread`` until it is read (``gaps.py``).
+After a failover, the tracker starts a new ``TenantHead``. If the history proves that nothing was lost, the index goes
+on with that one, and what lies between the two is a gap too.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from itertools import takewhile
 
-from ringward.cluster.invoker.head_tracker import TenantHead
+from ringward.cluster.invoker.head_tracker import TenantHead, UnreadGap
 from ringward.cluster.invoker.index.journal import Journal
 from ringward.cluster.invoker.index.packed_index import PackedIndex
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
 from ringward.model.snapshot import Snapshot
-from ringward.storage.versions import StoreHead, VersionPage, Versions
+from ringward.storage.versions import Gap, VersionPage, Versions
 
 ROWS_PER_TURN = 100  # applied in about a millisecond
 
@@ -28,19 +29,12 @@ MERGED_SHARE = 1 / 4
 """Changes are merged once they take this share of the memory of the packed rows, and at least MIN_MERGED_BYTES."""
 
 
-class Gap(NamedTuple):
-    """The changes that a head shows and an earlier snapshot does not."""
-
-    since: Snapshot
-    until: StoreHead
-
-
 @dataclass(slots=True, eq=False)
 class LoadedTenant:
     """An index and its state. head: the one that it follows. counted_rows: how many it had before it was loaded.
 
-    horizon: versions that expired behind it may be missing; None while loading. unread: the first gap that is not in
-    the journal yet, and all changes after it. build_bytes: the memory for a new index; None unless one is being built.
+    horizon: versions that expired behind it may be missing; None while loading. unread: gaps and pages that are not in
+    the journal yet, in order. build_bytes: the memory for a new index; None unless one is being built.
     """
 
     head: TenantHead
@@ -49,7 +43,7 @@ class LoadedTenant:
     loaded_at: float
     horizon: Snapshot | None = None
     journal: Journal = field(default_factory=Journal)
-    unread: deque[Gap | VersionPage] = field(default_factory=deque)
+    unread: deque[UnreadGap | VersionPage] = field(default_factory=deque)
     unread_bytes: int = 0
     build_bytes: int | None = None
     next_packing_at: float = 0.0
@@ -80,8 +74,11 @@ class LoadedTenant:
         is_full = isinstance(index, PackedIndex) and index.changed_bytes > _merged_bytes(index)
         return bool(self.journal.pending and self.horizon) and not (is_full and self.build_bytes is not None)
 
-    def follow(self, changes: Versions) -> None:
+    def follow(self, changes: Versions | UnreadGap) -> None:
         """Take the changes of a head read. A few are applied at once, if none are before them."""
+        if isinstance(changes, UnreadGap):
+            self.unread.append(changes)
+            return
         journal = self.journal
         is_current = self.horizon is not None and not (journal.pending or self.unread)
         is_applied = is_current and len(changes.tuples) + len(changes.attributes) <= ROWS_PER_TURN
@@ -92,26 +89,46 @@ class LoadedTenant:
                 self.unread.append(page)
                 self.unread_bytes += page.size_bytes
             else:
-                self.add(page)
+                self._add(page)
             if is_applied:
                 journal.take()
 
-    def add(self, page: VersionPage) -> None:
-        """Append a page to the journal."""
+    def fill(self, gap: UnreadGap, pages: Sequence[VersionPage]) -> None:
+        """Put the pages of a gap in its place."""
+        place = self.unread.index(gap)
+        self.unread.rotate(-place)
+        self.unread.popleft()
+        self.unread.extendleft(reversed(pages))
+        self.unread.rotate(place)
+        self.unread_bytes += sum(page.size_bytes for page in pages)
+
+    def take_unread(self) -> bool:
+        """Move the first unread page to the journal; False if there is none, or a gap comes first."""
+        if not self.unread or not isinstance(page := self.unread[0], VersionPage):
+            return False
+        self.unread.popleft()
+        self.unread_bytes -= page.size_bytes
+        self._add(page)
+        return True
+
+    def resume(self, head: TenantHead) -> UnreadGap | None:
+        """Follow a head that has replaced the last one; return the gap up to it, or None if that may be incomplete."""
+        old, new = self.head.reading.head, head.reading.head
+        since = next((each.gap.since for each in self.unread if isinstance(each, UnreadGap)), old.snapshot)
+        if head.lineage != self.head.lineage or not new.includes(old.snapshot) or head.expiry_of(since):
+            return None
+        if new.timeline != old.timeline and not (old.snapshot.epoch and self.horizon):
+            return None
+        pages = [*takewhile(lambda each: isinstance(each, VersionPage), self.unread)]
+        self.head, head.last_gap = head, UnreadGap(Gap(since, new), 0)
+        self.unread = deque([*pages, head.last_gap])
+        self.unread_bytes = sum(page.size_bytes for page in pages if isinstance(page, VersionPage))
+        return head.last_gap
+
+    def _add(self, page: VersionPage) -> None:
         if self.build_bytes is None:
             self.journal.make_room(self.rows)
         self.journal.add(page)
-
-    def resume(self, head: TenantHead) -> bool:
-        """Follow a head that has replaced the last one; False if the changes between them may be incomplete."""
-        old, new = self.head.reading.head, head.reading.head
-        if head.lineage != self.head.lineage or not new.includes(old.snapshot) or head.expiry_of(old.snapshot):
-            return False
-        if new.timeline != old.timeline and not (old.snapshot.epoch and self.horizon):
-            return False
-        self.head = head
-        self.unread.append(Gap(old.snapshot, new))
-        return True
 
 
 def _merged_bytes(index: PackedIndex) -> float:

@@ -23,6 +23,7 @@ from ringward.storage.base import AppliedChange, AtomicChange, Changeset, Storag
 from ringward.storage.reads import PageRequest
 
 SETTLE_S = 2.0
+_ROWS_PER_SETTLING = 20_000  # a large deletion takes watchers longer
 
 _DRY_RUN = "dry-run:"  # marks a node in ``erased_at`` that has erased nothing
 _OUT_OF_REACH = (
@@ -96,8 +97,8 @@ class ErasureService:
         else:
             author = _author_of(erasure)
             deletion, response.deleted = await self._delete(erasure, facts, author)
-            await self._invoker.resolver.heads.read([tenant])  # an index that misses the deletion is loaded again
-            await _settle()
+            await self._invoker.resolver.heads.read_back(tenant)  # an index that misses the deletion is loaded again
+            await _settle(response.deleted)
             await erase_logs()
             async with self._invoker.writing(tenant):
                 await self._storage.erase(erasure, deletion, author=author)
@@ -177,6 +178,6 @@ def _text_of(ban: SubjectFact, erasure: Erasure) -> str:
     return erasure.mentions.redact_fact(text)
 
 
-async def _settle() -> None:
+async def _settle(deleted: int) -> None:
     """Let watchers receive the deletion before its rows are removed, and other nodes write their queued decisions."""
-    await asyncio.sleep(SETTLE_S)
+    await asyncio.sleep(SETTLE_S * (1 + deleted / _ROWS_PER_SETTLING))

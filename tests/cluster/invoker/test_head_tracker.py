@@ -85,7 +85,7 @@ def restart(store):
     store.timelines += 1
 
 
-@pytest.mark.parametrize("event", [large_write, restart, ConcurrentStore.lose_past, ConcurrentStore.delete_tenant])
+@pytest.mark.parametrize("event", [restart, ConcurrentStore.lose_past, ConcurrentStore.delete_tenant])
 async def test_a_tenant_starts_anew_if_changes_may_be_missing(event):
     store = ConcurrentStore(random.Random(0), max_changes=0)
     store.commit(store.begin())
@@ -95,6 +95,18 @@ async def test_a_tenant_starts_anew_if_changes_may_be_missing(event):
     (after,) = await heads.read(["t1"])
     assert (before.log.is_closed, after.log.is_closed) == (True, False)
     assert after.reading.head.snapshot == store.snapshot()
+
+
+async def test_a_large_write_is_a_gap_of_the_same_tenant():
+    store = ConcurrentStore(random.Random(0), max_changes=0)
+    start = store.commit(store.begin())
+    heads = HeadTracker(store, mark=0)
+    (tenant,) = await heads.read(["t1"])
+    revision = tenant.revision
+    large_write(store)
+    assert await heads.read(["t1"]) == [tenant]
+    assert tenant.last_gap.gap == (start, tenant.reading.head)
+    assert (tenant.revision is revision, tenant.changed_at, tenant.log.step) == (False, store.snapshot(), 1)
 
 
 async def test_the_least_recently_used_tenants_are_dropped(pipeline, monkeypatch):

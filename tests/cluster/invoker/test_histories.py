@@ -27,6 +27,7 @@ from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import cache, invalidation_log, placement
 from ringward.cluster.invoker.index import (
     former_holders,
+    gaps,
     indexes,
     loaded_tenant,
     packer,
@@ -65,6 +66,7 @@ from tests.support.extended import if_extended
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
 from tests.support.packing import force_packing
+from tests.support.patience import PATIENCE_S
 from tests.support.seeds import seeded
 from tests.support.width import is_wide
 
@@ -166,7 +168,7 @@ class History:
 
     def __init__(self, case: Case, other_schema: str, seed: int) -> None:
         self.chance = seeded(seed)
-        self.store = ConcurrentStore(self.chance, max_changes=self.chance.choice((4, 1000, 1000)))
+        self.store = ConcurrentStore(self.chance, max_changes=self.chance.choice((0, 1, 4, 1000)))
         self.seen: Counter[str] = Counter()
         self.case = case
         self.schemas = (case.schema, other_schema)
@@ -183,6 +185,7 @@ class History:
 
     async def run(self) -> None:
         with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(reader, "GAP_WAIT_S", self.chance.choice((0, PATIENCE_S)))
             if self.chance.random() < 0.5:
                 force_packing(patch, rows=self.chance.choice((0, 0, 9)))
             await self._run()
@@ -426,7 +429,8 @@ def test_every_answer_is_what_the_naive_evaluator_says_at_its_snapshot(
 def test_answers_are_exact_when_all_limits_are_tiny(runner: asyncio.Runner, case: Case, seed: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(invalidation_log, "MAX_KEYS", 8)
-        patch.setattr(invalidation_log, "MAX_ROWS_PER_STEP", 3)
+        patch.setattr(invalidation_log, "MAX_GAP_ROWS", 3)
+        patch.setattr(gaps, "MIN_GAP_ROWS", 2)
         patch.setattr(cache, "MAX_ENTITIES", 1)
         patch.setattr(versioned_records, "MAX_EXPIRED", 1)
         patch.setattr(former_holders, "MAX_EXPIRED", 1)

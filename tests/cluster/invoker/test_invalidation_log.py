@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringward.cluster.invoker import invalidation_log
-from ringward.cluster.invoker.invalidation_log import MAX_ROWS_PER_STEP, InvalidationLog
-from ringward.engine.decisions import ANY_ENTITY
+from ringward.cluster.invoker.invalidation_log import InvalidationLog
+from ringward.engine.decisions import ANY_ENTITY, holders_key
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import RelationTuple
 from ringward.storage.versions import Versions
@@ -44,9 +44,18 @@ def test_a_change_is_relevant_to_checks_that_can_see_it(change, is_relevant):
     assert (log.last_change("doc:1"), log.last_change("doc:2")) == (1, 0)
 
 
-def test_a_large_step_invalidates_everything_before_it():
-    log = log_of(["doc:2#viewer@user:bob"] * (MAX_ROWS_PER_STEP + 1))
-    assert [is_unchanged(log, step) for step in (0, 1)] == [False, True]
+@pytest.mark.parametrize("is_recorded", [False, True])
+def test_a_gap_invalidates_everything_until_its_entities_are_recorded(is_recorded):
+    log = InvalidationLog()
+    first, second = log.open_gap(), log.open_gap()
+    log.record_entities(["doc:2"])
+    log.close_gap(second, is_recorded=True)
+    assert [is_unchanged(log, step) for step in (0, 1, 2)] == [False, True, True]
+    assert log.last_change("doc:1") == first
+    log.close_gap(first, is_recorded=is_recorded)
+    assert (is_unchanged(log, 0), log.last_change("doc:1")) == (is_recorded, 0 if is_recorded else first)
+    for key in ("doc:2", ANY_ENTITY, holders_key("doc", "viewer@user", "user:ann")):
+        assert [is_unchanged(log, step, key) for step in (1, 2)] == [False, True]
 
 
 def test_a_closed_log_vouches_for_no_earlier_step():

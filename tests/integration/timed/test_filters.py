@@ -20,6 +20,7 @@ from ringward.storage.reads import TypedRelation
 from tests.integration.timed.grants import grant, period
 from tests.support.extended import if_extended
 from tests.support.naive import NaiveEvaluator
+from tests.support.packing import force_gaps
 from tests.support.pipeline import Pipeline, question, write
 from tests.support.seeds import seeded
 from tests.support.store_examples import tuples
@@ -111,6 +112,21 @@ async def test_a_snapshot_between_two_heads_has_its_candidates(store, node):
     assert await candidates.several(TypedRelation("doc", "banned", "user", "")) == {"1"}
 
 
+async def test_a_second_subject_in_a_gap_is_found_without_a_new_scan(store, node, monkeypatch):
+    async def fail(*_, **__):
+        raise Unavailable("broken")
+
+    force_gaps(monkeypatch, rows=0)
+    await write(store, "doc:1#viewer@user:ben", *OTHERS)
+    assert not selects(await condition_for(node), viewer="ben")
+    await write(store, ANN)
+    with patch.object(node.store, "read_changes", fail), pytest.raises(Unavailable):
+        await condition_for(node)
+    scans = [each.scan for each in node.heads.known("t1").columns.several.values()]
+    assert selects(await condition_for(node), viewer="ben")
+    assert [each.scan for each in node.heads.known("t1").columns.several.values()] == scans
+
+
 async def test_a_failed_scan_is_repeated(store, node):
     async def fail(*_, **__):
         yield []
@@ -191,9 +207,12 @@ async def test_times_are_read_only_after_a_change_of_a_tenant_that_has_them(stor
     assert [await scans(), await scans()] == [2, 0]
 
 
+@pytest.mark.parametrize("has_gaps", [False, True])
 @pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 16))])
-async def test_concurrent_filters_equal_the_naive_evaluator(store, clock, node, monkeypatch, seed):
+async def test_concurrent_filters_equal_the_naive_evaluator(store, clock, node, monkeypatch, seed, has_gaps):
     chance = seeded(seed)
+    if has_gaps:
+        force_gaps(monkeypatch, rows=chance.randrange(3))
     if seed % 2:
         for name in ("MAX_TIMED", "_MAX_CLEARED", "_MAX_CHANGED"):
             monkeypatch.setattr(columns, name, chance.randrange(3))

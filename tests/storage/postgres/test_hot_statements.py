@@ -2,15 +2,18 @@
 
 import asyncio
 from contextlib import AsyncExitStack
+from unittest.mock import patch
 
 import asyncpg
 import pytest
 
 from ringward.model.periods import Period
+from ringward.storage import commit_changes
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntitiesHolding, EntityRead, SubjectsHeld, Wanted
+from ringward.storage.versions import Gap
 from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, write
 from tests.support.postgres import migrate, postgres_server
 from tests.support.store_examples import head_of, tuples
@@ -62,6 +65,13 @@ async def use(store, node, tenant, *, times):
             assert await node.can("ann", tenant=tenant) == [True]
         await write(store, "doc:1$level|integer:1", tenant=tenant)
     await store.feed.commits_since(tenant, since, 1)
+    await store.read_changes(tenant, Gap(since, node.heads.known(tenant).reading.head), max_rows=100, max_bytes=10**6)
+    with patch.object(commit_changes, "MAX_WHOLE_ROWS", 0):
+        at = since
+        while commits := await store.feed.commits_since(tenant, at, 1):
+            at, part = commits[0].snapshot, commits[0]
+            while part.rest:
+                part = await part.rest()
     await store.schedule.read_periods(tenant, since, rows)
 
 

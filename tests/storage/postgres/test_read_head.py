@@ -169,27 +169,25 @@ async def test_tables_are_read_only_after_commits() -> None:
 # --- how much ---
 
 
-@pytest.mark.slow
 async def test_transactions_have_the_same_limit_as_rows(store: PostgresStorage, connection: asyncpg.Connection) -> None:
     head = (await store.read_head(None, {})).head
     await connection.execute(_empty_writes(MAX_CHANGED_ROWS - 1))
     await one(store, "doc:1#viewer@user:1")
     update = await store.read_head(head, {"t1": head.snapshot})
-    assert (update.changed, changed_tuples(update)) == (None, ["doc:1#viewer@user:1"])
+    assert changed_tuples(update) == ["doc:1#viewer@user:1"]
     await write_to(store, "t1", [])
-    assert (await store.read_head(head, {"t1": head.snapshot})).tenants["t1"].changes is None
+    assert (await store.read_head(head, {"t1": head.snapshot})).tenants["t1"].has_gap
 
 
-@pytest.mark.slow
 async def test_changes_of_all_tenants_together_are_limited(store: PostgresStorage) -> None:
     start = await head_of(store)
     for tenant in "abcd":
-        await write_to(store, tenant, [Changeset(viewers(16_000))])
+        await write_to(store, tenant, [Changeset(viewers(MAX_CHANGED_ROWS))])
     await one(store, "doc:1#viewer@user:1")
     together = await store.read_head(None, dict.fromkeys(["t1", *"abcd", "quiet"], start))
-    assert together.tenants["d"].changes is None
+    assert together.tenants["d"].has_gap
     assert changed_tuples(together, "quiet") == []
-    assert len(changed_tuples(await store.read_head(None, {"d": start}), "d")) == 16_000
+    assert len(changed_tuples(await store.read_head(None, {"d": start}), "d")) == MAX_CHANGED_ROWS
 
 
 # --- plans ---

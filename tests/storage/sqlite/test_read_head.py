@@ -13,12 +13,19 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
+from ringward.storage.versions import Gap
 from tests.storage.sqlite.probes import cancelled_after, turns_during, watching
 from tests.support.store_examples import attributes, head_of, tuples
 from tests.support.store_reads import DOC, changed_tuples, scanned
 from tests.support.writes import write_to
 
 _MANY = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(5000)]
+
+
+@pytest.fixture
+def large_head_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """So that a head read takes several turns."""
+    monkeypatch.setattr("ringward.storage.sqlite.versions.MAX_CHANGED_ROWS", 2 * len(_MANY))
 
 
 async def test_at_an_unchanged_head_nothing_is_read(store: SqliteStorage) -> None:
@@ -51,19 +58,20 @@ async def test_huge_commit_yields_to_the_event_loop(store: SqliteStorage) -> Non
     start = await head_of(store)
     await write_to(store, "t1", [Changeset(_MANY)])
     await write_to(store, "t1", [Changeset(tuples_deleted=_MANY), Changeset(_MANY)])
-    assert await turns_during(store.read_head(None, {"t1": start})) >= 6
+    gap = Gap(start, (await store.read_head(None, {})).head)
+    assert await turns_during(store.read_changes("t1", gap, max_rows=10**6, max_bytes=10**9)) >= 6
 
 
-@pytest.mark.slow
 async def test_oversized_commit_is_read_only_up_to_the_limit(store: SqliteStorage) -> None:
     start = await head_of(store)
-    await write_to(store, "t1", [Changeset([RelationTuple("doc", str(i), "v", "user", "1") for i in range(60_000)])])
+    await write_to(store, "t1", [Changeset(_MANY)])
     await store.head("t1")
     with watching(store) as watch:
-        assert (await store.read_head(None, {"t1": start})).tenants["t1"].changes is None
-    assert sum("FROM tuples" in statement for statement in watch.statements) <= 41 + 1
+        assert (await store.read_head(None, {"t1": start})).tenants["t1"].has_gap
+    assert sum("FROM tuples" in statement for statement in watch.statements) == 1
 
 
+@pytest.mark.usefixtures("large_head_reads")
 async def test_a_reading_can_be_cancelled_at_every_await(store: SqliteStorage) -> None:
     start = await head_of(store)
     await write_to(store, "t1", [Changeset(_MANY)])
@@ -91,6 +99,7 @@ async def test_unpublished_commit_is_not_reported(store: SqliteStorage) -> None:
     assert changed_tuples(await store.read_head(None, {"t1": update.head.snapshot})) == ["doc:1#viewer@user:1"]
 
 
+@pytest.mark.usefixtures("large_head_reads")
 async def test_a_commit_published_while_the_head_is_read_comes_with_the_next_head(store: SqliteStorage) -> None:
     start = await head_of(store)
     await write_to(store, "t1", [Changeset(_MANY)])
@@ -103,6 +112,7 @@ async def test_a_commit_published_while_the_head_is_read_comes_with_the_next_hea
 
 
 @pytest.mark.parametrize("turns", range(1, 3))
+@pytest.mark.usefixtures("large_head_reads")
 async def test_changes_overtaken_by_the_horizon_are_not_reported(store: SqliteStorage, turns: int) -> None:
     await write_to(store, "t1", [Changeset(_MANY)])
     reading = asyncio.create_task(store.read_head(None, {"t1": Snapshot.at_commit(0)}))
@@ -112,6 +122,7 @@ async def test_changes_overtaken_by_the_horizon_are_not_reported(store: SqliteSt
     assert (await reading).tenants["t1"].changes is None
 
 
+@pytest.mark.usefixtures("large_head_reads")
 async def test_concurrently_deleted_tenant_has_no_changes(store: SqliteStorage) -> None:
     await write_to(store, "gone", [Changeset(_MANY)])
 

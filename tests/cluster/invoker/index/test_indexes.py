@@ -11,6 +11,7 @@ from ringward.cluster.invoker.index.loaded_tenant import ROWS_PER_TURN
 from ringward.cluster.task_group import kept_running
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import Unavailable
+from tests.support.packing import force_gaps
 from tests.support.pipeline import MEMBERSHIP, SCHEMA, Pipeline, write
 
 
@@ -49,7 +50,8 @@ async def test_the_first_check_starts_loading_and_writes_meanwhile_are_applied(s
     assert (indexes.loads, indexes.relationships) == (1, 2)
 
 
-async def test_pending_changes_are_applied_in_order(storage, pipeline):
+async def test_pending_changes_are_applied_in_order(storage, pipeline, monkeypatch):
+    force_gaps(monkeypatch, rows=2 * ROWS_PER_TURN)
     await pipeline.load()
     await write(storage, *viewers(ROWS_PER_TURN), "doc:1#viewer@user:bob")
     assert await pipeline.can("bob") == [True]

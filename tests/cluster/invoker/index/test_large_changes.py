@@ -6,13 +6,15 @@ from contextlib import AsyncExitStack
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.cluster.invoker.index import journal, packer
+from ringward.cluster.invoker.index import gaps, journal, packer, reader
 from ringward.cluster.invoker.index.indexes import IDLE_S
 from ringward.cluster.invoker.index.packed_index import PackedIndex
 from ringward.cluster.task_group import kept_running
+from ringward.model.errors import Unavailable
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.packing import force_packing
+from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import GRANT, MEMBERSHIP, SCHEMA, Pipeline, write
 from tests.support.postgres import migrate, postgres_server
 
@@ -56,8 +58,89 @@ async def test_a_large_change_is_read_and_not_served_before_that(storage, pipeli
     assert (pipeline.indexes.loads, pipeline.indexes.relationships) == (1, rows + 2)
 
 
+@pytest.mark.parametrize("wait_s", [0, PATIENCE_S])
+async def test_a_check_waits_for_a_gap_only_for_a_moment(storage, pipeline, monkeypatch, wait_s):
+    monkeypatch.setattr(reader, "GAP_WAIT_S", wait_s)
+    await pipeline.load()
+    await write(storage, *viewers(200), deleted=[MEMBERSHIP])
+    pipeline.store.calls.clear()
+    async with kept_running(pipeline.indexes.run):
+        async with pipeline.store.locks["read_changes"]:
+            checking = asyncio.create_task(pipeline.can("ann", member="doc:other#view"))
+            await pipeline.store.called("read_changes")
+            if not wait_s:
+                await checking
+        assert await checking == [False]
+    assert ("read_versions" in pipeline.store.calls) == (not wait_s)
+
+
+async def test_a_gap_that_is_being_read_delays_no_other_tenant(storage, pipeline):
+    await storage.schemas.write("t2", SCHEMA)
+    for tenant in ("t1", "t2"):
+        await pipeline.load(tenant)
+        await write(storage, *viewers(200), tenant=tenant)
+    read, is_released = pipeline.store.read_changes, asyncio.Event()
+
+    async def slow_for_one(tenant, *arguments, **limits):
+        if tenant == "t1":
+            await is_released.wait()
+        return await read(tenant, *arguments, **limits)
+
+    pipeline.store.read_changes = slow_for_one
+    async with kept_running(pipeline.indexes.run):
+        slow, other = await pipeline.heads.read(["t1", "t2"])
+        await other.last_gap.wait(PATIENCE_S)
+        assert (pipeline.indexes.find(slow), bool(pipeline.indexes.find(other))) == (None, True)
+
+
+@pytest.mark.parametrize("index_bytes", [0, 2**30])
+async def test_cached_answers_outlast_a_gap_that_does_not_touch_them(storage, index_bytes):
+    pipeline = Pipeline(storage, index_bytes=index_bytes)
+    await pipeline.load()
+    assert await pipeline.can("ann") == [True]
+    for deleted, evaluations in (([], 1), ([MEMBERSHIP], 2)):
+        await write(storage, *viewers(200, f"new{evaluations}"), deleted=deleted)
+        await pipeline.load()
+        assert (await pipeline.can("ann"), pipeline.evaluations) == ([not deleted], evaluations)
+
+
+@pytest.mark.parametrize(("failures", "loads"), [(1, 1), (2, 2)])
+async def test_a_gap_that_cannot_be_read_is_tried_again_after_the_outage(
+    storage, pipeline, monkeypatch, failures, loads
+):
+    def failing(name, times):
+        async def call(*arguments, **options):
+            if next(attempts, None) is not None:
+                raise Unavailable("the connection broke")
+            return await method(*arguments, **options)
+
+        method, attempts = getattr(pipeline.store, name), iter(range(times))
+        setattr(pipeline.store, name, call)
+
+    monkeypatch.setattr(gaps, "_RETRY_S", 0)
+    await pipeline.load()
+    await write(storage, *viewers(200), deleted=[MEMBERSHIP])
+    await pipeline.resolve()
+    failing("read_changes", failures)
+    failing("read_head", 3)
+    async with kept_running(pipeline.indexes.run):
+        await pipeline.indexes.settled()
+    pipeline.skipped_s += IDLE_S
+    assert await pipeline.load()
+    assert (await pipeline.can("ann"), pipeline.indexes.loads) == ([False], loads)
+
+
+async def test_a_large_write_is_in_memory_before_it_is_acknowledged_to_callers_of_stale_answers(storage, pipeline):
+    await pipeline.load()
+    (tenant := pipeline.heads.known("t1")).serves_stale = True
+    async with kept_running(pipeline.indexes.run):
+        async with pipeline.heads.writing("t1"):
+            await write(storage, *viewers(200))
+        assert pipeline.indexes.find(tenant)
+
+
 async def test_a_change_that_is_larger_than_its_tenant_is_loaded_instead(storage, pipeline, monkeypatch):
-    monkeypatch.setattr("ringward.cluster.invoker.index.indexes.MIN_GAP_ROWS", 199)
+    monkeypatch.setattr("ringward.cluster.invoker.index.gaps.MIN_GAP_ROWS", 199)
     await pipeline.load()
     await write(storage, *viewers(200))
     pipeline.skipped_s += IDLE_S
@@ -159,7 +242,8 @@ async def test_packing_needs_room_for_its_peak(storage, monkeypatch):
         ("VACUUM FULL ringward.horizon", 2, [False, True]),  # as a repair does
         (
             (
-                "WITH lost AS (DELETE FROM ringward.tuples WHERE subject_id = 'bob' RETURNING created)"
+                "WITH lost AS (DELETE FROM ringward.tuples WHERE subject_id = 'bob' OR entity_id LIKE 'un%'"
+                " RETURNING created)"
                 " DELETE FROM ringward.transactions WHERE id IN (TABLE lost)"
             ),
             2,
@@ -179,6 +263,8 @@ async def test_an_index_outlasts_a_restart_only_if_nothing_was_lost(meanwhile, l
         await write(store, "group:g#member@user:bob")
         pipeline = Pipeline(store)
         assert await pipeline.load()
+        await write(store, *viewers(200, "unread"))
+        await pipeline.resolve()
         server.execute(meanwhile)
         server.stop()
         server.start()
