@@ -5,13 +5,16 @@ from __future__ import annotations
 import base64
 import binascii
 from collections.abc import Callable, Sequence
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.turns import in_turns
 from ringward.storage.reads import Page
 
 T = TypeVar("T")
 R = TypeVar("R")
+
+_ROWS_PER_TURN = 200
 
 
 def token_of(lower_bound: str) -> str:
@@ -38,6 +41,14 @@ def row_id_of(token: str) -> int:
     if not (text.isascii() and text.isdecimal() and len(text) <= 19 and int(text) < 2**63):
         raise bad_token(token)
     return int(text)
+
+
+async def page_of_rows(rows: Sequence[Sequence[Any]], size: int, *, make: Callable[[Sequence[Any]], T]) -> Page[T]:
+    """As ``page_of`` for many rows that start with their id, in turns. make: gets the other columns."""
+    items: list[T] = []
+    async for some in in_turns(rows[:size], _ROWS_PER_TURN):
+        items += [make(row[1:]) for row in some]
+    return Page(items, token_of(str(rows[size][0])) if len(rows) > size else "")
 
 
 def page_of(rows: Sequence[R], size: int, *, make: Callable[[R], T], start: Callable[[R], object]) -> Page[T]:

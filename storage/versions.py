@@ -26,8 +26,8 @@ AttributeVersion = tuple[str, str, str, AttributeValue, int, int]
 MAX_CHANGED_ROWS = 100
 """The most row versions in one ``TenantUpdate``. All checks of a node wait while it applies them, about 2 ms."""
 
-CHANGES_PER_PAGE = 100
-"""The most row versions in a page of ``read_changes``; an index applies them in about a millisecond."""
+CHANGES_PER_PAGE = 50
+"""The most row versions in a page of ``read_changes``; an index applies them in under a millisecond."""
 
 MAX_ENTITY_ROWS = 200
 """The most row versions of an entity that ``read_versions`` returns."""

@@ -79,9 +79,13 @@ class UnreadGap:
     noticed_at: float = field(default_factory=time.monotonic)
     is_read: asyncio.Event = field(default_factory=asyncio.Event)
 
+    def left_s(self, limit_s: float) -> float:
+        """For how long ``wait`` may still wait."""
+        return 0.0 if self.is_read.is_set() else max(0.0, self.noticed_at + limit_s - time.monotonic())
+
     async def wait(self, limit_s: float) -> None:
         """Wait until it is read, but not beyond this time after it was noticed."""
-        if not self.is_read.is_set() and (left_s := self.noticed_at + limit_s - time.monotonic()) > 0:
+        if left_s := self.left_s(limit_s):
             with suppress(TimeoutError), waiting_for("store"):
                 async with asyncio.timeout(left_s):
                     await self.is_read.wait()

@@ -9,9 +9,10 @@ from time import monotonic
 import structlog
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, cache_key, question_key, scope_of
+from ringward.cluster.invoker.head_tracker import UnreadGap
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.reader import IndexReader
-from ringward.cluster.invoker.results import Checked, Checker, CheckResults, Pending
+from ringward.cluster.invoker.results import Checked, Checker, CheckResults, Pending, completed
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.engine.check.check import CheckRun, answer_of
@@ -23,6 +24,7 @@ from ringward.model.current_call import wants_reasons
 from ringward.model.errors import AuthzError
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import SubjectRef
+from ringward.model.turns import give_way
 from ringward.schema.warnings import context_warnings
 from ringward.storage.reads import EntityRead, Facts
 from ringward.storage.versions import IndexedStore
@@ -30,6 +32,13 @@ from ringward.telemetry.histogram import Histogram
 from ringward.telemetry.spans import current_span, set_attribute
 
 log = structlog.get_logger(__name__)
+
+GAP_WAIT_S = 0.05
+"""For so long after a gap was noticed, checks wait for the index instead of reading the store.
+
+A batch of an import is read within that time. Without the wait, the checks that read the store would take the time that
+reading the gap needs, and at a high rate the index would never catch up.
+"""
 
 CACHE = "ringward.cache"
 """The attribute of a traced check that says where its answer came from: hit, near, miss, joined."""
@@ -133,6 +142,16 @@ class EvaluatingChecker:
 
     def check(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         """See ``Checker``."""
+        if at.tenant and (gap := at.tenant.last_gap) and gap.left_s(GAP_WAIT_S) and self._indexes.is_behind(at.tenant):
+            return Pending(partial(self._after_gap, gap, request, at))
+        return self._evaluate(request, at)
+
+    async def _after_gap(self, gap: UnreadGap, request: CheckRequest, at: ResolvedRequest) -> CheckResults:
+        await gap.wait(GAP_WAIT_S)
+        await give_way()  # all that have waited go on at once
+        return await completed(self._evaluate(request, at))
+
+    def _evaluate(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         if request.context is not NO_CONTEXT:
             self.warn_of_ignored_facts(request.tenant, request.context, at)
         memory = self.memory(at, _scope_of(request, at))

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from heapq import nsmallest
-from operator import itemgetter
 from typing import TypeVar
 
 import asyncpg
@@ -23,7 +22,7 @@ from ringward.storage.postgres.snapshot_query import NO_ROWS, is_searchable
 from ringward.storage.postgres.snapshots import visible
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tables import Index, Restriction, Table
-from ringward.storage.tokens import page_of, row_id_of
+from ringward.storage.tokens import page_of_rows, row_id_of
 
 T = TypeVar("T")
 
@@ -55,7 +54,7 @@ async def read_page(
     Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token, and as ``SnapshotReads.fetch``.
     """
     rows = await _PostgresPager(reads, selection).rows(first=row_id_of(page.token), limit=page.size + 1)
-    return page_of(rows, page.size, make=lambda row: make(row[1:]), start=itemgetter(0))
+    return await page_of_rows(rows, page.size, make=make)
 
 
 # Parameters: $2 tenant, $3 the id to begin at, $4 how many rows at most, then what each restricted column may be, in

@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Iterable, Sequence
 from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
-from ringward.model.turns import give_way
+from ringward.model.turns import in_turns
 from ringward.storage.encoding import decode_value
 from ringward.storage.postgres.head_query import ALL_CHANGES
 from ringward.storage.postgres.heads import HeadReader
@@ -35,6 +35,7 @@ from ringward.storage.versions import (
 
 _ATTRIBUTES_PER_PAGE = 1000  # values may be long
 _ENTITIES_PER_STATEMENT = 500
+_PAGES_PER_TURN = 200
 
 _NUL = "decode('00', 'hex')"
 
@@ -129,10 +130,9 @@ class PostgresVersionReader:
             raise SnapshotExpired(f"the changes of tenant {tenant!r} after transaction {gap.since.xmax - 1} are gone")
         if is_too_many is None:
             return ()
-        pages = []
-        for row in rows if not is_too_many else ():
-            pages.append(VersionPage(*row[5:]).raised(offset))
-            await give_way()
+        pages: list[VersionPage] = []
+        async for some in in_turns(() if is_too_many else rows, _PAGES_PER_TURN):
+            pages += (VersionPage(*row[5:]).raised(offset) for row in some)
         return pages or None
 
     async def read(self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]) -> Sequence[Versions | None]:

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import nsmallest
 from itertools import chain
-from operator import itemgetter
 from typing import TypeVar
 
 from ringward.model.turns import give_way
@@ -20,7 +19,7 @@ from ringward.storage.reads import Page, PageRequest
 from ringward.storage.sqlite.layout import ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
 from ringward.storage.tables import Index, Restriction, Table
-from ringward.storage.tokens import page_of, row_id_of
+from ringward.storage.tokens import page_of_rows, row_id_of
 
 T = TypeVar("T")
 
@@ -59,7 +58,7 @@ async def read_page(
     """
     pager = _SqlitePager(reader, commit_range, selection)
     rows = await pager.rows(first=row_id_of(page.token), limit=page.size + 1)
-    return page_of(rows, page.size, make=lambda row: make(row[1:]), start=itemgetter(0))
+    return await page_of_rows(rows, page.size, make=make)
 
 
 async def rows_in_turns(turn: Callable[[Row | None, int], list[Row]], *, limit: int) -> list[Row]:

@@ -35,7 +35,7 @@ from ringward.storage.versions import (
 )
 
 _ROWS_PER_STATEMENT = 500  # about a millisecond
-_CHANGES_PER_STATEMENT = 2 * CHANGES_PER_PAGE  # a head read stops after the first
+_CHANGES_PER_STATEMENT = 2 * MAX_CHANGED_ROWS  # a head read stops after the first
 _ROWS_PER_COUNT = 5000
 _MAX_COMMITS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
 

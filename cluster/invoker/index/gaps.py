@@ -1,7 +1,7 @@
 """Reads the changes that were too many for a head read, behind the checks.
 
 Until a *gap* is read, it is unknown what it touches. So the tenant's index answers nothing, and no earlier cached
-answer holds. Checks wait a moment (``reader.py``), and then read the store. The steps are ordered by urgency:
+answer holds. Checks wait a moment (``stages.py``), and then read the store. The steps are ordered by urgency:
 
     1. one statement reads the gap in pages, unless it has more rows than anything here would use
     2. the journal notes what the pages touch; from then on, the index answers for everything else
@@ -24,7 +24,7 @@ from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.cluster.invoker.index.lanes import Lane
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.model.errors import AuthzError
-from ringward.model.turns import give_way
+from ringward.model.turns import as_check, give_way
 from ringward.storage.versions import VersionPage, VersionReader
 
 log = structlog.get_logger(__name__)
@@ -35,6 +35,7 @@ MIN_GAP_ROWS = 200_000
 _MAX_READ_ROWS = 5_000_000  # half of what a statement reads within its usual time limit
 _MAX_LOGGED_BYTES = 2**23
 _RETRY_S = 1.0
+_PAGES_PER_TURN = 20  # noted in under two milliseconds
 
 
 class GapReader:
@@ -66,9 +67,10 @@ class GapReader:
     async def _follow(self, tenant: TenantHead, unread: UnreadGap) -> None:
         loaded = self._budget.tenants.get(tenant.name)
         loaded = loaded if loaded is not None and unread in loaded.unread else None  # a later scan has these changes
-        pages = await self._read(tenant, unread, loaded)
-        if loaded is not None and not tenant.log.is_closed:  # else it goes on with the next head, from the same gap
-            await self._take(loaded, unread, pages)
+        with as_check(tenant.name):  # its checks wait for this, so it must not queue behind long work
+            pages = await self._read(tenant, unread, loaded)
+            if loaded is not None and not tenant.log.is_closed:  # else it resumes with the next head, from this gap
+                await self._take(loaded, unread, pages)
         unread.is_read.set()
         if pages is None or sum(page.rows for page in pages) > invalidation_log.MAX_GAP_ROWS:
             tenant.log.close_gap(unread.step, is_recorded=False)
@@ -107,7 +109,7 @@ class GapReader:
             self._budget.drop(loaded)
             return
         loaded.fill(unread, pages)
-        while self._budget.update(loaded) and loaded.take_unread():
+        while self._budget.update(loaded) and loaded.take_unread(_PAGES_PER_TURN):
             await give_way()
         self._on_change(loaded)
 

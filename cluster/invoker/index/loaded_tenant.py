@@ -102,14 +102,15 @@ class LoadedTenant:
         self.unread.rotate(place)
         self.unread_bytes += sum(page.size_bytes for page in pages)
 
-    def take_unread(self) -> bool:
-        """Move the first unread page to the journal; False if there is none, or a gap comes first."""
-        if not self.unread or not isinstance(page := self.unread[0], VersionPage):
-            return False
-        self.unread.popleft()
-        self.unread_bytes -= page.size_bytes
-        self._add(page)
-        return True
+    def take_unread(self, count: int) -> bool:
+        """Move up to so many unread pages to the journal, stopping at a gap. Returns whether more can be moved."""
+        while self.unread and isinstance(page := self.unread[0], VersionPage):
+            if (count := count - 1) < 0:
+                return True
+            self.unread.popleft()
+            self.unread_bytes -= page.size_bytes
+            self._add(page)
+        return False
 
     def resume(self, head: TenantHead) -> UnreadGap | None:
         """Follow a head that has replaced the last one; return the gap up to it, or None if that may be incomplete."""

@@ -63,7 +63,7 @@ class KeyCollector:
             given = np.concatenate([np.arange(*each, dtype=np.uint32) for each in self._numbers[kind, width]])
             order, text, count = np.argsort(ids, kind="stable"), zeroed(ids.nbytes), 0  # merges the sorted parts
             distinct, fences = np.frombuffer(text, ids.dtype, len(ids)), list[bytes]()
-            for block in blocks(len(ids), width):
+            for block in blocks(len(ids), 8 * width):  # short, since selecting texts holds the lock
                 places = order[block][is_used[given[order[block]]]]
                 if not len(part := ids[places]):
                     continue
@@ -125,9 +125,16 @@ class GrowingArray:
         end, kind = self.count + len(more), np.promote_types(self._room.dtype, more.dtype)
         if end > len(self._room) or kind != self._room.dtype:
             before, self._room = self.values, zeros(2 * end, kind)
-            self._room[: self.count] = before
-        self._room[self.count : end] = more
+            _copy(before, self._room)
+        _copy(more, self._room[self.count :])
         self.count = end
+
+
+def _copy(source: Array, target: Array) -> None:
+    """Copy to the start of an array. NumPy holds the interpreter's lock while it copies texts, but not bytes."""
+    if source.dtype.kind == "S":
+        source, target = np.ascontiguousarray(source).view(np.uint8), target.view(np.uint8)
+    target[: len(source)] = source
 
 
 def mapped(function: Callable[..., Array], kind: DTypeLike, *columns: Array) -> Array:

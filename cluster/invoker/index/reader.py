@@ -23,13 +23,6 @@ from ringward.model.turns import give_way
 from ringward.storage.reads import EntitiesHolding, EntityRead, Facts, IdRange, Listing, SubjectsHeld
 from ringward.storage.versions import IndexedStore
 
-GAP_WAIT_S = 0.025
-"""For so long after a gap was noticed, requests wait for the index instead of reading the store.
-
-A batch of an import is read within that time. Without the wait, the checks that read the store would take the time that
-reading the gap needs, and at a high rate the index would never catch up.
-"""
-
 _WORK_PER_TURN = 300  # in units of about a microsecond
 _WORK_PER_READ = 5
 
@@ -81,7 +74,6 @@ class IndexReader:
         """See ``GraphReader``."""
         self._at.owns_keys = True
         found: dict[int, Facts] = {}
-        await self._wait_for_gap()
         peek = self.records()
         for number, (entity_type, entity_id, subject, wanted) in enumerate(reads):
             if (record := peek(f"{entity_type}:{entity_id}")) is not None:
@@ -100,17 +92,12 @@ class IndexReader:
         self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
     ) -> Sequence[IdRange]:
         """See ``GraphReader``. The reverse index has no versions, so older snapshots are listed by the store."""
-        await self._wait_for_gap()
         found = [await self._list(one, beyond, about) if isinstance(one, IndexedListing) else None for one in listings]
         missing = [listing for listing, ids in zip(listings, found, strict=True) if ids is None]
         read = iter(
             await self._store.list_ids(tenant, snapshot, missing, beyond=beyond, about=about) if missing else ()
         )
         return [ids or next(read) for ids in found]
-
-    async def _wait_for_gap(self) -> None:
-        if (tenant := self._at.tenant) is not None and tenant.last_gap and self._indexes.is_behind(tenant):
-            await tenant.last_gap.wait(GAP_WAIT_S)
 
     async def _read_whole_entities(self, reads: Sequence[EntityRead], found: dict[int, Facts]) -> None:
         """Read and keep the entities of the reads that are not found yet, except those with many rows."""

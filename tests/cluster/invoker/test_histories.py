@@ -185,7 +185,7 @@ class History:
 
     async def run(self) -> None:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(reader, "GAP_WAIT_S", self.chance.choice((0, PATIENCE_S)))
+            patch.setattr("ringward.cluster.invoker.stages.GAP_WAIT_S", self.chance.choice((0, PATIENCE_S)))
             if self.chance.random() < 0.5:
                 force_packing(patch, rows=self.chance.choice((0, 0, 9)))
             await self._run()
@@ -431,6 +431,7 @@ def test_answers_are_exact_when_all_limits_are_tiny(runner: asyncio.Runner, case
         patch.setattr(invalidation_log, "MAX_KEYS", 8)
         patch.setattr(invalidation_log, "MAX_GAP_ROWS", 3)
         patch.setattr(gaps, "MIN_GAP_ROWS", 2)
+        patch.setattr(gaps, "_PAGES_PER_TURN", 1)
         patch.setattr(cache, "MAX_ENTITIES", 1)
         patch.setattr(versioned_records, "MAX_EXPIRED", 1)
         patch.setattr(former_holders, "MAX_EXPIRED", 1)

@@ -23,7 +23,7 @@ from ringward.storage.base import SchemaRecord, Tenant
 from ringward.transfer.backup.catalog import if_implemented, if_schema_exists, read_versions, registered_tenants
 from ringward.transfer.writing import DELETION_BUNDLE
 
-_PAGE_SIZE = 5000
+_PAGE_SIZE = 2000  # a node sends and frees a page without a pause, about 1.5 ms for each 1 000 rows
 
 
 class Gap(StrEnum):

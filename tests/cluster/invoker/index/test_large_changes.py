@@ -6,7 +6,8 @@ from contextlib import AsyncExitStack
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.cluster.invoker.index import gaps, journal, packer, reader
+from ringward.cluster.invoker import stages
+from ringward.cluster.invoker.index import gaps, journal, packer
 from ringward.cluster.invoker.index.indexes import IDLE_S
 from ringward.cluster.invoker.index.packed_index import PackedIndex
 from ringward.cluster.task_group import kept_running
@@ -60,7 +61,7 @@ async def test_a_large_change_is_read_and_not_served_before_that(storage, pipeli
 
 @pytest.mark.parametrize("wait_s", [0, PATIENCE_S])
 async def test_a_check_waits_for_a_gap_only_for_a_moment(storage, pipeline, monkeypatch, wait_s):
-    monkeypatch.setattr(reader, "GAP_WAIT_S", wait_s)
+    monkeypatch.setattr(stages, "GAP_WAIT_S", wait_s)
     await pipeline.load()
     await write(storage, *viewers(200), deleted=[MEMBERSHIP])
     pipeline.store.calls.clear()
