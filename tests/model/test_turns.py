@@ -2,12 +2,14 @@
 
 import asyncio
 from contextlib import nullcontext
+from functools import partial
 
 import pytest
 
 from ringward.model import turns
 from ringward.model.current_call import CurrentCall, note_origin, set_call
 from ringward.model.turns import as_check, give_way
+from ringward.schema.compiler import compile_schema
 
 
 @pytest.fixture(autouse=True)
@@ -77,3 +79,17 @@ async def test_tenants_take_turns_however_many_tasks_they_have(monkeypatch, kind
 
     await asyncio.gather(*map(call, "a" * 50 + "b"))
     assert (done[:6], len(done)) == (list("ababab"), 153)
+
+
+@pytest.mark.parametrize(
+    ("where", "has_checks", "pauses"),
+    [("thread", True, True), ("thread", False, False), ("thread of a check", True, False), ("loop", True, False)],
+)
+async def test_only_a_thread_of_long_work_pauses_and_only_for_checks(monkeypatch, where, has_checks, pauses):
+    slept, compiling = [], partial(compile_schema, "entity user {}")
+    monkeypatch.setattr(turns, "sleep", slept.append)
+    monkeypatch.setattr(turns, "_thread", turns._ThreadSlice())
+    with as_check("t1") if where == "thread of a check" else nullcontext():
+        turns._slices.checked_at_s = float("inf") if has_checks else 0.0
+        compiling() if where == "loop" else await asyncio.to_thread(compiling)
+    assert bool(slept) == pauses

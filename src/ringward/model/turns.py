@@ -16,7 +16,8 @@ from collections.abc import AsyncIterator, Sequence
 from contextvars import Context, ContextVar
 from itertools import chain, islice
 from math import inf
-from time import perf_counter
+from threading import local
+from time import perf_counter, sleep
 from typing import TypeVar
 
 from ringward.model.current_call import current_call, waiting_for
@@ -39,6 +40,7 @@ QUIET_S = 1.0
 """After this long without a check, slices are ``_QUIET_SLICES`` times as long, since changing them costs a fifth."""
 
 _QUIET_SLICES = 8
+_THREAD_PAUSE_S = 4 * SLICE_S
 _TURNS_FOR_CHECKS = 6  # from the arrival of a check to its head read, or from there to its reply
 _CHECKS_PER_SLICE = 16  # tasks that are woken; those that find the slice used up keep their places
 
@@ -75,6 +77,18 @@ async def give_way() -> None:
         await _slices.of_this_loop().long_work.wait(call.tenant if call else "")
         paused_s = inf if _is_quiet() else perf_counter() - max(now_s, _slices.ends_at_s)
         _slices.ends_at_s = perf_counter() + min(max(SLICE_S, paused_s / 4), SLICE_S * _QUIET_SLICES)
+
+
+def give_way_on_thread() -> None:
+    """As ``give_way``, for Python code that may run on a thread. It sleeps only there, and only while checks arrive.
+
+    Otherwise the thread would take the interpreter's lock for half of the time in which the event loop needs it.
+    """
+    if (now_s := perf_counter()) < _thread.ends_at_s:
+        return
+    if now_s - _slices.checked_at_s < _THREAD_PAUSE_S and _check_tenant.get() is None and not _has_loop():
+        sleep(_THREAD_PAUSE_S)
+    _thread.ends_at_s = perf_counter() + SLICE_S
 
 
 async def in_turns(items: Sequence[T], at_once: int) -> AsyncIterator[Sequence[T]]:
@@ -142,7 +156,19 @@ class _Slices:
         return self
 
 
-_slices = _Slices()
+class _ThreadSlice(local):
+    ends_at_s = 0.0
+
+
+_slices, _thread = _Slices(), _ThreadSlice()
+
+
+def _has_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
 
 
 def _is_quiet() -> bool:

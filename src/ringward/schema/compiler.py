@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded
+from ringward.model.turns import give_way_on_thread
 from ringward.schema.ast import AttributeNode, EntityNode, PermissionNode, RelationNode, RuleNode, SchemaNode
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget, Rewrite, SubjectArrow, leaves_of
 from ringward.schema.names import Names, check_references, declared_kind
@@ -48,6 +49,7 @@ def compile_tree(schema: SchemaNode) -> CompiledSchema:
     entities: dict[str, EntityDefinition] = {}
     rules: dict[str, Rule] = {}
     for node in schema.definitions:
+        give_way_on_thread()
         if isinstance(node, EntityNode):
             entities[node.name.text] = _entity(node, Resolver(node.name.text, names, reach))
         else:

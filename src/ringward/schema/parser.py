@@ -17,6 +17,7 @@ from typing import cast
 from lark import Lark, Token, Transformer, UnexpectedToken
 
 from ringward.model.errors import ErrorCode, InvalidSchema
+from ringward.model.turns import give_way_on_thread
 from ringward.schema.ast import (
     AttributeNode,
     Binary,
@@ -87,8 +88,20 @@ class _Parser:
 
 
 def _parse(source: SchemaText, start: str, tokens: Iterator[Token] | None = None) -> object:
-    with _LOCK:  # also while the parser is built, or each thread that comes meanwhile would build one
-        return _parser().parse(source, start, tokens or tokenise(source))
+    _parsing.add(me := object())
+    try:
+        with _LOCK:  # also while the parser is built, or each thread that comes meanwhile would build one
+            return _parser().parse(source, start, _in_turns(tokens or tokenise(source)))
+    finally:
+        _parsing.remove(me)
+
+
+def _in_turns(tokens: Iterator[Token]) -> Iterator[Token]:
+    """Give way to checks, unless another thread waits for the parser: checks may be waiting for that schema."""
+    for token in tokens:
+        if len(_parsing) == 1:
+            give_way_on_thread()
+        yield token
 
 
 @cache
@@ -97,6 +110,7 @@ def _parser() -> _Parser:
 
 
 _LOCK = Lock()
+_parsing: set[object] = set()  # the calls that hold the lock or wait for it
 _NOTHING = SchemaText("", (0,))
 
 
