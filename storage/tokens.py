@@ -43,7 +43,7 @@ def row_id_of(token: str) -> int:
     return int(text)
 
 
-async def page_of_rows(rows: Sequence[Sequence[Any]], size: int, *, make: Callable[[Sequence[Any]], T]) -> Page[T]:
+async def page_of_rows(rows: Sequence[tuple[Any, ...]], size: int, *, make: Callable[[tuple[Any, ...]], T]) -> Page[T]:
     """As ``page_of`` for many rows that start with their id, in turns. make: gets the other columns."""
     items: list[T] = []
     async for some in in_turns(rows[:size], _ROWS_PER_TURN):

@@ -150,7 +150,7 @@ class HeadReader:
         if self._moves or len(self._unchanged) > _MAX_KNOWN_TENANTS:
             self._head, self._unchanged = update.head, {}
         for tenant, of_tenant in update.tenants.items():
-            self._unchanged[tenant] = of_tenant._replace(changes=_NO_CHANGES)
+            self._unchanged[tenant] = of_tenant._replace(changes=_NO_CHANGES, has_gap=False)
 
     async def _read_tenants(self, names: Sequence[str]) -> Sequence[Head]:
         no_search = dict.fromkeys(names, inf)  # a Head has no next transition

@@ -23,7 +23,7 @@ from ringward.cluster.invoker.head_tracker import HeadTracker, TenantHead, Unrea
 from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.cluster.invoker.index.lanes import Lane
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
-from ringward.model.errors import AuthzError
+from ringward.model.errors import AuthzError, SnapshotExpired
 from ringward.model.turns import as_check, give_way
 from ringward.storage.versions import VersionPage, VersionReader
 
@@ -34,7 +34,7 @@ MIN_GAP_ROWS = 200_000
 
 _MAX_READ_ROWS = 5_000_000  # half of what a statement reads within its usual time limit
 _MAX_LOGGED_BYTES = 2**23
-_RETRY_S = 1.0
+_ATTEMPTS, _RETRY_S = 20, 0.5
 _PAGES_PER_TURN = 20  # noted in under two milliseconds
 
 
@@ -80,20 +80,23 @@ class GapReader:
     async def _read(
         self, tenant: TenantHead, unread: UnreadGap, loaded: LoadedTenant | None
     ) -> Sequence[VersionPage] | None:
-        """None if the gap is too large or cannot be read. A failure is retried once, when heads can be read again."""
-        rows, size_bytes = invalidation_log.MAX_GAP_ROWS, _MAX_LOGGED_BYTES
+        """None if the gap is too large or cannot be read. An index is not given up for an outage or a busy moment."""
+        rows, size_bytes, attempts = invalidation_log.MAX_GAP_ROWS, _MAX_LOGGED_BYTES, _ATTEMPTS
         if loaded is not None:
             rows, size_bytes = min(max(loaded.rows, MIN_GAP_ROWS), _MAX_READ_ROWS), self._budget.room_bytes(loaded)
-        for is_retry in (False, True):
-            if tenant.log.is_closed:
-                break
+        while not tenant.log.is_closed:
             try:
                 return await self._store.read_changes(tenant.name, unread.gap, max_rows=rows, max_bytes=size_bytes)
             except AuthzError as error:
-                if is_retry:
+                if loaded is None:
+                    break
+                await self._read_head(tenant.name)
+                if isinstance(error, SnapshotExpired):
+                    break
+                if not (attempts := attempts - 1):
                     log.warning("a large change could not be read into memory", tenant=tenant.name, reason=str(error))
-                else:
-                    await self._read_head(tenant.name)
+                    break
+                await asyncio.sleep(_RETRY_S)
         return None
 
     async def _read_head(self, name: str) -> None:

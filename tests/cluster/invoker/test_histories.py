@@ -103,6 +103,8 @@ def thresholds_for_small_data() -> Iterator[None]:
         patch.setattr(engine, "MIN_CACHED_COST", 1)
         patch.setattr(loaded_tenant, "ROWS_PER_TURN", 3)
         patch.setattr(indexes, "MIN_RESUMED_ROWS", 0)
+        patch.setattr(gaps, "_RETRY_S", 0)
+        patch.setattr(gaps, "_ATTEMPTS", 2)
         patch.setattr(versioned_records, "MAX_NARROW", 1)
         patch.setattr(tenant_index, "_ROWS_PER_SHARD", 5)
         yield

@@ -105,7 +105,7 @@ async def test_cached_answers_outlast_a_gap_that_does_not_touch_them(storage, in
         assert (await pipeline.can("ann"), pipeline.evaluations) == ([not deleted], evaluations)
 
 
-@pytest.mark.parametrize(("failures", "loads"), [(1, 1), (2, 2)])
+@pytest.mark.parametrize(("failures", "loads"), [(gaps._ATTEMPTS - 1, 1), (gaps._ATTEMPTS, 2)])
 async def test_a_gap_that_cannot_be_read_is_tried_again_after_the_outage(
     storage, pipeline, monkeypatch, failures, loads
 ):
