@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from fnmatch import fnmatchcase
-from itertools import islice, takewhile
+from itertools import islice, product, takewhile
 from pathlib import Path
 from statistics import median
 
@@ -48,7 +48,7 @@ _IDLE_S, _IDLE_SHARE, _SETTLE_S = 0.3, 0.1, 20.0
 
 
 class JobsRunner:
-    """Measures the selected jobs on each system. Raises ValueError for options that select nothing, or a peer."""
+    """Measures the selected jobs on the systems in turns. Raises ValueError for options that it cannot run."""
 
     def __init__(self, options: BenchOptions) -> None:
         self._options = options
@@ -77,21 +77,22 @@ class JobsRunner:
         jobs = [part for part in self.listed if part != RATES]
         progress.set_total(len(jobs) * len(self._systems))
         try:
-            for system in self._systems if jobs else ():
-                progress.describe(f"filling the database of {system.name}")
-                async with self._database() as database, system.start_on(database.server, folder) as running:
-                    callers, on_system = (
-                        await _Callers.start(running, database),
-                        Jobs(system, running, database, folder),
-                    )
-                    with preferred([os.getpid(), *_nodes_of(running)]) as is_preferred:
-                        results.conditions["priority"] = "nodes first" if is_preferred else "equal, since it needs root"
-                        for job in jobs:
-                            progress.describe(f"{job} on {system.name}")
-                            async with JOBS[job](on_system) as work:
-                                figures = await callers.beside(work, self._options.rate or _RATE_PER_S)
-                            record(system, {f"{job}: {name}": value for name, value in figures.items()})
-                            progress.advance()
+            async with AsyncExitStack() as stack:
+                started, pids = {}, [os.getpid()]
+                for system in self._systems if jobs else ():
+                    progress.describe(f"filling the database of {system.name}")
+                    database = await stack.enter_async_context(self._database())
+                    running = await stack.enter_async_context(system.start_on(database.server, folder))
+                    started[system] = await _Callers.start(running, database), Jobs(system, running, database, folder)
+                    pids += _nodes_of(running)
+                is_preferred = stack.enter_context(preferred(pids))
+                results.conditions["priority"] = "nodes first" if is_preferred else "equal, since it needs root"
+                for job, (system, (callers, on_system)) in product(jobs, started.items()):
+                    progress.describe(f"{job} on {system.name}")
+                    async with JOBS[job](on_system) as work:
+                        figures = await callers.beside(work, self._options.rate or _RATE_PER_S)
+                    record(system, {f"{job}: {name}": value for name, value in figures.items()})
+                    progress.advance()
             if RATES in self.listed:
                 progress.describe("import and export without checks")
                 for system, figures in (await self._rates(folder)).items():

@@ -149,7 +149,7 @@ class Histories(RuleBasedStateMachine):
                 self.run(self.store.feed.commits_since(tenant, since, most))
             return
         while commits := self.run(self.store.feed.commits_since(tenant, since, most)):
-            for since, changes, _ in commits:
+            for since, changes, *_ in commits:
                 for change in changes:
                     state.replay(change)
                 there = self.history.at(tenant, since)
