@@ -9,6 +9,7 @@ import pytest
 from ringward.api.convert import tuple_from_proto
 from ringward.api.rpc import commit_messages
 from ringward.api.settings import WatchSettings
+from ringward.model.snapshot import decode_snap_token
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -94,10 +95,13 @@ async def test_a_filter_keeps_the_parts_of_a_large_commit_together(channel, clie
         before = (await read()).changes.snap_token
         after = await client.write(MEMBER, OWNER, f"{MEMBER}2", f"{OWNER}2", attributes=["doc:a$size|integer:1"])
         parts = [await read() for _ in range(2)]
-    assert [(texts(each), each.changes.incomplete, each.changes.snap_token) for each in parts] == [
-        ([f"+{MEMBER}"], True, before),
-        ([f"+{MEMBER}2"], False, after),
+    assert [(texts(each), each.changes.incomplete) for each in parts] == [
+        ([f"+{MEMBER}"], True),
+        ([f"+{MEMBER}2"], False),
     ]
+    assert parts[0].changes.snap_token == before
+    # The two tokens may list different transactions of other databases as in progress.
+    assert decode_snap_token(parts[1].changes.snap_token).xmax == decode_snap_token(after).xmax
 
 
 @pytest.mark.usefixtures("client")
