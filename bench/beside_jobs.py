@@ -20,7 +20,7 @@ from statistics import median
 from ringward.bench.jobs import JOBS, Jobs, Work
 from ringward.bench.large_database import TENANT, LargeDatabase, large_database
 from ringward.bench.large_tenant import FAILURES
-from ringward.bench.load import WRONG, Call, LoadResult, Schedule, generate_load
+from ringward.bench.load import WRONG, Call, LoadResult, Schedule, generate_load, percentile_ms
 from ringward.bench.operations import BenchEndpoint, Check, RequestFailed
 from ringward.bench.options import BenchOptions
 from ringward.bench.postgres_server import server_folder
@@ -84,7 +84,7 @@ class JobsRunner:
                     database = await stack.enter_async_context(self._database())
                     running = await stack.enter_async_context(system.start_on(database.server, folder))
                     started[system] = await _Callers.start(running, database), Jobs(system, running, database, folder)
-                    pids += _nodes_of(running)
+                    pids += running.server_pids
                 is_preferred = stack.enter_context(preferred(pids))
                 results.conditions["priority"] = "nodes first" if is_preferred else "equal, since it needs root"
                 for job, (system, (callers, on_system)) in product(jobs, started.items()):
@@ -177,18 +177,18 @@ class _Callers:
         both = LoadResult.merge([own, untouched])
         return {
             "duration, s": took_s,
-            "p50, ms": _percentile_ms(own.latencies_s, 50),
-            "p99, ms": _percentile_ms(own.latencies_s, 99),
-            "p99 of an untouched tenant, ms": _percentile_ms(untouched.latencies_s, 99),
+            "p50, ms": percentile_ms(own.latencies_s, 50),
+            "p99, ms": percentile_ms(own.latencies_s, 99),
+            "p99 of an untouched tenant, ms": percentile_ms(untouched.latencies_s, 99),
             "failed checks, %": 100 * (1 - both.completed / both.sent),
-            "p99 of the load generator's delay, ms": _percentile_ms(both.delays_s, 99),
+            "p99 of the load generator's delay, ms": percentile_ms(both.delays_s, 99),
         }
 
     async def _settle(self) -> None:
         """Have the nodes follow what was prepared, and wait until they are idle."""
         for endpoint, checks in self._streams:
             await _send(endpoint, islice(checks, _WARM_UP_CHECKS), Schedule(LONGEST_S, callers=4))
-        nodes, used_s = _nodes_of(self._running), 0.0
+        nodes, used_s = self._running.server_pids, 0.0
         for _ in range(round(_SETTLE_S / _IDLE_S)):
             if (now_s := cpu_s(nodes)) - used_s <= _IDLE_S * _IDLE_SHARE:
                 return
@@ -204,11 +204,3 @@ async def _send(endpoint: BenchEndpoint, checks: Iterator[Check], schedule: Sche
         failed = f"{result.sent - result.completed} of {result.sent} checks failed"
         raise RequestFailed(", ".join(result.errors) or "NOT_SENT", failed)
     return result
-
-
-def _nodes_of(running: RunningSystem) -> Sequence[int]:
-    return [pid for name, pid in running.processes.items() if name != "database"]
-
-
-def _percentile_ms(times_s: Sequence[float], percent: int) -> float:
-    return sorted(times_s)[len(times_s) * percent // 100] * 1e3

@@ -109,7 +109,7 @@ class Jobs:
                     await asyncio.sleep(_POLL_S)
 
         async with self.deleting() as delete, kept_running(partial(self._command, "data", "watch", log=log)):
-            while not await self._total("ringward_watchers"):  # noqa: ASYNC110 - the node knows
+            while not await self._running.metric_total("ringward_watchers"):  # noqa: ASYNC110 - the node knows
                 await asyncio.sleep(_POLL_S)
             yield work
 
@@ -132,10 +132,11 @@ class Jobs:
     @asynccontextmanager
     async def merging(self) -> AsyncIterator[Work]:
         """Add rows until a merge has ended. A tenant that is too small to be packed has none."""
+        merges = partial(self._running.metric_total, "ringward_index_merges_total")
 
         async def work() -> None:
-            before, limit = await self._total("ringward_index_merges_total"), self._inserted + self.imported_rows
-            while self._inserted < limit and await self._total("ringward_index_merges_total") == before:
+            before, limit = await merges(), self._inserted + self.imported_rows
+            while self._inserted < limit and await merges() == before:
                 await self._database.insert(rows := round(_INSERTED_AT_ONCE * self._scale), offset=self._inserted)
                 self._inserted += rows
                 await asyncio.sleep(min(1.0, self._scale))
@@ -183,9 +184,6 @@ class Jobs:
         options = (f"--address={address or self._running.addresses[0]}", f"--tenant={tenant}")
         command = (*LOWEST_PRIORITY, self._running.program, *words, *options)
         await run_program(command, log=log or self._folder / "job.log", within_s=LONGEST_S)
-
-    async def _total(self, metric: str) -> float:
-        return sum([await read_metric(address, metric) for address in self._running.metrics])
 
 
 JOBS: Mapping[str, Callable[[Jobs], AbstractAsyncContextManager[Work]]] = {

@@ -14,7 +14,7 @@ from pathlib import Path
 from statistics import median
 
 from ringward.bench.large_database import TENANT, LargeDatabase, large_database
-from ringward.bench.load import WRONG, Call, LoadResult, Schedule, generate_load
+from ringward.bench.load import WRONG, Call, LoadResult, Schedule, generate_load, percentile_ms
 from ringward.bench.node_metrics import MetricsUnavailable, read_metric
 from ringward.bench.operations import Operation, RequestFailed
 from ringward.bench.options import BenchOptions
@@ -208,9 +208,9 @@ class _MeasuredNode:
             await asyncio.wait([importing])
         return {
             "time to import, s": result.ended_s - result.began_s,
-            "p99 beside an import, ms": _p99_ms(result.latencies_s),
+            "p99 beside an import, ms": percentile_ms(result.latencies_s, 99),
             "checks that failed beside an import, %": 100 * (1 - result.completed / result.sent),
-            "p99 of the load generator's delay, ms": _p99_ms(result.delays_s),
+            "p99 of the load generator's delay, ms": percentile_ms(result.delays_s, 99),
         }
 
     def _calls(self, operations: Iterable[Operation]) -> Iterator[Call]:
@@ -248,7 +248,3 @@ def _cpu_figures(name: str, turns: Sequence[tuple[float, float]], *, against: st
         f"{name}, µs": median(own for own, _ in turns),
         f"{name}, relative to {against}": median(own / other for own, other in turns),
     }
-
-
-def _p99_ms(times_s: Sequence[float]) -> float:
-    return sorted(times_s)[len(times_s) * 99 // 100] * 1e3

@@ -151,6 +151,11 @@ class LoadResult:
         return merged
 
 
+def percentile_ms(times_s: Sequence[float], percent: int) -> float:
+    """A percentile of latencies or delays, of which there must be some."""
+    return sorted(times_s)[len(times_s) * percent // 100] * 1e3
+
+
 async def generate_load(
     endpoint: BenchEndpoint,
     connection: BenchConnection,

@@ -22,7 +22,7 @@ from ringward.bench.figures import row_text
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
 from ringward.bench.h2load import H2load, H2loadFailed, h2load_version
 from ringward.bench.latency import encode_latencies
-from ringward.bench.load import WRONG, CallRecord, Schedule
+from ringward.bench.load import WRONG, CallRecord, Schedule, percentile_ms
 from ringward.bench.node_metrics import MetricsUnavailable, read_ring_counts
 from ringward.bench.operations import Answer, BenchEndpoint, Operation, RequestFailed, expected_answer
 from ringward.bench.options import BenchOptions
@@ -286,7 +286,7 @@ class Runner:
             dropped=result.dropped,
             elapsed_s=result.ended_s - result.began_s,
             latency=encode_latencies(result.latencies_s),
-            lateness_p99_ms=sorted(result.delays_s)[len(result.delays_s) * 99 // 100] * 1e3 if result.delays_s else 0.0,
+            lateness_p99_ms=percentile_ms(result.delays_s, 99) if result.delays_s else 0.0,
             processes=processes,
             checks=after.since(before) if before and after else None,
             cpu_limit=cpu_limit,

@@ -44,7 +44,7 @@ async def warm_up_tenants(running: RunningSystem, endpoint: BenchEndpoint, workl
 async def wait_until_loaded(running: RunningSystem) -> None:
     """Wait until no node is loading a tenant. Raises IndexNotLoaded and MetricsUnavailable."""
     deadline_s = time.monotonic() + _LOAD_S
-    while "index" in running.features and await _total(running, "ringward_index_tenants", state="loading"):
+    while "index" in running.features and await running.metric_total("ringward_index_tenants", state="loading"):
         if time.monotonic() > deadline_s:
             raise IndexNotLoaded(f"tenants are still loading after {_LOAD_S:g} s")
         await asyncio.sleep(_POLL_S)
@@ -84,7 +84,7 @@ async def measure_loading(running: RunningSystem, endpoint: BenchEndpoint, workl
     operations = islice(workload.source.operations(0, 1), _DIFFERENT_PROBES)
     (_, first), *calls = ((operation, endpoint.request(operation)) for operation in operations)
     await running.restart(None)
-    servers = [pid for name, pid in running.processes.items() if name != "database"]
+    servers = running.server_pids
     idle_bytes = resident_bytes(servers)
     async with endpoint.connect(1) as connection:
         began_s = time.monotonic()
@@ -99,20 +99,16 @@ async def measure_loading(running: RunningSystem, endpoint: BenchEndpoint, workl
     if result.errors:
         raise RequestFailed(", ".join(result.errors), "checks failed while the tenant was loading")
     await require_complete(running)
-    relationships = await _total(running, "ringward_index_relationships")
+    relationships = await running.metric_total("ringward_index_relationships")
     return {
         "time to load, s": result.ended_s - began_s,
         "longest call, ms": max(result.latencies_s, default=0.0) * 1e3,
-        "index bytes a relationship": await _total(running, "ringward_index_bytes") / relationships,
+        "index bytes a relationship": await running.metric_total("ringward_index_bytes") / relationships,
         "resident bytes a relationship": (resident_bytes(servers) - idle_bytes) / relationships,
     }
 
 
 async def require_complete(running: RunningSystem) -> None:
     """Raise IndexNotLoaded unless a node holds a whole tenant."""
-    if not await _total(running, "ringward_index_tenants", state="complete"):
+    if not await running.metric_total("ringward_index_tenants", state="complete"):
         raise IndexNotLoaded("no tenant was loaded completely; raise --service-permission-index-max-size")
-
-
-async def _total(running: RunningSystem, name: str, **labels: str) -> float:
-    return sum([await read_metric(address, name, **labels) for address in running.metrics])

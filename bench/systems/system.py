@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Protocol, TypeAlias, TypeVar
 
 from ringward import die_with_parent
-from ringward.bench.node_metrics import read_cache_counts, read_check_counts
+from ringward.bench.node_metrics import read_cache_counts, read_check_counts, read_metric
 from ringward.bench.operations import (
     BATCH,
     BenchConnection,
@@ -85,6 +85,15 @@ class RunningSystem:
     peer_counts: Callable[[], Awaitable[CheckCounts]] | None = None
     program: Path | None = None
     addresses: Sequence[str] = ()
+
+    @property
+    def server_pids(self) -> Sequence[int]:
+        """The ids of its processes, without the database."""
+        return [pid for name, pid in self.processes.items() if name != "database"]
+
+    async def metric_total(self, name: str, **labels: str) -> float:
+        """The sum of a metric over all nodes. Raises MetricsUnavailable."""
+        return sum([await read_metric(address, name, **labels) for address in self.metrics])
 
     async def check_counts(self) -> CheckCounts | None:
         """Its counters now; None if it has none. Raises MetricsUnavailable."""
