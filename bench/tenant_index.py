@@ -16,7 +16,7 @@ from ringward.bench.systems.system import RunningSystem, send_all
 from ringward.bench.workloads.applications import Application
 from ringward.bench.workloads.requests import first_checks
 from ringward.bench.workloads.workload import Workload
-from ringward.cluster.invoker.placement import SLOTS
+from ringward.cluster.invoker.placement import PLACEMENT_KEYS
 
 _LOAD_S = 900.0
 _POLL_S = 0.2
@@ -32,7 +32,7 @@ async def warm_up_tenants(running: RunningSystem, endpoint: BenchEndpoint, workl
     """Send checks to all tenants of a workload's dataset, and wait until they are loaded."""
     if isinstance(workload.dataset, Application):  # in a cluster, enough to reach nearly all owners of each tenant
         checks = list(first_checks(workload.dataset, each_tenant=len(endpoint.addresses) ** 2))
-        if workload.dataset.tenants == 1 and len(endpoint.addresses) > SLOTS:
+        if workload.dataset.tenants == 1 and len(endpoint.addresses) > PLACEMENT_KEYS:
             checks *= len(endpoint.addresses)  # a ring spreads a tenant to more nodes only after thousands of checks
     else:
         checks = [each for each in workload.source.sample() if isinstance(each, Check) and "index" in running.features]

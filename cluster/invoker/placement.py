@@ -1,12 +1,12 @@
 """Decides which nodes hold a tenant in memory, and which of them owns a question.
 
-A tenant has three *slots*, each a key on the ring, and the hash of a question's subject selects one. So a question and
-its sub-checks have one owner, and a tenant is on at most three nodes, however many the cluster has.
+A tenant has three *placement keys* on the ring, and the hash of a question's subject selects one. So a question and its
+sub-checks have one owner, and a tenant is on at most three nodes, however many the cluster has.
 
-Two bounds keep load even (``subject_spread.py``). A tenant with a large share of the requests gets 6, 12 or more slots,
-and finally none: its subjects are then keys on the ring themselves, as are all in a ring of up to three members. The
-questions about a busy subject are divided into parts by entity, and each part is placed like a subject. Doubling slots
-or parts leaves half of the questions where they are.
+Two bounds keep load even (``subject_spread.py``). A tenant with a large share of the requests gets 6, 12 or more
+placement keys, and finally none: its subjects are then keys on the ring themselves, as are all in a ring of up to three
+members. The questions about a busy subject are divided into parts by entity, and each part is placed like a subject.
+Doubling placement keys or parts leaves half of the questions where they are.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from ringward.cluster.invoker.subject_spread import EVERYWHERE, SubjectSpread
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, SubjectRef
 
-SLOTS = 3
-"""The slots of a tenant with few requests. More balance load better, fewer take less memory."""
+PLACEMENT_KEYS = 3
+"""The placement keys of a tenant with few requests. More balance load better, fewer take less memory."""
 
-_MAX_ZONE_SHARE = 0.65  # a larger zone may hold all slots of a tenant, or the others would be overloaded
+_MAX_ZONE_SHARE = 0.65  # a larger zone may own all keys of a tenant, or the others would be overloaded
 _MAX_CACHED_TENANTS = 50_000
 
 
@@ -55,31 +55,31 @@ class Placement:
     def place(self, tenant: str, question: Question) -> str:
         """Count a caller's question, and return the address of its owner."""
         ring = self._rings.ring
-        slots = self._slots(ring, tenant, self._tenants.count(tenant, SLOTS / len(ring.members)))
+        owners = self._owners(ring, tenant, self._tenants.count(tenant, PLACEMENT_KEYS / len(ring.members)))
         subject = routing_key(tenant, question.subject)
-        owner = _owner_of(subject, ring, slots)
+        owner = _owner_of(subject, ring, owners)
         parts = self._subjects.count(subject, ring.fair_share(owner))
-        return owner if parts == 1 else _owner_of(_part_key(subject, question.entity, parts), ring, slots)
+        return owner if parts == 1 else _owner_of(_part_key(subject, question.entity, parts), ring, owners)
 
     def owner(self, tenant: str, question: Question, ring: Ring) -> str:
         """The address of the member of a ring that owns a question."""
-        slots = self._present_slots(ring, tenant)
+        owners = self._present_owners(ring, tenant)
         subject = routing_key(tenant, question.subject)
-        parts = self._subjects.parts(subject, ring.fair_share(_owner_of(subject, ring, slots)))
-        return _owner_of(_part_key(subject, question.entity, parts), ring, slots)
+        parts = self._subjects.parts(subject, ring.fair_share(_owner_of(subject, ring, owners)))
+        return _owner_of(_part_key(subject, question.entity, parts), ring, owners)
 
     def holder(self, tenant: str, about: SubjectRef | EntityRef, *, me: str) -> str | None:
         """A node that a tenant is placed on, for a read about a subject or an entity; None if this node is one."""
         if self.is_placed_here(tenant, me=me):
             return None
         ring = self._rings.ring
-        holder = _owner_of(routing_key(tenant, about), ring, self._present_slots(ring, tenant))
+        holder = _owner_of(routing_key(tenant, about), ring, self._present_owners(ring, tenant))
         self.count_unrouted(tenant)
         return holder
 
     def count_unrouted(self, tenant: str) -> None:
         """Count a request that has no owner, such as a lookup, towards its tenant's share."""
-        self._tenants.count(tenant, SLOTS / len(self._rings.ring))
+        self._tenants.count(tenant, PLACEMENT_KEYS / len(self._rings.ring))
 
     def count_received(self, tenant: str) -> None:
         """Count a question that a peer has placed on this node. The peer may see other shares, or another ring."""
@@ -91,40 +91,40 @@ class Placement:
 
     def is_placed_on(self, tenant: str, address: str, ring: Ring) -> bool:
         """Whether a member of a ring owns questions of a tenant, by the counts of this node."""
-        slots = self._present_slots(ring, tenant)
-        return not slots or address in slots
+        owners = self._present_owners(ring, tenant)
+        return not owners or address in owners
 
-    def _present_slots(self, ring: Ring, tenant: str) -> Sequence[str]:
-        return self._slots(ring, tenant, self._tenants.parts(tenant, SLOTS / len(ring)))
+    def _present_owners(self, ring: Ring, tenant: str) -> Sequence[str]:
+        return self._owners(ring, tenant, self._tenants.parts(tenant, PLACEMENT_KEYS / len(ring)))
 
-    def _slots(self, ring: Ring, tenant: str, parts: int) -> Sequence[str]:
-        """The owners of a tenant's slots; empty if it is on all members."""
-        if parts == EVERYWHERE or len(ring.members) <= SLOTS:
+    def _owners(self, ring: Ring, tenant: str, parts: int) -> Sequence[str]:
+        """The owners of a tenant's placement keys; empty if it is on all members."""
+        if parts == EVERYWHERE or len(ring.members) <= PLACEMENT_KEYS:
             return ()
         if ring is not self._cached_ring:
             if ring is not self._rings.ring:
-                return _slot_owners(ring, tenant, parts)
+                return _placement_owners(ring, tenant, parts)
             self._cache_for(ring)
-        return self._cached_slots(tenant, parts)
+        return self._cached_owners(tenant, parts)
 
     def _cache_for(self, ring: Ring) -> None:
         self._cached_ring = ring
-        self._cached_slots = lru_cache(_MAX_CACHED_TENANTS)(partial(_slot_owners, ring))
+        self._cached_owners = lru_cache(_MAX_CACHED_TENANTS)(partial(_placement_owners, ring))
 
 
-def _slot_owners(ring: Ring, tenant: str, parts: int) -> Sequence[str]:
-    """The owner of each slot. If the first three are in one zone, the third takes the next key in another zone."""
+def _placement_owners(ring: Ring, tenant: str, parts: int) -> Sequence[str]:
+    """The owner of each placement key. If the first three are in one zone, the third moves to another zone."""
     name = tenant.encode(errors="surrogatepass")
-    owners = [ring.owner(b"%b\0%d" % (name, slot)) for slot in range(SLOTS * parts)]
-    zone, *others = {ring.zone(owner) for owner in owners[:SLOTS]}
+    owners = [ring.owner(b"%b\0%d" % (name, number)) for number in range(PLACEMENT_KEYS * parts)]
+    zone, *others = {ring.zone(owner) for owner in owners[:PLACEMENT_KEYS]}
     if not others and ring.zone_share(zone) <= _MAX_ZONE_SHARE:
         candidates = (ring.owner(b"%b\0-%d" % (name, attempt)) for attempt in count())
-        owners[SLOTS - 1] = next(owner for owner in candidates if ring.zone(owner) != zone)
+        owners[PLACEMENT_KEYS - 1] = next(owner for owner in candidates if ring.zone(owner) != zone)
     return owners
 
 
-def _owner_of(key: bytes, ring: Ring, slots: Sequence[str]) -> str:
-    return slots[position_of(key) % len(slots)] if slots else ring.owner(key)
+def _owner_of(key: bytes, ring: Ring, owners: Sequence[str]) -> str:
+    return owners[position_of(key) % len(owners)] if owners else ring.owner(key)
 
 
 def _part_key(subject: bytes, entity: EntityRef, parts: int) -> bytes:

@@ -34,7 +34,7 @@ from ringward.storage.postgres.changes import (
 )
 from ringward.storage.postgres.filters import have_matches, read_matches
 from ringward.storage.postgres.history import authors_setting
-from ringward.storage.postgres.locks import MOST_SLOTS, locks_on_change, locks_on_tenant
+from ringward.storage.postgres.locks import MOST_STRIPES, locks_on_change, locks_on_tenant
 from ringward.storage.postgres.schedule import (
     FENCE,
     WITH_TIMES,
@@ -68,7 +68,7 @@ class GroupCommitter:
     def __init__(self, writer: PostgresWriter, settings: PostgresSettings) -> None:
         self._writer = writer
         limits = QueueLimits(
-            settings.most_waiting, settings.statement_timeout_s, max_running=2, parallel_rows=MOST_SLOTS
+            settings.most_waiting, settings.statement_timeout_s, max_running=2, parallel_rows=MOST_STRIPES
         )
         if not settings.group_commit:
             limits = limits._replace(max_members=1, max_running=max(1, settings.most_connections // 2))

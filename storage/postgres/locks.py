@@ -5,9 +5,9 @@ change the same thing, the second gets its id only after the first has committed
 depend on each other. Snapshots, the change feed and the order of rows rely on it (docs/adr/0008). Writes are also
 serialisable, and cannot deadlock, since locks are taken in ascending order.
 
-Tuples and attributes share a limited number of slots per tenant, by hash, since the server's table of locks is limited.
-A writer of a few keys takes a shared lock on the tenant, and locks their slots; a writer of many keys, or by a filter
-that may match others, locks the tenant.
+Locks are striped, since the server's table of locks is limited: the tuples and attributes of a tenant share a fixed
+number of *stripes*, by hash. A writer of a few keys takes a shared lock on the tenant, and locks their stripes; a
+writer of many keys, or by a filter that may match others, locks the tenant.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.reads import AttributeFilter
 
-MOST_SLOTS = 32
+MOST_STRIPES = 32
 """A write of more keys locks its whole tenant. PostgreSQL makes room for 64 locks per connection, tables included."""
 
-_SLOTS = 1000
+_STRIPES = 1000
 _SCHEMAS = 1001
-_PLACES = 1024  # numbers of a tenant: itself, its slots, its schemas
+_PLACES = 1024  # numbers of a tenant: itself, its stripes, its schemas
 
 
 class Locks(NamedTuple):
@@ -45,11 +45,11 @@ NO_LOCKS = Locks((), ())
 def locks_on_keys(tenant: str, changesets: Sequence[Changeset]) -> Locks:
     """Return the locks for a write of these changesets."""
     keys = [key for changes in changesets for key in changes.keys]
-    if len(keys) > MOST_SLOTS:
+    if len(keys) > MOST_STRIPES:
         return locks_on_tenant(tenant)
-    slots = sorted(set(map(_slot_of, keys)))
+    stripes = sorted(set(map(_stripe_of, keys)))
     first = _first_number(tenant)
-    return Locks([first, *(first + slot for slot in slots)], [True, *(False for _ in slots)])
+    return Locks([first, *(first + stripe for stripe in stripes)], [True, *(False for _ in stripes)])
 
 
 def locks_on_change(tenant: str, change: AtomicChange) -> Locks:
@@ -60,7 +60,7 @@ def locks_on_change(tenant: str, change: AtomicChange) -> Locks:
         for where in change.deletes
         if isinstance(where, AttributeFilter)
         and where.entity_type
-        and 0 < len(where.entity_ids) * len(where.names) <= MOST_SLOTS
+        and 0 < len(where.entity_ids) * len(where.names) <= MOST_STRIPES
     ]
     if change.preconditions or len(tuples) + len(named) < len(change.deletes):
         return locks_on_tenant(tenant)
@@ -92,8 +92,8 @@ def lock_statement(locks: Locks, *first: str) -> str:
     return f"SELECT {', '.join([*first, *calls])}" if calls else ""
 
 
-def _slot_of(key: Sequence[str]) -> int:
-    return 1 + crc32("\0".join(key).encode(errors="surrogatepass")) % _SLOTS
+def _stripe_of(key: Sequence[str]) -> int:
+    return 1 + crc32("\0".join(key).encode(errors="surrogatepass")) % _STRIPES
 
 
 @lru_cache(1024)

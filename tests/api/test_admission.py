@@ -44,7 +44,7 @@ def call(rpc: str = CHECK, key: str = KEY) -> CallOrigin:
     return CallOrigin(rpc, f"Bearer {key}")
 
 
-async def test_slot_is_held_only_during_the_call() -> None:
+async def test_place_is_held_only_during_the_call() -> None:
     admission = admission_control(LimitSettings(calls_at_once=1))
     with suppress(ZeroDivisionError):
         async with admission.admitted(call()):
@@ -56,7 +56,7 @@ async def test_slot_is_held_only_during_the_call() -> None:
     assert "0 of 1 calls" in repr(admission)
 
 
-async def test_streams_and_calls_have_separate_slots() -> None:
+async def test_streams_and_calls_have_separate_places() -> None:
     admission = admission_control(LimitSettings(calls_at_once=1, streams_at_once=1))
     for watching in (STREAM, "/base.v1.Watch/Watch"):
         async with admission.admitted(call(watching)), admission.admitted(call()):
@@ -64,7 +64,7 @@ async def test_streams_and_calls_have_separate_slots() -> None:
                 await admission.admitted(call(STREAM)).__aenter__()
 
 
-async def test_unauthenticated_calls_use_no_tokens_or_slots() -> None:
+async def test_unauthenticated_calls_use_no_tokens_or_places() -> None:
     admission = admission_control(LimitSettings(calls_per_s=1, calls_at_once=1))
     for _ in range(100):
         with pytest.raises(Unauthenticated):
@@ -74,7 +74,7 @@ async def test_unauthenticated_calls_use_no_tokens_or_slots() -> None:
     assert (admission.unauthenticated, admission.bucket.refused, admission.calls.refused) == (100, 0, 0)
 
 
-async def test_rate_limited_call_takes_no_slot() -> None:
+async def test_rate_limited_call_takes_no_place() -> None:
     admission = admission_control()
     for _ in range(3):
         async with admission.admitted(call()):
@@ -98,7 +98,7 @@ class Doubt(Authenticator):
     async def keep_current(self) -> None: ...
 
 
-async def test_call_cancelled_during_authentication_holds_no_slot() -> None:
+async def test_call_cancelled_during_authentication_holds_no_place() -> None:
     admission = AdmissionControl(Doubt(), LIMITS)
     waiting = asyncio.ensure_future(admission.admitted(call()).__aenter__())
     await asyncio.sleep(0)

@@ -93,7 +93,7 @@ async def test_the_rate_limit_counts_each_call_once_and_turns_away_the_rest() ->
     assert sorted(onlooker.codes) == ["OK"] * 3 + ["RESOURCE_EXHAUSTED"] * 3
 
 
-async def test_slots_are_held_while_a_batch_waits() -> None:
+async def test_places_are_held_while_a_batch_waits() -> None:
     pipeline = FakePipeline()
     pipeline.may_read.clear()
     admission = AdmissionControl(limits=LimitSettings(calls_per_s=0, calls_at_once=2))

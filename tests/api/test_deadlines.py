@@ -97,7 +97,7 @@ async def stream(channel: grpc.aio.Channel, timeout_s: float | None) -> None:
 
 @pytest.mark.parametrize("responses_first", [0, 3])
 @pytest.mark.parametrize("use", [call, stream], ids=["call", "stream"])
-async def test_expired_deadline_cancels_the_work_and_releases_the_slot(
+async def test_expired_deadline_cancels_the_work_and_releases_the_place(
     use: Use, responses_first: int, transport: GrpcTransport
 ) -> None:
     admission = AdmissionControl(None, LimitSettings(calls_at_once=1, streams_at_once=1))

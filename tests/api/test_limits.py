@@ -81,14 +81,14 @@ def test_tokens_for_several_calls_are_taken_together_or_not_at_all() -> None:
     assert TokenBucket(0, Clock()).take_all(1_000)
 
 
-def test_slots_for_several_calls_are_acquired_atomically() -> None:
+def test_places_for_several_calls_are_acquired_atomically() -> None:
     places = ConcurrencyLimit(5, "calls")
     assert [places.take_all(calls) for calls in (3, 3, 2, 1)] == [True, False, True, False]
     assert places.taken == 5
     assert ConcurrencyLimit(0, "calls").take_all(1_000)
 
 
-def test_slots_are_acquired_and_released() -> None:
+def test_places_are_acquired_and_released() -> None:
     places = ConcurrencyLimit(2, "streams")
     places.take(RPC)
     places.take(RPC)
@@ -102,7 +102,7 @@ def test_slots_are_acquired_and_released() -> None:
 
 
 @pytest.mark.parametrize("most", [0, -5])
-def test_disabled_concurrency_limit_always_has_a_slot(most: int) -> None:
+def test_disabled_concurrency_limit_always_has_a_place(most: int) -> None:
     places = ConcurrencyLimit(most, "calls")
     for _ in range(100):
         places.take(RPC)

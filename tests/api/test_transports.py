@@ -331,7 +331,7 @@ async def test_call_awaiting_an_externally_cancelled_future_gets_a_status(
         assert (await answered(host, http2.call(1, method, b""))).code == grpc.StatusCode.UNAVAILABLE.value[0]
 
 
-async def test_open_reflection_streams_use_no_call_slots(transport: GrpcTransport) -> None:
+async def test_open_reflection_streams_use_no_call_places(transport: GrpcTransport) -> None:
     admission = AdmissionControl(limits=LimitSettings(calls_at_once=1))
     async with serving(transport, admission=admission) as host, open_channel(host) as channel:
         streams = [await reflecting(channel) for _ in range(2)]

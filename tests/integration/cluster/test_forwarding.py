@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.placement import _owner_of, _slot_owners, routing_key
+from ringward.cluster.invoker.placement import _owner_of, _placement_owners, routing_key
 from ringward.cluster.member import Member
 from ringward.model.tuples import SubjectRef
 from ringward.proto.base.v1 import service_pb2 as pb
@@ -30,7 +30,7 @@ async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
     with fleet_named("abcd", tmp_path, database_uri) as fleet:
         await fleet.begins_anew("abcd")
         ring = Ring.of(Member(node.address) for node in fleet.nodes)
-        holders = _slot_owners(ring, "t1", 1)
+        holders = _placement_owners(ring, "t1", 1)
         owner = _owner_of(routing_key("t1", SubjectRef("user", "ann")), ring, holders)  # another would forward checks
         outsider = next(node for node in fleet.nodes if node.address not in holders)
         holder = next(node for node in fleet.nodes if node.address == owner)

@@ -108,7 +108,7 @@ async def test_nodes_of_both_releases_join_and_warm_up_under_writes(mixed: Fleet
             for name in running + joining:
                 await mixed[name].serves(members=len(running) + 1)
             taken = {event["peer"]: event["answers"] for event in mixed[joining].events("answers were taken over")}
-            assert joining == "b" or taken[mixed["a"].address] > 0  # among four, the tenant may have no slot on b
+            assert joining == "b" or taken[mixed["a"].address] > 0  # among four, the tenant may not be placed on b
             assert taken[mixed["o"].address] + taken.get(mixed["p"].address, 0) > 0
             await ensure_viewers(mixed, joining + running, f"doc:{joining}", USERS)
         async with load_on(addresses(mixed, "pb"), beside=load):
@@ -134,7 +134,7 @@ async def test_a_rolling_upgrade_fails_no_call(databases: Databases, tmp_path: P
                 assert await asyncio.to_thread(fleet[leaving].end) == 0
             await load.goes_on("all", more=200)
         load.ensure_exact()
-        for name in "abc":  # until the old nodes are probed and removed, they may hold all slots of the tenant
+        for name in "abc":  # until the old nodes are probed and removed, they may own all keys of the tenant
             await fleet[name].serves(members=3)
         await ensure_viewers(fleet, "abc", "doc:unshared", [])
         assert sum([peer.answered for name in "abc" for peer in (await fleet[name].report()).peers]) > 0

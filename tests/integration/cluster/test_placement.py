@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.placement import _slot_owners, routing_key
+from ringward.cluster.invoker.placement import _placement_owners, routing_key
 from ringward.cluster.member import Member
 from ringward.model.tuples import SubjectRef
 from tests.support.cluster_load import SCHEMA, client_of
@@ -39,7 +39,7 @@ async def test_a_small_tenant_is_loaded_by_its_owners_only(database_uri: str, tm
             async with client_of(node.client_address) as client:
                 for user in [*range(20), *[0] * 10]:  # each node also evaluates a hot question itself
                     assert await client.can(f"doc:1#view@user:{user}") is (user == 0)
-        owners = _slot_owners(Ring.of(Member(node.address) for node in nodes), "t1", 1)
+        owners = _placement_owners(Ring.of(Member(node.address) for node in nodes), "t1", 1)
 
         async def only_owners_hold_it() -> bool:
             return [await loaded_tenants(port) for port in ports.values()] == [node.address in owners for node in nodes]

@@ -151,7 +151,7 @@ async def test_waiting_for_a_connection_ends_as_unavailable(pool: Pool) -> None:
     assert await pool.fetch("SELECT 1")
 
 
-async def test_cancelled_waiters_free_their_queue_slots(pool: Pool) -> None:
+async def test_cancelled_waiters_free_their_queue_places(pool: Pool) -> None:
     let_go = asyncio.Event()
     async with asyncio.TaskGroup() as group:
         await holding(pool, many=5, group=group, let_go=let_go)
