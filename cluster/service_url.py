@@ -85,10 +85,10 @@ def shown_form(text: str) -> str:
 
     If in doubt, more is left out, since a password may contain characters that end the authority.
     """
-    scheme, head, mark, tail = _PARTS.fullmatch(text).groups()  # type: ignore[union-attr]  # any text has these
+    scheme, head, has_query, tail = _PARTS.fullmatch(text).groups()  # type: ignore[union-attr]  # any text has these
     if "@" in tail:
         return f"{scheme}…"
-    return f"{scheme}{head.rpartition('@')[2]}{'?…' if mark else ''}"
+    return f"{scheme}{head.rpartition('@')[2]}{'?…' if has_query else ''}"
 
 
 def joined_address(host: str, port: int) -> str:

@@ -48,7 +48,7 @@ tenant's deletion must outlast its records in the decision log.
 """
 
 _FULL_PASS_S = 86_400
-_BUNDLE_MARK = "\x1e\x1e"  # between the reason and the bundle; a new column would stop logical subscribers
+_BUNDLE_SEPARATOR = "\x1e\x1e"  # between the reason and the bundle; a new column would stop logical subscribers
 _MAX_SCANNED_ROWS = 100_000  # for one page and index
 _SCANNED_ROWS_PER_ENTRY = 400  # so that a small page costs little
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -114,8 +114,8 @@ async def read_history(table: HistoryTable, tenant: str, where: HistoryFilter, p
 def stored_author(author: Author) -> tuple[str, str, str]:
     """Return the columns ``caller``, ``request_id`` and ``reason`` for an author."""
     caller, request_id, reason, bundle = author
-    if bundle or _BUNDLE_MARK in reason:
-        reason += _BUNDLE_MARK + bundle.replace(_BUNDLE_MARK[0], " ")
+    if bundle or _BUNDLE_SEPARATOR in reason:
+        reason += _BUNDLE_SEPARATOR + bundle.replace(_BUNDLE_SEPARATOR[0], " ")
     return caller, request_id, reason
 
 
@@ -268,8 +268,8 @@ def _entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
             item = key[2]
         case ItemKind.TENANT:
             item = tenant
-    reason, mark, bundle = reason.rpartition(_BUNDLE_MARK)
-    author = Author(caller, request_id, reason, bundle) if mark else Author(caller, request_id, bundle)
+    reason, separator, bundle = reason.rpartition(_BUNDLE_SEPARATOR)
+    author = Author(caller, request_id, reason, bundle) if separator else Author(caller, request_id, bundle)
     is_deletion = bool(is_deletion) or kind is ItemKind.ERASURE
     period = decode_period(value if kind is ItemKind.RELATIONSHIP else None)
     return HistoryEntry(str(_Position(time, id_)), time, kind, is_deletion, item, author, period)

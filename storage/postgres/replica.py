@@ -5,8 +5,8 @@ one that stayed with the old writer after a failover, or a server that is filled
 server the ids in a snapshot mean something else, and it would answer from old data. So every result says whose data it
 is.
 
-``ringward.horizon`` has a mark: the start time of the writer. Nodes with a replica set it whenever they find a new
-writer, and standbys receive it with the writer's log. A result is used if it comes from a standby with the mark of the
+``ringward.horizon`` has the start time of the writer. Nodes with a replica set it whenever they find a new writer, and
+standbys receive it with the writer's log. A result is used if it comes from a standby with the start time of the
 present writer, or from the writer itself. This needs no permissions but those on our own tables. The system identifier
 would not do, since a promoted standby keeps it. Neither would the timeline, which a standby reports only from its next
 restartpoint on, and some managed services not at all.
@@ -40,7 +40,7 @@ _ORIGIN = f"""ARRAY[
         WHEN writer_started = pg_postmaster_start_time() THEN '{_WRITER}' ELSE '{_PROMOTED}' END,
     concat(extract(epoch FROM writer_started), ' ', pg_relation_filepath('ringward.horizon'))
 ]"""
-_MARK_WRITER = """
+_RECORD_WRITER_START = """
 UPDATE ringward.horizon SET writer_started = pg_postmaster_start_time()
 WHERE writer_started IS DISTINCT FROM pg_postmaster_start_time()
 """
@@ -52,7 +52,7 @@ _TROUBLE = {
 
 _PAUSE_S = 5.0
 _PAUSE_OF_BOTH_S = 0.5  # while the writer is lost too
-_ARRIVAL_S = 1.0  # within which the mark of a new writer should reach the replica
+_ARRIVAL_S = 1.0  # within which the start time of a new writer should reach the replica
 _SILENCE_S = 60.0  # between two warnings at least
 _BEFORE_ALL = Snapshot(1, 1)
 
@@ -96,7 +96,7 @@ class ReplicaReader:
         self._pools = pools
         self._heads = heads
         self._pause = RetryPause()
-        self._marked = ""  # the timeline of the writer that this node marked last
+        self._recorded = ""  # the timeline of the writer that this node recorded last
         self._arrives_by = 0.0  # the loop's time at which a standby should show it
         self.counts = {"answered": 0, "behind": 0, "failed": 0, "unrelated": 0}
         self.view: Snapshot | None = None
@@ -137,20 +137,20 @@ class ReplicaReader:
         result = await self._ask(SnapshotQuery(_BEFORE_ALL, NO_ROWS))
         return result.view if await self._is_known(result) else None
 
-    async def mark_writer(self) -> None:
-        """Store the mark of the present writer in the database, unless this node has done so already.
+    async def record_writer_start(self) -> None:
+        """Store the start time of the present writer in the database, unless this node has done so already.
 
         Raises as ``HeadReader.read`` and ``Pool.transaction``.
         """
         await self._heads.read("")
-        if self._marked == self._heads.timeline:
+        if self._recorded == self._heads.timeline:
             return
-        self._marked, self._arrives_by = self._heads.timeline, asyncio.get_running_loop().time() + _ARRIVAL_S
+        self._recorded, self._arrives_by = self._heads.timeline, asyncio.get_running_loop().time() + _ARRIVAL_S
         try:
             async with self._pools.writer.transaction() as connection:
-                await connection.execute(_MARK_WRITER)
+                await connection.execute(_RECORD_WRITER_START)
         except BaseException:
-            self._marked = ""
+            self._recorded = ""
             raise
 
     async def _ask(self, query: SnapshotQuery) -> SnapshotResult:
@@ -182,11 +182,11 @@ class ReplicaReader:
         return not is_promoted or (self.view is not None and self.view.covers(snapshot))
 
     async def _set_aside(self, role: str, timeline: str) -> None:
-        """Pause a server that does not have the writer's data, unless the mark of a new writer is on its way."""
+        """Pause a server that does not have the writer's data, unless a new writer's start time is on its way."""
         self._pause.failed(_PAUSE_OF_BOTH_S if is_writer_lost() else _ARRIVAL_S)
         if not is_writer_lost():
             with suppress(Unavailable, StorageFailed):
-                await self.mark_writer()
+                await self.record_writer_start()
         if timeline != self._heads.timeline and asyncio.get_running_loop().time() < self._arrives_by:
             self.counts["behind"] += 1
             return

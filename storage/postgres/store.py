@@ -133,7 +133,7 @@ class PostgresStorage:
             store._heads.found_usable(id_offset)
             if replica := store.replica:
                 with suppress(Unavailable, StorageFailed):  # the writer may be a standby now; tried again when needed
-                    await replica.mark_writer()
+                    await replica.record_writer_start()
         except BaseException:
             await pools.close()
             raise

@@ -223,8 +223,8 @@ def ensure_layout(connection: sqlite3.Connection, *, place: str, now_us: int) ->
 
 
 def _is_empty(connection: sqlite3.Connection) -> bool:
-    marks = _pragma(connection, "application_id"), _pragma(connection, "user_version")
-    return marks == (0, 0) and not connection.execute("SELECT 1 FROM sqlite_master LIMIT 1").fetchall()
+    header = _pragma(connection, "application_id"), _pragma(connection, "user_version")
+    return header == (0, 0) and not connection.execute("SELECT 1 FROM sqlite_master LIMIT 1").fetchall()
 
 
 def _create(connection: sqlite3.Connection, now_us: int) -> None:

@@ -134,7 +134,7 @@ def mask(secret: str) -> str:
 
 
 def _may_hold_secret(address: str) -> bool:
-    return any(mark in address for mark in ("@", "?", "="))
+    return any(character in address for character in ("@", "?", "="))
 
 
 _PARSERS: dict[ValueKind, Callable[[str], Value]] = {

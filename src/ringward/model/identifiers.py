@@ -25,7 +25,7 @@ _REFUSED = "".join(
         r"\xad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u202a-\u202e",  # invisible, bidirectional
         r"\u2060-\u206f\u3164\ufe00-\ufe0f\ufeff\uffa0\U0001bca0-\U0001bca3\U0001d173-\U0001d17a",
         r"\u0600-\u0605\u06dd\u070f\u0890\u0891\u08e2\U000110bd\U000110cd\U00013430-\U0001343f",  # other formatting
-        r"\ud800-\uf8ff\ufdd0-\ufdef\ufff0-\uffff",  # surrogates, private use, noncharacters, marks of failed decoding
+        r"\ud800-\uf8ff\ufdd0-\ufdef\ufff0-\uffff",  # surrogates, private use, noncharacters, signs of failed decoding
         r"\U0001fffe\U0001ffff\U0002fffe\U0002ffff\U0003fffe-\U0010ffff",  # the same, tags, and unused planes
     )
 )

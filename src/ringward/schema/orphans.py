@@ -41,8 +41,8 @@ class DataKind:
         """Such as ``document#viewer@user:*`` or ``document$public``."""
         if self.attribute:
             return f"{self.entity_type}${self.attribute}"
-        marked = zip("#@:#", (self.relation, self.subject_type, self.subject_id, self.subject_relation), strict=True)
-        return self.entity_type + "".join(mark + part for mark, part in marked if part)
+        parts = zip("#@:#", (self.relation, self.subject_type, self.subject_id, self.subject_relation), strict=True)
+        return self.entity_type + "".join(separator + part for separator, part in parts if part)
 
     def includes(self, row: RelationTuple | Attribute) -> bool:
         """Whether a row that the filter found is of this kind. Rows that were orphans before are not."""

@@ -158,7 +158,7 @@ _COLOURS = {"debug": _DIM, "info": "\x1b[32m", "warning": "\x1b[33m", "error": "
 
 def _quoted(value: object) -> str:
     text = value if isinstance(value, str) else repr(value)
-    return repr(text) if not text or any(mark in text for mark in " =\"'") else text
+    return repr(text) if not text or any(character in text for character in " =\"'") else text
 
 
 def _route_libraries(level: LogLevel, shared: list[Processor], ending: list[Processor], target: TextIO) -> None:

@@ -28,7 +28,7 @@ Cells = Sequence[str]
 SHAPE = "TYPE:ID#RELATION@TYPE:ID[#RELATION] or TYPE:ID$ATTRIBUTE|[KIND:]VALUE, with {COLUMN} for what a column holds"
 
 _REFERENCE = re.compile(r"\{([^{}]+)\}")
-_MARKS = range(0xE000, 0xF900)  # private characters, which stand for columns while a template is taken apart
+_PLACEHOLDERS = range(0xE000, 0xF900)  # private characters, which stand for columns while a template is taken apart
 
 _ENTITIES = ("entity", "object", "resource")  # the first is ours, the others are OpenFGA's and SpiceDB's
 _SUBJECTS = ("subject", "user")
@@ -67,11 +67,11 @@ def column_name(cell: str) -> str:
 def template_of(text: str, columns: Sequence[str], kind_of: KindOf) -> RowTemplate:
     """The template of a text. Raises InvalidRequest for another shape, and for a column that is not there."""
     places = {name: place_of(name, columns) for name in _REFERENCE.findall(text)}
-    marked = _marked(text, places)
-    required = marked
-    if marked.count("#") == 2 and re.search(r"#\{[^{}]*relation\}$", text, re.IGNORECASE):
-        required = marked[:-1]  # an empty subject relation means the subject itself
-    return RowTemplate(_maker(marked, text, kind_of), _places_in(required), _places_in(marked))
+    pattern = _with_placeholders(text, places)
+    required = pattern
+    if pattern.count("#") == 2 and re.search(r"#\{[^{}]*relation\}$", text, re.IGNORECASE):
+        required = pattern[:-1]  # an empty subject relation means the subject itself
+    return RowTemplate(_maker(pattern, text, kind_of), _places_in(required), _places_in(pattern))
 
 
 def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTemplate]:
@@ -100,8 +100,8 @@ def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTempla
         found.append((f"{entity}${{attribute}}|{kind}{{value}}", "attribute"))
     templates = []
     for text, needed in found:
-        marked = _marked(text, places)
-        templates.append(RowTemplate(_maker(marked, text, kind_of), [places[needed]], _places_in(marked)))
+        pattern = _with_placeholders(text, places)
+        templates.append(RowTemplate(_maker(pattern, text, kind_of), [places[needed]], _places_in(pattern)))
     return templates
 
 
@@ -121,22 +121,22 @@ def place_of(name: str, columns: Sequence[str]) -> int:
     raise InvalidRequest(f"there is no column {name!r}{f'; did you mean {near!r}?' if near else ''}")
 
 
-def _marked(text: str, places: dict[str, int]) -> str:
+def _with_placeholders(text: str, places: dict[str, int]) -> str:
     """The template with one character for each reference, so that none of its separators is part of a name."""
-    return _REFERENCE.sub(lambda found: chr(_MARKS[places[found[1]]]), text)
+    return _REFERENCE.sub(lambda found: chr(_PLACEHOLDERS[places[found[1]]]), text)
 
 
-def _places_in(marked: str) -> Sequence[int]:
-    return sorted({ord(character) - _MARKS.start for character in marked if ord(character) in _MARKS})
+def _places_in(pattern: str) -> Sequence[int]:
+    return sorted({ord(character) - _PLACEHOLDERS.start for character in pattern if ord(character) in _PLACEHOLDERS})
 
 
-def _maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataItem]:
+def _maker(pattern: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataItem]:
     """Takes a template apart."""
-    owner, hash_sign, rest = marked.partition("#")
+    owner, hash_sign, rest = pattern.partition("#")
     if "$" in owner:
-        return _attribute_maker(marked, text, kind_of)
-    if not hash_sign and len(marked) == 1:
-        whole = _part(marked)
+        return _attribute_maker(pattern, text, kind_of)
+    if not hash_sign and len(pattern) == 1:
+        whole = _part(pattern)
         return lambda cells: parse_item(whole(cells))
     relation_text, at_sign, subject_text = rest.partition("@")
     if not (owner and at_sign and relation_text and subject_text):
@@ -150,8 +150,8 @@ def _maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataIte
     return make
 
 
-def _attribute_maker(marked: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataItem]:
-    owner, _, rest = marked.partition("$")
+def _attribute_maker(pattern: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataItem]:
+    owner, _, rest = pattern.partition("$")
     name_text, bar, typed = rest.partition("|")
     kind_text, colon, value_text = typed.partition(":")
     if not (owner and name_text and bar and typed):
@@ -201,29 +201,31 @@ def _postgres_array(value: str) -> list[str]:
     return items
 
 
-def _part(marked: str) -> Callable[[Cells], str]:
+def _part(pattern: str) -> Callable[[Cells], str]:
     """What makes one part of the cells: a constant, a cell, or both together."""
-    places = [ord(character) - _MARKS.start if ord(character) in _MARKS else None for character in marked]
+    places = [
+        ord(character) - _PLACEHOLDERS.start if ord(character) in _PLACEHOLDERS else None for character in pattern
+    ]
     if len(places) == 1 and places[0] is not None:
         return itemgetter(places[0])
     if not any(place is not None for place in places):
-        return lambda _: marked
-    pieces = zip(marked, places, strict=True)
+        return lambda _: pattern
+    pieces = zip(pattern, places, strict=True)
     form = "".join(character.replace("%", "%%") if place is None else "%s" for character, place in pieces)
     pick = itemgetter(*(place for place in places if place is not None))
     return lambda cells: form % pick(cells)
 
 
-def _entity(marked: str) -> Callable[[Cells], tuple[str, str]]:
-    kind_text, colon, id_text = marked.partition(":")
+def _entity(pattern: str) -> Callable[[Cells], tuple[str, str]]:
+    kind_text, colon, id_text = pattern.partition(":")
     kind, name = _part(kind_text), _part(id_text)
     if colon:
         return lambda cells: (kind(cells), name(cells))
     return lambda cells: EntityRef.part_of_text(kind(cells))
 
 
-def _subject(marked: str) -> Callable[[Cells], tuple[str, str, str]]:
-    owner, _, relation_text = marked.partition("#")
+def _subject(pattern: str) -> Callable[[Cells], tuple[str, str, str]]:
+    owner, _, relation_text = pattern.partition("#")
     kind_text, colon, id_text = owner.partition(":")
     kind, name, relation = _part(kind_text), _part(id_text), _part(relation_text)
     if not (colon or relation_text):

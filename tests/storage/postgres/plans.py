@@ -100,9 +100,9 @@ class WatchedStore:
     async def fill(self) -> None:
         """Many entities with few subjects, one with many, a subject with many entities."""
         await self.connection.execute(FILL)
-        await self.mark()
+        await self.take_snapshot()
 
-    async def mark(self) -> None:
+    async def take_snapshot(self) -> None:
         """Read at the state of now from here on."""
         written = Changeset(tuples(*_SMALL), attributes("doc:narrow$public|boolean:true"))
         self.snapshot = await write_to(self.store, "t1", [written])

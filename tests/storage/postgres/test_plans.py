@@ -40,7 +40,7 @@ async def watched(database: str) -> AsyncIterator[WatchedStore]:
     try:
         await store.head("t1")  # reads the epochs, as a node's first call does
         watched = WatchedStore(store, connection)
-        await watched.mark()
+        await watched.take_snapshot()
         yield watched
     finally:
         await connection.close()

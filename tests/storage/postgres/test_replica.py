@@ -134,7 +134,7 @@ async def test_a_dead_replica_is_skipped_until_it_recovers(primary: PostgresServ
                 assert await tuples_at(store, snapshot, tenant="dead") == [ANN]
             await store.ping()
             replica.start()
-            await replayed(primary, replica)  # without the writer's mark it would be paused again
+            await replayed(primary, replica)  # without the writer's start time it would be paused again
             pause_of(store)._until = 0.001  # as if it had rested long enough
             assert await tuples_at(store, snapshot, tenant="dead") == [ANN]
             assert pause_of(store)._until == 0.0

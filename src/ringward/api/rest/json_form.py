@@ -55,7 +55,7 @@ def from_json(body: bytes, kind: type[M], *, is_strict: bool = False) -> M:
     Raises InvalidRequest, saying what is wrong and where, for anything else than JSON of such a message.
     """
     message = kind()
-    if not (body := _without_mark(body)):
+    if not (body := _without_bom(body)):
         return message
     read = _load(body)
     if fill_plain(message, read, is_strict=is_strict):
@@ -77,10 +77,10 @@ def from_json(body: bytes, kind: type[M], *, is_strict: bool = False) -> M:
 
 def load_json(body: bytes) -> Any:
     """The value of a JSON text. Raises InvalidRequest, also for a name that an object has twice."""
-    return _load(_without_mark(body))
+    return _load(_without_bom(body))
 
 
-def _without_mark(body: bytes) -> bytes:
+def _without_bom(body: bytes) -> bytes:
     """The body in UTF-8: clients send files as editors and shells save them."""
     try:
         return in_plain_utf8(body)

@@ -44,7 +44,7 @@ def text_of(explanation: Explanation) -> str:
     tree, at = explanation.tree, explanation.at
     rows = [_Row(_definition(tree, "  "), note=f"schema:{tree.line}" if tree.line else "")]
     if not tree.definition:
-        rows = [_Row(f"  {_mark(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
+        rows = [_Row(f"  {_symbol(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
     rows += chain.from_iterable(_rows(tree, "  ", at))
     lines = [f"{explanation.verdict.name}  {explanation.sentence}", *_aligned(rows)]
     lines += map(_unknown_line, explanation.unknown_ids)
@@ -155,7 +155,7 @@ def _effects_text(effects: Sequence[Effect]) -> str:
 def _rows(step: Step, indent: str, at: datetime | None) -> Iterator[Sequence[_Row]]:
     for number, below in enumerate(step.steps, 1):
         is_last = number == len(step.steps) and not step.left_out
-        name = f"{indent}{'└─' if is_last else '├─'} {_mark(below)} {_name(below)}"
+        name = f"{indent}{'└─' if is_last else '├─'} {_symbol(below)} {_name(below)}"
         inner = f"{indent}{'   ' if is_last else '│  '}"
         values = ", ".join(f"{name} = {value}" for name, value in below.values)
         first, *others = below.evidence or (None,)
@@ -176,7 +176,7 @@ def _name(step: Step) -> str:
     return f"not {step.name}" if step.is_excluded and step.outcome is Verdict.DENIED else step.name
 
 
-def _mark(step: Step) -> str:
+def _symbol(step: Step) -> str:
     """Whether a step speaks for the permission: what is excluded does if it does not hold."""
     if not isinstance(step.outcome, Verdict):
         return "?"

@@ -36,8 +36,8 @@ def summary_of(impact: pb.PermissionImpact, *, is_new: bool, is_removed: bool) -
 
 def example_text(entity_type: str, change: pb.AccessChange, example: pb.ChangedCheck) -> str:
     """The changed check as a relationship would name it, such as ``user:eve on document:plan``."""
-    kind, mark, relation = change.subject_type.partition("#")
-    subject = f"{kind}:{example.subject_id}{mark}{relation}" if example.subject_id else f"any {_noun(change)}"
+    kind, hash_sign, relation = change.subject_type.partition("#")
+    subject = f"{kind}:{example.subject_id}{hash_sign}{relation}" if example.subject_id else f"any {_noun(change)}"
     return f"{subject} on " + (f"{entity_type}:{example.entity_id}" if example.entity_id else f"any {entity_type}")
 
 

@@ -4,7 +4,7 @@ A list of subjects that has a wildcard becomes checks: the wildcard and the list
 excepted ones denied. Both systems may leave out of such a list the subjects that the wildcard covers.
 
 Usersets in SpiceDB's lists become checks too: it lists those that tuples name, and a lookup here also implied ones.
-So does a list with a subject marked ``[...]``. The mark says that a caveat is on the way, not what it comes to.
+So does a list with a subject marked ``[...]``. This says that a caveat is on the way, not what it comes to.
 """
 
 from __future__ import annotations
