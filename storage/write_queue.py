@@ -1,19 +1,19 @@
 """Queues the writes of each tenant, and commits those that are waiting in one transaction (docs/adr/0030).
 
-A write that finds its tenant idle starts at once. Those that arrive meanwhile form the next *group*. No member reads or
-writes what an earlier member writes, so a store can test all preconditions first and then make all changes together.
+A write that finds its tenant idle starts at once. Those that arrive meanwhile form the next *group*. None of them reads
+or changes what an earlier one changes, so a store can test all preconditions first and then make all changes together.
 
-    the transaction                          its members
+    the transaction                          its writes
     commits                                  get their results, except those whose preconditions failed
     finds a ``not_after`` passed             are queued again, after a rollback
-    fails before any statement of a member   all get the error
+    fails before any statement of a write    all get the error
     fails later                              are queued again in smaller groups, until one fails alone
     has an unknown outcome                   all get OutcomeUnknown
 
-A member *leaves* when it is cancelled, or its deadline passes. It is dropped if the attempt does not hold its locks
+A write *leaves* when it is cancelled, or its deadline passes. It is dropped if the attempt does not hold its locks
 yet. After that it is committed with the others: its caller must treat the outcome as unknown anyway, and a revocation
 that follows waits for those locks. Locks are released between attempts, so every retry drops it. A group that all
-members have left is cancelled.
+its writes have left is cancelled.
 
 ``not_after`` promises more, so it forces a rollback until the commit has begun. From then on the caller waits for the
 outcome.
@@ -52,19 +52,19 @@ MAX_GROUP_WRITES = 100
 class QueueLimits(NamedTuple):
     """The limits of each tenant's queue.
 
-    max_waiting, patience_s: how many writes may wait, and for how long. max_members: of a group. max_running: how many
-    groups run at a time, if each has at most ``parallel_rows`` rows and neither filters nor preconditions.
+    max_waiting, patience_s: how many writes may wait, and for how long. max_group_size: in writes. max_running: how
+    many groups run at a time, if each has at most ``parallel_rows`` rows and neither filters nor preconditions.
     """
 
     max_waiting: int
     patience_s: float = inf
-    max_members: int = MAX_GROUP_WRITES
+    max_group_size: int = MAX_GROUP_WRITES
     max_running: int = 1
     parallel_rows: int = 0
 
 
 class Regroup(Exception):
-    """Rolls back a group that must lose a member, or has none left. Never leaves a store."""
+    """Rolls back a group that must lose a write, or has none left. Never leaves a store."""
 
 
 @dataclass(eq=False, slots=True)
@@ -72,8 +72,8 @@ class QueuedWrite:
     """A write and its caller.
 
     not_after: a Unix time. arrived_s, deadline_s: by ``time.monotonic``. rows: how many it changes, as far as the
-    request tells. max_members: of a group that has it. outcome: None once the caller has left. refusal: set by a store
-    that skips this write before it has changed anything.
+    request tells. max_group_size: of a group that has it. outcome: None once the caller has left. refusal: set by a
+    store that skips this write before it has changed anything.
     """
 
     change: AtomicChange
@@ -83,7 +83,7 @@ class QueuedWrite:
     arrived_s: float
     deadline_s: float
     rows: int
-    max_members: int
+    max_group_size: int
     call: CurrentCall | None
     outcome: asyncio.Future[AppliedChange] | None
     group: WriteGroup | None = None
@@ -113,7 +113,7 @@ class WriteGroup:
     """Writes of one tenant for one transaction. Those that require a schema require the same.
 
     In each attempt a store calls ``begin`` once it holds its locks, and ``seal`` right before COMMIT, on any thread.
-    committing: the members that were sealed. started_s, sealed_s: by ``time.monotonic``.
+    committing: the writes that were sealed. started_s, sealed_s: by ``time.monotonic``.
     """
 
     def __init__(self, tenant: str, writes: Sequence[QueuedWrite]) -> None:
@@ -125,22 +125,22 @@ class WriteGroup:
         self.sealed_s: float | None = None
 
     def begin(self) -> Sequence[QueuedWrite]:
-        """Return the members that are still wanted and not refused. Raises Regroup if there are none."""
+        """Return the writes that are still wanted and not refused. Raises Regroup if there are none."""
         self.has_begun, self.committing = True, ()
-        if not (members := [write for write in self.writes if write.is_wanted and write.refusal is None]):
+        if not (writes := [write for write in self.writes if write.is_wanted and write.refusal is None]):
             raise Regroup
-        return members
+        return writes
 
-    def seal(self, members: Sequence[QueuedWrite]) -> None:
-        """Begin the commit of these members. Raises Regroup if none is wanted, or a ``not_after`` has passed."""
-        self.committing = members  # before the test, so that either this or ``_expire`` sees the other
+    def seal(self, writes: Sequence[QueuedWrite]) -> None:
+        """Begin the commit of these writes. Raises Regroup if none is wanted, or a ``not_after`` has passed."""
+        self.committing = writes  # before the test, so that either this or ``_expire`` sees the other
         self.sealed_s, now = time.monotonic(), time.time()
-        if any(write.not_after <= now for write in members) or not any(write.is_wanted for write in members):
+        if any(write.not_after <= now for write in writes) or not any(write.is_wanted for write in writes):
             raise Regroup
 
 
 CommitGroup = Callable[[WriteGroup], Coroutine[object, None, Sequence[AppliedChange]]]
-"""Runs the transaction of a group, and returns a result for each sealed member."""
+"""Runs the transaction of a group, and returns a result for each sealed write."""
 
 
 @dataclass(slots=True)
@@ -226,7 +226,7 @@ class WriteQueue:
             arrived_s=now_s,
             deadline_s=inf if left_s is None else now_s + left_s,
             rows=_rows_of(change),
-            max_members=1 if any(map(is_broad, change.deletes)) else self._limits.max_members,
+            max_group_size=1 if any(map(is_broad, change.deletes)) else self._limits.max_group_size,
             call=current_call(),
             outcome=None,
         )
@@ -248,7 +248,7 @@ class WriteQueue:
             write.outcome = None  # its error would refer to this frame, in a cycle
             if write.group is None and write in queue.waiting:
                 queue.waiting.remove(write)
-            elif write.group and not any(member.is_awaited for member in write.group.writes):
+            elif write.group and not any(other.is_awaited for other in write.group.writes):
                 queue.running[write.group].cancel()
 
     async def close(self) -> None:
@@ -294,11 +294,11 @@ class WriteQueue:
             return not queue.running
         return all(
             sum(write.rows for write in writes) <= limits.parallel_rows and all(map(_names_its_rows, writes))
-            for writes in (*(group.writes for group in queue.running), queue.waiting[: limits.max_members])
+            for writes in (*(group.writes for group in queue.running), queue.waiting[: limits.max_group_size])
         )
 
     def _finish(self, group: WriteGroup, task: asyncio.Task[Sequence[AppliedChange]]) -> None:
-        """End the members of a group, or queue them again, as the table at the top says."""
+        """End the writes of a group, or queue them again, as the table at the top says."""
         queue = self._queues[group.tenant]
         queue.note_end(group)
         error = OutcomeUnknown("the write was interrupted") if task.cancelled() else task.exception()
@@ -314,7 +314,7 @@ class WriteQueue:
             elif write.is_awaited and not write.is_wanted:
                 write.end(_too_late(write))
             elif failure:
-                write.max_members = len(group.writes) // 2
+                write.max_group_size = len(group.writes) // 2
             write.group = write.refusal = None
         queue.waiting[:0] = [write for write in group.writes if write.is_awaited]
         self._dispatch(group.tenant)
@@ -332,7 +332,7 @@ def not_begun(patience_s: float) -> Unavailable:
 
 
 class _GroupCall(CurrentCall):
-    """Counts what a group waits for in the call of each member."""
+    """Counts what a group waits for in the call of each write."""
 
     def __init__(self, writes: Sequence[QueuedWrite]) -> None:
         super().__init__(None, None)
@@ -349,19 +349,19 @@ class _GroupCall(CurrentCall):
 def _next_group(candidates: Iterator[QueuedWrite]) -> Sequence[QueuedWrite]:
     """Return the first write, and those that can share its transaction."""
     first = next(candidates)
-    members, rows, schema, written = [first], first.rows, first.schema, None
-    for write in islice(candidates, first.max_members - 1):
+    writes, rows, schema, written = [first], first.rows, first.schema, None
+    for write in islice(candidates, first.max_group_size - 1):
         if (rows := rows + write.rows) > MAX_GROUP_ROWS:  # skipped writes count too, which bounds the work here
             break
-        if write.max_members < first.max_members or (schema and write.schema and schema != write.schema):
+        if write.max_group_size < first.max_group_size or (schema and write.schema and schema != write.schema):
             continue
         if written is None:
             written = WriteSet()
             written.try_add(first.change)
         if written.try_add(write.change):
-            members.append(write)
+            writes.append(write)
             schema = schema or write.schema
-    return members
+    return writes
 
 
 def _rows_of(change: AtomicChange) -> int:

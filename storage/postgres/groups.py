@@ -2,7 +2,7 @@
 
 Most groups take three round trips:
 
-1. BEGIN, the time limits and the locks of all members (``locks.py``).
+1. BEGIN, the time limits and the locks of all writes (``locks.py``).
 2. The transaction's row, the authors and the first change (``transaction_record.py``). This needs a snapshot taken
    after the locks. Each further statement of ``changes.py`` adds a round trip. So do preconditions, and the statements
    of ``schedule.py`` in a tenant with timed relationships.
@@ -71,7 +71,7 @@ class GroupCommitter:
             settings.most_waiting, settings.statement_timeout_s, max_running=2, parallel_rows=MOST_STRIPES
         )
         if not settings.group_commit:
-            limits = limits._replace(max_members=1, max_running=max(1, settings.most_connections // 2))
+            limits = limits._replace(max_group_size=1, max_running=max(1, settings.most_connections // 2))
         self.queue = WriteQueue(self._commit, limits)
 
     async def apply_due(self, tenant: str) -> None:
@@ -97,18 +97,18 @@ class GroupCommitter:
         deleted: list[int] = []
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
-            members = group.begin()
+            writes = group.begin()
             if whole.preconditions:  # before the transaction gets its id, so a failure uses none
-                members = await _test_preconditions(connection, tenant, members)
-            record, deleted[:] = await (_apply_alone if is_alone else _apply_together)(connection, tenant, members)
-            group.seal(members)
+                writes = await _test_preconditions(connection, tenant, writes)
+            record, deleted[:] = await (_apply_alone if is_alone else _apply_together)(connection, tenant, writes)
+            group.seal(writes)
             return record
 
         while True:
             with suppress(TransitionsDue):
                 record = await self._writer.commit_recorded(kind, work)
                 return [AppliedChange(record.snapshot, count) for count in deleted]
-            group.has_begun = False  # a failure from here on is no member's fault
+            group.has_begun = False  # a failure from here on is no write's fault
             try:
                 await self.apply_due(tenant)
             except OutcomeUnknown as error:
@@ -116,26 +116,26 @@ class GroupCommitter:
 
 
 async def _test_preconditions(
-    connection: asyncpg.Connection, tenant: str, members: Sequence[QueuedWrite]
+    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
 ) -> Sequence[QueuedWrite]:
-    """Refuse each member for its first failed precondition, and return the others. Raises TransitionsDue, Regroup."""
+    """Refuse each write for its first failed precondition, and return the others. Raises TransitionsDue, Regroup."""
     await ensure_none_due(connection, tenant)
-    tested = [(write, precondition) for write in members for precondition in write.change.preconditions]
+    tested = [(write, precondition) for write in writes for precondition in write.change.preconditions]
     found = await have_matches(connection, tenant, [precondition.where for _, precondition in tested])
     for (write, precondition), exists in zip(tested, found, strict=True):
         try:
             precondition.ensure(exists=exists)
         except FailedPrecondition as error:
             write.refusal = write.refusal or error
-    if not (passed := [write for write in members if write.is_wanted and write.refusal is None]):
+    if not (passed := [write for write in writes if write.is_wanted and write.refusal is None]):
         raise Regroup
     return passed
 
 
 async def _apply_alone(
-    connection: asyncpg.Connection, tenant: str, members: Sequence[QueuedWrite]
+    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
 ) -> tuple[TransactionRecord, Sequence[int]]:
-    (write,) = members
+    (write,) = writes
     change, authors = write.change, authors_setting([(write.author, ())])
     deletions = list(deletions_of(change.deletes, change.tuples_written))
     record = await _apply(
@@ -147,29 +147,29 @@ async def _apply_alone(
 
 
 async def _apply_together(
-    connection: asyncpg.Connection, tenant: str, members: Sequence[QueuedWrite]
+    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
 ) -> tuple[TransactionRecord, Sequence[int]]:
-    """Return the record, and how many items the filters of each member deleted."""
-    deletions = await _matched_keys(connection, tenant, members)
-    steps = [(deletions.get(write, _NO_CHANGES), *write.change.writes) for write in members]
+    """Return the record, and how many items the filters of each write deleted."""
+    deletions = await _matched_keys(connection, tenant, writes)
+    steps = [(deletions.get(write, _NO_CHANGES), *write.change.writes) for write in writes]
     changesets = [*map(_merged, zip_longest(*steps, fillvalue=_NO_CHANGES))]
-    schema = next((write.schema for write in members if write.schema), None)
-    authors = authors_setting([(write.author, own) for write, own in zip(members, steps, strict=True)])
+    schema = next((write.schema for write in writes if write.schema), None)
+    authors = authors_setting([(write.author, own) for write, own in zip(writes, steps, strict=True)])
     try:
         record = await _apply(connection, tenant, changesets=changesets, schema=schema, authors=authors)
     except NotFound as error:  # as after each change of the schema
-        for write in members:
+        for write in writes:
             write.refusal = error if write.schema else None
         raise Regroup from error
     return record, [len(own[0].keys) for own in steps]
 
 
 async def _matched_keys(
-    connection: asyncpg.Connection, tenant: str, members: Sequence[QueuedWrite]
+    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
 ) -> Mapping[QueuedWrite, Changeset]:
-    """Return what the filters of members delete. Raises LimitExceeded, which splits the group, if it is too much."""
-    filters = [(write, where) for write in members for where in write.change.deletes]
-    room = MAX_GROUP_ROWS - sum(write.rows for write in members) + len(filters)
+    """Return what the filters of writes delete. Raises LimitExceeded, which splits the group, if it is too much."""
+    filters = [(write, where) for write in writes for where in write.change.deletes]
+    room = MAX_GROUP_ROWS - sum(write.rows for write in writes) + len(filters)
     found = await read_matches(connection, tenant, [where for _, where in filters], limit=room + 1)
     if len(found) > room:
         raise LimitExceeded(f"the filters of a group match more than {room} rows")

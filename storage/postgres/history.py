@@ -55,18 +55,18 @@ def author_statement(author: Author) -> str:
     return f"SET LOCAL ringward.author = '{text.encode(errors='replace').hex()}';"
 
 
-def authors_setting(members: Sequence[tuple[Author, Sequence[Changeset]]]) -> str:
+def authors_setting(writes: Sequence[tuple[Author, Sequence[Changeset]]]) -> str:
     """Return the setting that names the author of each changed key (migration 8). A single author needs no keys.
 
     Raises Conflict, which splits the group, if keys with spaces make it ambiguous.
     """
     places: dict[str, int] = {}
-    for place, (_, changesets) in enumerate(members):
+    for place, (_, changesets) in enumerate(writes):
         for changes in changesets:
             for key in changes.keys:
                 if places.setdefault(" ".join(key) + " " * (len(TUPLES.columns) - len(key)), place) != place:
                     raise Conflict(f"{key} cannot be told from the key of another write")
-    authors = [stored_author(author) for author, _ in members]
+    authors = [stored_author(author) for author, _ in writes]
     text = json.dumps([authors, places] if len(authors) > 1 else [authors], ensure_ascii=False)
     return text.encode(errors="replace").decode()
 

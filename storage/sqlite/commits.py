@@ -75,7 +75,7 @@ class SqliteCommitter:
         return await self._writer.run(as_author, publish=publish)
 
     async def commit_group(self, group: WriteGroup) -> Sequence[AppliedChange]:
-        """See CommitGroup. The members share the wait for the disk, but each is a commit with its own number."""
+        """See CommitGroup. The writes share the wait for the disk, but each is a commit with its own number."""
         tenant = group.tenant
 
         def publish(results: Sequence[AppliedChange]) -> None:

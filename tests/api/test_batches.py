@@ -233,18 +233,18 @@ async def test_a_long_batch_yields_to_other_tasks(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr("ringward.model.turns.CHECK_SLICE_S", 0)
     order: list[str] = []
 
-    class Member:
+    class Entry:
         flow = None
 
         def run(self, _arrived: float) -> None:
-            order.append("member")
+            order.append("entry")
             asyncio.get_running_loop().call_soon(order.append, "other")
 
     batches = CheckBatches(FakePipeline())
     for _ in range(3):
-        batches.join(Member(), ["t1"], EXACT)
+        batches.join(Entry(), ["t1"], EXACT)
     await batches.run("t1", lambda arrived: arrived)
-    assert order == ["member", "other"] * 3
+    assert order == ["entry", "other"] * 3
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""The queue forms groups and ends their members, over a store whose commits the test controls."""
+"""The queue forms groups and ends their writes, over a store whose commits the test controls."""
 
 import asyncio
 from contextlib import suppress
@@ -52,15 +52,15 @@ class Store:
     async def _commit(self, group):
         self.attempts += 1
         await self._gate()
-        members = group.begin()
+        writes = group.begin()
         try:
             await self._gate()
         except ConnectionError:
             return await self._commit(group)
-        group.seal(members)
+        group.seal(writes)
         await self._gate()
-        self.committed.append("".join(write.change.tuples_written[0].entity_id for write in members))
-        return [self.committed[-1]] * len(members)
+        self.committed.append("".join(write.change.tuples_written[0].entity_id for write in writes))
+        return [self.committed[-1]] * len(writes)
 
     def _gate(self):
         self._gates.append(asyncio.get_running_loop().create_future())
@@ -110,7 +110,7 @@ def leave(write, how, clock):
 
 @pytest.mark.parametrize("steps", [0, 1, 2])
 @pytest.mark.parametrize("how", ["cancelled", "not_after", "deadline"])
-async def test_a_member_that_leaves_is_written_only_if_it_had_its_locks(clock, how, steps):
+async def test_a_write_that_leaves_is_written_only_if_it_had_its_locks(clock, how, steps):
     store = Store()
     leaving, staying = leaving_write(store, how), store.write("b")
     await store.step(steps)
@@ -124,7 +124,7 @@ async def test_a_member_that_leaves_is_written_only_if_it_had_its_locks(clock, h
 
 
 @pytest.mark.parametrize("how", ["cancelled", "deadline"])
-async def test_a_retry_drops_a_member_that_has_left(clock, how):
+async def test_a_retry_drops_a_write_that_has_left(clock, how):
     store = Store()
     leaving, staying = leaving_write(store, how), store.write("b")
     await store.step()
@@ -136,7 +136,7 @@ async def test_a_retry_drops_a_member_that_has_left(clock, how):
 
 
 @pytest.mark.parametrize("how", ["cancelled", "deadline"])
-async def test_a_group_that_all_members_have_left_is_not_committed(clock, how):
+async def test_a_group_that_all_writes_have_left_is_not_committed(clock, how):
     store = Store()
     leaving = leaving_write(store, how)
     await store.step()
@@ -164,7 +164,7 @@ async def test_not_after_ends_the_wait_unless_the_commit_has_begun(monkeypatch, 
 
 
 @pytest.mark.parametrize(("steps", "error"), [(0, Unavailable("no connection")), (2, OutcomeUnknown("lost"))])
-async def test_an_outage_and_an_unknown_outcome_go_to_all_members(steps, error):
+async def test_an_outage_and_an_unknown_outcome_go_to_all_writes(steps, error):
     store = Store()
     writes = [store.write(name) for name in "abc"]
     await store.step(steps)
@@ -193,7 +193,7 @@ async def test_a_write_that_waits_too_long_is_never_begun():
 
 
 async def test_writes_close_to_their_deadlines_come_last(clock):
-    store = Store(max_members=2)
+    store = Store(max_group_size=2)
     for name, left_s in zip("abcd", (None, 1000, 2000, None), strict=True):
         with time_limited(left_s):
             store.write(name)
@@ -213,11 +213,11 @@ async def successes(monkeypatch, limits_of, *, rate, timeout_s, limits, stall_s=
 
     async def commit(group):
         await asyncio.sleep(0.1)
-        members = group.begin()
+        writes = group.begin()
         await asyncio.sleep(max(chance.uniform(0.13, 0.17), 1 + stall_s - now() if now() > 1 else 0))
-        group.seal(members)
+        group.seal(writes)
         await asyncio.sleep(0.1)
-        return members
+        return writes
 
     async def write(number):
         await asyncio.sleep(number / rate)
@@ -241,7 +241,7 @@ _LIMITS = ["deadline", "hang-up", "not_after"]
 
 @pytest.mark.parametrize("how", _LIMITS)
 @pytest.mark.parametrize("timeout_s", [0.9, 3])
-@pytest.mark.parametrize("limits", [{}, {"max_running": 2}, {"max_members": 1, "max_running": 10}], ids=str)
+@pytest.mark.parametrize("limits", [{}, {"max_running": 2}, {"max_group_size": 1, "max_running": 10}], ids=str)
 def test_all_writes_succeed_again_after_a_stall(monkeypatch, how, timeout_s, limits):
     story = successes(monkeypatch, lambda _: [how], rate=20, timeout_s=timeout_s, limits=limits, stall_s=4)
     assert all(leaping(story))
@@ -257,7 +257,7 @@ def test_impatient_callers_cost_the_others_nothing(monkeypatch, how):
 
 @pytest.mark.parametrize("how", _LIMITS)
 def test_an_overloaded_queue_does_not_waste_its_transactions(monkeypatch, how):
-    limits = {"max_members": 1, "max_running": 7}  # 20 a second
+    limits = {"max_group_size": 1, "max_running": 7}  # 20 a second
     outcomes = leaping(successes(monkeypatch, lambda _: [how], rate=40, timeout_s=2, limits=limits))
     assert sum(outcomes[:40]) >= 18
 

@@ -57,7 +57,7 @@ class CheckRoute:
 
 
 class BatchedCall(ABC):
-    """A parsed check, from its batch to its reply; a ``BatchMember``."""
+    """A parsed check, from its batch to its reply; a ``BatchEntry``."""
 
     __slots__ = (
         "_batch",
@@ -78,11 +78,11 @@ class BatchedCall(ABC):
 
     @property
     def flow(self) -> FlowKey:
-        """See ``BatchMember``."""
+        """See ``BatchEntry``."""
         return flow_key(self._request.tenant, "", self._time_left_s())
 
     def run(self, arrived: float) -> None:
-        """See ``BatchMember``."""
+        """See ``BatchEntry``."""
         if perf_counter() - self._began_s >= NOTED_WAIT_S:
             self._note_wait()
             if self._is_dropped():
@@ -123,7 +123,7 @@ class BatchedCall(ABC):
 
     def _stop(self) -> None:
         """Stop whatever the call waits for."""
-        if self._batch is not None and self in self._batch.members:
+        if self._batch is not None and self in self._batch.entries:
             self._batch.discard(self)
             self._note_wait()
         if self._sent is not None:
@@ -213,7 +213,7 @@ class ClientCheck(BatchedCall):
                 return
             self._enter()
         self._batch = batch
-        batch.members[self] = (self._request.tenant,)
+        batch.entries[self] = (self._request.tenant,)
 
     def cancel(self, error: AuthzError | None = None) -> None:
         """End the call now, unless it has ended. error: sent to the client, if given."""

@@ -53,7 +53,7 @@ class HeadRefresher(Protocol):
         """Read the head, unless the bound accepts a known one."""
 
 
-class BatchMember(Protocol):
+class BatchEntry(Protocol):
     """One or more calls that wait for the head. flow: None for calls that cost too little to go into a backlog."""
 
     @property
@@ -66,13 +66,13 @@ class BatchMember(Protocol):
 class Batch:
     """Calls that wait for the same head read.
 
-    members: in order of arrival, each with its tenants. span: of a traced member, whose trace shows the read.
+    entries: in order of arrival, each with its tenants. span: of a traced entry, whose trace shows the read.
     """
 
-    __slots__ = ("_arrived", "_reader", "members", "read_until_s", "span")
+    __slots__ = ("_arrived", "_reader", "entries", "read_until_s", "span")
 
     def __init__(self) -> None:
-        self.members: dict[BatchMember, Sequence[str]] = {}
+        self.entries: dict[BatchEntry, Sequence[str]] = {}
         self.span: Span | None = None
         self.read_until_s = self._arrived = inf
         self._reader: asyncio.Task[None] | None = None
@@ -85,17 +85,17 @@ class Batch:
             call.add_wait("head", head_s)
             call.add_wait("queue", now_s - since_s - head_s)
 
-    def discard(self, member: BatchMember) -> None:
-        """Remove a member that may still wait. Removing the last one cancels the head read."""
-        if self.members.pop(member, None) is not None and not self.members and self._reader is not None:
+    def discard(self, entry: BatchEntry) -> None:
+        """Remove an entry that may still wait. Removing the last one cancels the head read."""
+        if self.entries.pop(entry, None) is not None and not self.entries and self._reader is not None:
             self._reader.cancel()
 
-    def run(self, member: BatchMember) -> None:
-        """Run a member after ``read_head``, unless it was discarded."""
-        if self.members.pop(member, None) is not None:
+    def run(self, entry: BatchEntry) -> None:
+        """Run an entry after ``read_head``, unless it was discarded."""
+        if self.entries.pop(entry, None) is not None:
             try:
-                member.run(self._arrived)
-            except Exception:  # a bug must not leave the other members waiting
+                entry.run(self._arrived)
+            except Exception:  # a bug must not leave the other entries waiting
                 log.exception("a call failed in its batch")
 
     async def read_head(self, heads: HeadRefresher, bound: StalenessBound) -> None:
@@ -104,7 +104,7 @@ class Batch:
         set_span(self.span)
         try:
             with suppress(Exception):
-                await heads.refresh(set().union(*self.members.values()), bound)
+                await heads.refresh(set().union(*self.entries.values()), bound)
         except asyncio.CancelledError:
             if self._reader is None or self._reader.cancelling():  # otherwise only a shared read was cancelled
                 raise
@@ -114,16 +114,16 @@ class Batch:
 
 
 class CheckBatches:
-    """The batches of a node. The task of a batch or a backlog ends with its last member."""
+    """The batches of a node. The task of a batch or a backlog ends with its last entry."""
 
     def __init__(self, heads: HeadRefresher) -> None:
         self._heads = heads
         self._gathering: dict[_Lane, Batch] = {}
         self._running: dict[_Lane, asyncio.Task[None]] = {}
-        self._backlogs: dict[FlowKey, tuple[deque[tuple[Batch, BatchMember]], asyncio.Task[None]]] = {}
+        self._backlogs: dict[FlowKey, tuple[deque[tuple[Batch, BatchEntry]], asyncio.Task[None]]] = {}
 
-    def join(self, member: BatchMember, tenants: tuple[str] | list[str], bound: StalenessBound) -> Batch:
-        """Add a member to the next batch of its lane. tenants: exactly one, unless the bound is exact."""
+    def join(self, entry: BatchEntry, tenants: tuple[str] | list[str], bound: StalenessBound) -> Batch:
+        """Add an entry to the next batch of its lane. tenants: exactly one, unless the bound is exact."""
         lane = _EXACT_LANE if bound == EXACT else (bound, tenants[0])
         batch = self._gathering.get(lane)
         if batch is None:
@@ -131,24 +131,24 @@ class CheckBatches:
             note_checks()
             if lane not in self._running:
                 self._start(lane)
-        batch.members[member] = tenants
+        batch.entries[entry] = tenants
         if batch.span is None:
             batch.span = current_span()
         return batch
 
     async def run(self, tenant: str, work: Callable[[float], T]) -> T:
-        """Do work in a batch, for a call that has a task. work: takes ``arrived``, see ``BatchMember``."""
-        member, since_s = _WaitingTask(flow_key(tenant, "", time_left_s()), work), perf_counter()
-        batch = self.join(member, (tenant,), staleness_bound())
+        """Do work in a batch, for a call that has a task. work: takes ``arrived``, see ``BatchEntry``."""
+        entry, since_s = _WaitingTask(flow_key(tenant, "", time_left_s()), work), perf_counter()
+        batch = self.join(entry, (tenant,), staleness_bound())
         try:
-            return await member.result
+            return await entry.result
         finally:
-            batch.discard(member)
+            batch.discard(entry)
             batch.note_wait(since_s)
 
-    def backlog_s(self, member: BatchMember) -> float:
-        """How long the first call in the backlog of a member's flow has waited; 0 if there is none."""
-        if self._backlogs and (flow := member.flow) and flow in self._backlogs:
+    def backlog_s(self, entry: BatchEntry) -> float:
+        """How long the first call in the backlog of an entry's flow has waited; 0 if there is none."""
+        if self._backlogs and (flow := entry.flow) and flow in self._backlogs:
             for batch, _ in self._backlogs[flow][0]:
                 return perf_counter() - batch.read_until_s
         return 0.0
@@ -158,35 +158,35 @@ class CheckBatches:
 
     async def _run(self, lane: _Lane) -> None:
         try:
-            if (batch := self._gathering.pop(lane)).members:
+            if (batch := self._gathering.pop(lane)).entries:
                 await batch.read_head(self._heads, bound=lane[0])
-                await self._run_members(batch)
+                await self._run_entries(batch)
         finally:
             del self._running[lane]
             if lane in self._gathering:
                 self._start(lane)
 
-    async def _run_members(self, batch: Batch) -> None:
-        backlogs, deferred, working = self._backlogs, set[BatchMember](), None
+    async def _run_entries(self, batch: Batch) -> None:
+        backlogs, deferred, working = self._backlogs, set[BatchEntry](), None
         yield_at_s, until_s = batch.read_until_s + turns.CHECK_SLICE_S, batch.read_until_s + turns.BATCH_S
-        while members := [each for each in batch.members if each not in deferred]:  # a group may add its single calls
-            for member in members:
+        while entries := [each for each in batch.entries if each not in deferred]:  # a group may add its single calls
+            for entry in entries:
                 if (now_s := perf_counter()) > yield_at_s:
                     await asyncio.sleep(0)
                     yield_at_s = perf_counter() + turns.CHECK_SLICE_S
-                if (backlogs or now_s > until_s) and (flow := member.flow) and (flow in backlogs or now_s > until_s):
-                    deferred.add(member)
-                    working = self._defer(batch, member, flow)
+                if (backlogs or now_s > until_s) and (flow := entry.flow) and (flow in backlogs or now_s > until_s):
+                    deferred.add(entry)
+                    working = self._defer(batch, entry, flow)
                 else:
-                    batch.run(member)
+                    batch.run(entry)
         if working is not None and (left_s := until_s - perf_counter()) > 0:
             await asyncio.wait([working], timeout=left_s)  # more head reads would only take time from the backlog
 
-    def _defer(self, batch: Batch, member: BatchMember, flow: FlowKey) -> asyncio.Task[None]:
+    def _defer(self, batch: Batch, entry: BatchEntry, flow: FlowKey) -> asyncio.Task[None]:
         if flow not in self._backlogs:
             self._backlogs[flow] = deque(), asyncio.create_task(self._run_backlog(flow))
         waiting, task = self._backlogs[flow]
-        waiting.append((batch, member))
+        waiting.append((batch, entry))
         return task
 
     async def _run_backlog(self, flow: FlowKey) -> None:
@@ -205,7 +205,7 @@ class CheckBatches:
 
 
 class _WaitingTask(Generic[T]):
-    """A ``BatchMember`` that works in the context of a task, and then wakes it."""
+    """A ``BatchEntry`` that works in the context of a task, and then wakes it."""
 
     def __init__(self, flow: FlowKey, work: Callable[[float], T]) -> None:
         self.flow = flow

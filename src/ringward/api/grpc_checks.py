@@ -158,7 +158,7 @@ class _GrpcCheck(ClientCheck):
 
 
 class _RepeatedChecks:
-    """Admitted calls with remembered responses; a ``BatchMember`` and a ``CallGroup``. parts: one for each tenant."""
+    """Admitted calls with remembered responses; a ``BatchEntry`` and a ``CallGroup``. parts: one for each tenant."""
 
     __slots__ = ("_batch", "_caller", "_checks", "_record", "parts")
 
@@ -172,11 +172,11 @@ class _RepeatedChecks:
         self.parts = parts
         self._record = checks.route.records.begin_together(sum(map(len, parts)))
         self._batch = checks.route.handler.batches.join(self, [calls.tenant for calls in parts], bound)
-        if len(self._batch.members) == 1:
+        if len(self._batch.entries) == 1:
             asyncio.get_running_loop().call_soon(self._hold_others)
 
     def run(self, arrived: float) -> None:
-        """See ``BatchMember``."""
+        """See ``BatchEntry``."""
         try:
             self._replay(arrived)
         finally:
