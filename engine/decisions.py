@@ -40,8 +40,8 @@ class Decision:
     """The verdict of a check or sub-check. Never changed; not frozen, as that would triple the cost of making one.
 
     outcome: ALLOWED or DENIED. levels: a depth that is enough for it. entities: all whose facts it depends on, and
-    the ``holders_key`` of each lookup that pruned it. count: how many members were visited. reason: None unless it was
-    asked for.
+    the ``holders_key`` of each lookup that pruned it. count: how many predicates were visited. reason: None unless
+    it was asked for.
     """
 
     outcome: Outcome

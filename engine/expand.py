@@ -1,7 +1,7 @@
 """Expands a permission into the tree of usersets and subjects that it consists of.
 
-The tree is in schema order. Each entity is read once, with all of its relations and attributes. A member that occurs on
-its own path becomes an empty leaf, so cyclic data ends; a tree too large for a message is refused.
+The tree is in schema order. Each entity is read once, with all of its relations and attributes. A predicate that
+occurs on its own path becomes an empty leaf, so cyclic data ends; a tree too large for a message is refused.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ _COMBINATIONS = {
     Operator.EXCLUSION: Combination.EXCLUSION,
 }
 _NO_SUBJECT = SubjectRef("", "")
-Place = tuple[str, str, str]  # entity type, entity id, member
+Place = tuple[str, str, str]  # entity type, entity id, predicate
 Read = Callable[[Sequence[EntityRead]], Awaitable[Sequence[Facts]]]
 
 
@@ -67,7 +67,7 @@ async def expand(reader: GraphReader, schema: CompiledSchema, snapshot: Snapshot
             return Expansion(entity, permission, Values({}))
         raise schema.unknown_member(entity.type, permission)
     expander = _Expander(schema, partial(reader.read, request.tenant, snapshot), overlay_of(request.context, schema))
-    return await expander.member((*entity, permission), path=(), depth=0)
+    return await expander.expand_place((*entity, permission), path=(), depth=0)
 
 
 class _Expander:
@@ -79,8 +79,8 @@ class _Expander:
         self._facts: dict[EntityRef, Facts] = {}
         self._nodes = 0
 
-    async def member(self, place: Place, *, path: tuple[Place, ...], depth: int) -> Expansion:
-        """The tree of a member; an empty leaf if there is no such member, or if it occurs on its own path."""
+    async def expand_place(self, place: Place, *, path: tuple[Place, ...], depth: int) -> Expansion:
+        """The tree of a predicate; an empty leaf if there is no such predicate, or if it occurs on its own path."""
         entity, name = EntityRef(*place[:2]), place[2]
         self._count(depth)
         if self._nodes % NODES_PER_TURN == 0:
@@ -108,10 +108,12 @@ class _Expander:
                 children = [await self._rewrite(side, place, facts, path=path, depth=depth + 1) for side in sides]
                 return Expansion(entity, permission, Branch(_COMBINATIONS[operator], children))
             case ComputedUserset(name) | ComputedAttribute(name):
-                return await self.member((entity_type, entity_id, name), path=path, depth=depth)
+                return await self.expand_place((entity_type, entity_id, name), path=path, depth=depth)
             case Arrow(relation, name):
                 ends = self._subjects((entity_type, entity_id, relation), facts)
-                children = [await self.member((end.type, end.id, name), path=path, depth=depth + 1) for end in ends]
+                children = [
+                    await self.expand_place((end.type, end.id, name), path=path, depth=depth + 1) for end in ends
+                ]
                 return Expansion(entity, relation, Branch(Combination.UNION, children))
             case SubjectArrow():  # a condition like a rule, but there is no subject whose values could be shown
                 self._count(depth)
@@ -130,7 +132,7 @@ class _Expander:
         leaf = Expansion(entity, relation, Subjects((*direct, *usersets)))
         if not usersets:
             return leaf
-        trees = [await self.member(userset, path=path, depth=depth + 1) for userset in usersets]
+        trees = [await self.expand_place(userset, path=path, depth=depth + 1) for userset in usersets]
         return Expansion(entity, relation, Branch(Combination.UNION, (*trees, leaf)))
 
     def _subjects(self, place: Place, facts: Facts) -> Sequence[SubjectRef]:

@@ -12,8 +12,8 @@ from itertools import chain
 from typing import Any, NamedTuple, TypeVar, cast
 from weakref import finalize, ref
 
-from ringward.engine.planner import joined_wanted, plan_members
-from ringward.engine.rewrites import MemberPlan, WholePlan
+from ringward.engine.planner import joined_wanted, plan_predicates
+from ringward.engine.rewrites import PredicatePlan, WholePlan
 from ringward.engine.sizes import derived_bytes, schema_bytes
 from ringward.engine.thread_jobs import ThreadJobs
 from ringward.engine.unions import Union, compile_unions, unlink_unions
@@ -29,7 +29,7 @@ from ringward.schema.compiled import (
     leaves_of,
 )
 
-_MOST_MEMBERS_AT_ONCE = 200  # of a schema that is planned on the event loop, in some 20 ms
+_MOST_PREDICATES_AT_ONCE = 200  # of a schema that is planned on the event loop, in some 20 ms
 
 _CORE_PARTS = 16  # few applications ask about more types of subject
 
@@ -37,7 +37,7 @@ _PART_BYTES = 300  # its key, and its place in a dict
 
 _UNDECLARED = RelationTarget("")  # stands for all subjects that no relation mentions; no entity has an empty name
 
-_ANY_MEMBER = ("", "")
+_ANY_PREDICATE = ("", "")
 
 _PlanKey = tuple[RelationTarget, bool]
 
@@ -45,9 +45,9 @@ T = TypeVar("T")
 
 
 class _SubjectPlan(NamedTuple):
-    """The members of all entity types for one type of subject, by entity type and name."""
+    """The predicates of all entity types for one type of subject, by entity type and name."""
 
-    members: Mapping[tuple[str, str], MemberPlan]
+    predicates: Mapping[tuple[str, str], PredicatePlan]
     unions: Mapping[tuple[str, str], Union]
     size_bytes: int
 
@@ -60,7 +60,7 @@ class Plan:
 
     def __init__(self, schema: CompiledSchema) -> None:
         self.schema = schema
-        self._members: dict[_PlanKey, _SubjectPlan] = {}
+        self._predicates: dict[_PlanKey, _SubjectPlan] = {}
         self._planning: ThreadJobs[_PlanKey, _SubjectPlan] = ThreadJobs()
         self._whole: dict[tuple[RelationTarget, bool, str], WholePlan] = {}
         self._derived: dict[Hashable, Any] = {}
@@ -79,7 +79,7 @@ class Plan:
         self._largest_part_bytes = 0
 
     def __repr__(self) -> str:
-        return f"<Plan of {len(self.schema.entities)} entity types for {len(self._members)} types of subject>"
+        return f"<Plan of {len(self.schema.entities)} entity types for {len(self._predicates)} types of subject>"
 
     @property
     def core_bytes(self) -> int:
@@ -93,44 +93,46 @@ class Plan:
         return frozenset(leaf.relation for one in rewrites for leaf in leaves_of(one) if isinstance(leaf, Arrow))
 
     async def prepare(self, targets: Iterable[RelationTarget], *, fits_schema: bool = True) -> None:
-        """Make the member plans for these types of subject; those of a long schema on a thread."""
+        """Make the predicate plans for these types of subject; those of a long schema on a thread."""
         for target in targets:
             key = (self._declared_or_not(target), fits_schema)
-            if key in self._members:
+            if key in self._predicates:
                 continue
-            if len(self.schema.reach) <= _MOST_MEMBERS_AT_ONCE:
-                self.members_for(target, fits_schema=fits_schema)
+            if len(self.schema.reach) <= _MOST_PREDICATES_AT_ONCE:
+                self.predicates_for(target, fits_schema=fits_schema)
             else:
                 work = partial(self._compile, key)
                 await self._planning.join(key, work, self._keep)
 
-    def members_for(self, target: RelationTarget, *, fits_schema: bool = True) -> Mapping[tuple[str, str], MemberPlan]:
-        """Member plans by (entity type, name) for one type of subject; members that can never allow it have none.
+    def predicates_for(
+        self, target: RelationTarget, *, fits_schema: bool = True
+    ) -> Mapping[tuple[str, str], PredicatePlan]:
+        """Predicate plans by (entity type, name) for one type of subject; predicates that can never allow it have none.
 
         fits_schema: False for a request whose contextual tuples go beyond the schema. Then nothing is left out.
         """
-        return self._subject_plan((self._declared_or_not(target), fits_schema)).members
+        return self._subject_plan((self._declared_or_not(target), fits_schema)).predicates
 
     def unions_for(self, subject: SubjectRef) -> Mapping[tuple[str, str], Union]:
-        """The compiled members for the type of a subject; none for a long schema until ``prepare`` has made them.
+        """The compiled predicates for the type of a subject; none for a long schema until ``prepare`` has made them.
 
         They are valid only as long as the caller holds the plan.
         """
         unions = self._unions.get((subject[0], subject[2]))
         if unions is None:
             target = self._declared_or_not(RelationTarget(subject.type, subject.relation))
-            if (target, True) not in self._members and len(self.schema.reach) > _MOST_MEMBERS_AT_ONCE:
+            if (target, True) not in self._predicates and len(self.schema.reach) > _MOST_PREDICATES_AT_ONCE:
                 return {}
             unions = self._unions[target] = self._subject_plan((target, True)).unions
         return unions
 
     def whole_for(self, target: RelationTarget, entity_type: str, *, fits_schema: bool = True) -> WholePlan:
-        """What to read of an entity for all of its members."""
+        """What to read of an entity for all of its predicates."""
         key = (self._declared_or_not(target), fits_schema, entity_type)
         whole = self._whole.get(key)
         if whole is None:
-            members = self.members_for(target, fits_schema=fits_schema)
-            plans = [plan for (kind, _), plan in members.items() if kind == entity_type]
+            predicates = self.predicates_for(target, fits_schema=fits_schema)
+            plans = [plan for (kind, _), plan in predicates.items() if kind == entity_type]
             covers = frozenset(chain.from_iterable({id(plan.covers): plan.covers for plan in plans}.values()))
             whole = self._whole[key] = WholePlan(joined_wanted(plans), covers)
             self._grow(derived_bytes(whole))
@@ -161,30 +163,30 @@ class Plan:
             return context.digest
         readable: set[str] = set()
         for question in request.questions:
-            member = (question.entity.type, question.permission)
-            if context.tuples or member not in self.schema.reach:  # contextual tuples may lead anywhere
-                member = _ANY_MEMBER
-            if member not in self._context_keys:
-                keys = [self.schema.rules[name].context_keys for name in self._rules_below(member)]
-                self._context_keys[member] = None if None in keys else frozenset().union(*filter(None, keys))
-                self._grow(derived_bytes(self._context_keys[member]))
-            if (found := self._context_keys[member]) is None:
+            predicate = (question.entity.type, question.permission)
+            if context.tuples or predicate not in self.schema.reach:  # contextual tuples may lead anywhere
+                predicate = _ANY_PREDICATE
+            if predicate not in self._context_keys:
+                keys = [self.schema.rules[name].context_keys for name in self._rules_below(predicate)]
+                self._context_keys[predicate] = None if None in keys else frozenset().union(*filter(None, keys))
+                self._grow(derived_bytes(self._context_keys[predicate]))
+            if (found := self._context_keys[predicate]) is None:
                 return context.digest
             readable |= found
         data = {key: context.data[key] for key in readable if key in context.data}
         return (context if len(data) == len(context.data) else Context(context.tuples, context.attributes, data)).digest
 
-    def _rules_below(self, member: tuple[str, str]) -> Iterator[str]:
-        """The names of the rules that a member may call, directly or through other members."""
-        if member == _ANY_MEMBER:
+    def _rules_below(self, predicate: tuple[str, str]) -> Iterator[str]:
+        """The names of the rules that a predicate may call, directly or through other predicates."""
+        if predicate == _ANY_PREDICATE:
             yield from self.schema.rules
         seen: set[tuple[str, str]] = set()
-        stack = [member]
+        stack = [predicate]
         while stack:
-            kind, name = member = stack.pop()
-            if member in seen or member not in self.schema.reach:
+            kind, name = predicate = stack.pop()
+            if predicate in seen or predicate not in self.schema.reach:
                 continue
-            seen.add(member)
+            seen.add(predicate)
             entity = self.schema.entities[kind]
             stack += entity.relations.get(name, ())
             for leaf in leaves_of(entity.permissions[name]) if name in entity.permissions else ():
@@ -198,12 +200,12 @@ class Plan:
                     stack.append((kind, leaf.name))
 
     def _subject_plan(self, key: _PlanKey) -> _SubjectPlan:
-        return self._members.get(key) or self._keep(key, self._compile(key))
+        return self._predicates.get(key) or self._keep(key, self._compile(key))
 
     def _keep(self, key: _PlanKey, made: _SubjectPlan) -> _SubjectPlan:
         finalize(self, unlink_unions, made.unions).atexit = False
         self._grow(made.size_bytes)
-        return self._members.setdefault(key, made)
+        return self._predicates.setdefault(key, made)
 
     def _grow(self, size_bytes: int) -> None:
         size_bytes += _PART_BYTES
@@ -214,9 +216,9 @@ class Plan:
 
     def _compile(self, key: _PlanKey) -> _SubjectPlan:
         target, fits_schema = key
-        members = plan_members(self.schema, target, leave_out=fits_schema)
-        unions = compile_unions(members, target) if fits_schema else {}
-        return _SubjectPlan(members, unions, derived_bytes((members, unions)))
+        predicates = plan_predicates(self.schema, target, leave_out=fits_schema)
+        unions = compile_unions(predicates, target) if fits_schema else {}
+        return _SubjectPlan(predicates, unions, derived_bytes((predicates, unions)))
 
     def _declared_or_not(self, target: RelationTarget) -> RelationTarget:
         return target if target in self._declared else _UNDECLARED

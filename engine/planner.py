@@ -18,9 +18,9 @@ from ringward.engine.rewrites import (
     AttributePlan,
     GatePlan,
     Leaf,
-    MemberPlan,
     PermissionLeaf,
     PermissionPlan,
+    PredicatePlan,
     RelationLeaf,
     RelationPlan,
     RuleLeaf,
@@ -46,18 +46,18 @@ from ringward.storage.reads import Wanted
 _MOST_LEAVES = 200  # of one permission that are listed; hardly any schema has as many
 
 
-def plan_members(
+def plan_predicates(
     schema: CompiledSchema, target: RelationTarget, *, leave_out: bool
-) -> dict[tuple[str, str], MemberPlan]:
-    """The plan of each member by (entity type, name); members that can never allow the subject have none.
+) -> dict[tuple[str, str], PredicatePlan]:
+    """The plan of each predicate by (entity type, name); predicates that can never allow the subject have none.
 
     leave_out: False to keep every operand, for contextual tuples that go beyond the schema.
     """
-    return _Planner(schema, target, leave_out).members()
+    return _Planner(schema, target, leave_out).predicates()
 
 
-def joined_wanted(plans: Iterable[MemberPlan]) -> Wanted:
-    """What several members of an entity want together."""
+def joined_wanted(plans: Iterable[PredicatePlan]) -> Wanted:
+    """What several predicates of an entity want together."""
     parts = list({id(plan.wanted): plan.wanted for plan in plans}.values())
     wanted = Wanted(
         memberships=_sorted(part.memberships for part in parts),
@@ -78,7 +78,7 @@ class _Planner:
         self._target = target
         self._leave_out = leave_out
 
-    def members(self) -> dict[tuple[str, str], MemberPlan]:
+    def predicates(self) -> dict[tuple[str, str], PredicatePlan]:
         entities = self._schema.entities.values()
         gates = {
             (entity.name, name): self._gate(entity, rewrite)
@@ -86,17 +86,17 @@ class _Planner:
             for name, rewrite in entity.permissions.items()
             if self._can_allow(entity.name, name)
         }
-        members: dict[tuple[str, str], MemberPlan] = {}
+        predicates: dict[tuple[str, str], PredicatePlan] = {}
         for entity in entities:
             for name in entity.attributes:
-                members[entity.name, name] = AttributePlan(Wanted(attributes=(name,)), frozenset((name,)))
+                predicates[entity.name, name] = AttributePlan(Wanted(attributes=(name,)), frozenset((name,)))
             for name in entity.relations:
                 if self._can_allow(entity.name, name):
-                    members[entity.name, name] = self._relation(entity, name)
+                    predicates[entity.name, name] = self._relation(entity, name)
         needs = _Needs(gates)
         for (kind, name), gate in gates.items():
-            members[kind, name] = PermissionPlan(gate, *needs.of(kind, name), gate.decisive)
-        return members
+            predicates[kind, name] = PermissionPlan(gate, *needs.of(kind, name), gate.decisive)
+        return predicates
 
     def _relation(self, entity: EntityDefinition, name: str) -> RelationPlan:
         targets = frozenset(entity.relations[name])

@@ -40,7 +40,7 @@ class AttributeLeaf:
 
 @dataclass(frozen=True, slots=True)
 class ArrowLeaf:
-    """Tuple to userset, ``relation.name``: a member of every entity that the relation points at.
+    """Tuple to userset, ``relation.name``: a predicate of every entity that the relation points at.
 
     Stored tuples count if they point at one of the targets.
     """
@@ -52,14 +52,14 @@ class ArrowLeaf:
 
 @dataclass(frozen=True, slots=True)
 class SubjectLeaf:
-    """A member of the subject's own entity; only in plans for subjects of its type."""
+    """A predicate of the subject's own entity; only in plans for subjects of its type."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class RuleLeaf:
-    """A rule call. name is its text, which no member can have."""
+    """A rule call. name is its text, which no predicate can have."""
 
     name: str
     rule: Rule
@@ -112,8 +112,8 @@ class RelationPlan:
 class PermissionPlan:
     """How to check a permission.
 
-    wanted: what to read of its entity, for itself and for all members of the same entity that it refers to, so that one
-    read is enough. covers: the names of these members.
+    wanted: what to read of its entity, for itself and for all predicates of the same entity that it refers to, so
+    that one read is enough. covers: the names of these predicates.
     """
 
     gate: GatePlan
@@ -131,13 +131,13 @@ class AttributePlan:
     decisive: Outcome = ALLOWED
 
 
-MemberPlan = RelationPlan | PermissionPlan | AttributePlan
-NodePlan = MemberPlan | RuleLeaf
+PredicatePlan = RelationPlan | PermissionPlan | AttributePlan
+NodePlan = PredicatePlan | RuleLeaf
 
 
 @dataclass(frozen=True, slots=True)
 class WholePlan:
-    """What to read of an entity for all of its members, where several are needed at once."""
+    """What to read of an entity for all of its predicates, where several are needed at once."""
 
     wanted: Wanted
     covers: frozenset[str]

@@ -18,39 +18,41 @@ from ringward.engine.rewrites import (
     ArrowLeaf,
     GatePlan,
     Leaf,
-    MemberPlan,
     PermissionLeaf,
     PermissionPlan,
+    PredicatePlan,
     RelationPlan,
     RuleLeaf,
     SubjectLeaf,
 )
 from ringward.schema.compiled import RelationTarget
 
-_MAX_INLINED = 32  # members in one union after which permissions are not inlined, or chains would take quadratic time
+_MAX_INLINED = (
+    32  # predicates in one union after which permissions are not inlined, or chains would take quadratic time
+)
 
 
 @dataclass(slots=True, eq=False, repr=False)
 class Union:
-    """A member of an entity type, or an operand of an intersection in it.
+    """A predicate of an entity type, or an operand of an intersection in it.
 
     direct: slots that may hold the subject. wildcards: slots that may hold the wildcard of its type, each with the key
     of that. hops: slots that lead to other entities, each with the union to evaluate there and the levels of depth that
-    this takes. conditions: all other operands. contains_subject: includes the member that a userset subject names, so
-    the subject's own entity allows it. levels: of depth within the entity. members: how many are inlined. needs_any: it
-    denies a record that has none of these keys; None if it may not.
+    this takes. conditions: all other operands. contains_subject: includes the predicate that a userset subject names,
+    so the subject's own entity allows it. levels: of depth within the entity. predicates: how many are inlined.
+    needs_any: it denies a record that has none of these keys; None if it may not.
     """
 
     entity_type: str
     name: str
-    plan: MemberPlan
+    plan: PredicatePlan
     direct: list[str] = field(default_factory=list)
     wildcards: dict[str, EntityKey] = field(default_factory=dict)
     hops: list[tuple[str, Union, int]] = field(default_factory=list)
     conditions: list[Condition] = field(default_factory=list)
     contains_subject: bool = False
     levels: int = 0
-    members: int = 0
+    predicates: int = 0
     needs_any: frozenset[str] | None = None
 
 
@@ -64,7 +66,7 @@ class Intersection:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class AtSubject:
-    """A member of the subject's own entity, as the one operand of an intersection, so that cycles are noticed."""
+    """A predicate of the subject's own entity, as the one operand of an intersection, so that cycles are noticed."""
 
     intersection: Intersection
 
@@ -74,14 +76,14 @@ Condition = str | RuleLeaf | Intersection | AtSubject
 
 
 def compile_unions(
-    members: Mapping[tuple[str, str], MemberPlan], target: RelationTarget
+    predicates: Mapping[tuple[str, str], PredicatePlan], target: RelationTarget
 ) -> Mapping[tuple[str, str], Union]:
-    """The union of each member plan, by entity type and name."""
-    return _Compiler(members, target).compile()
+    """The union of each predicate plan, by entity type and name."""
+    return _Compiler(predicates, target).compile()
 
 
 def unlink_unions(unions: Mapping[tuple[str, str], Union]) -> None:
-    """Break the reference cycles of recursive members, which a node's garbage collector would find very late.
+    """Break the reference cycles of recursive predicates, which a node's garbage collector would find very late.
 
     Evaluating one of the unions afterwards raises AttributeError.
     """
@@ -101,10 +103,10 @@ class _Operand(NamedTuple):
 
 
 class _Compiler:
-    def __init__(self, members: Mapping[tuple[str, str], MemberPlan], target: RelationTarget) -> None:
-        self._members = members
+    def __init__(self, predicates: Mapping[tuple[str, str], PredicatePlan], target: RelationTarget) -> None:
+        self._predicates = predicates
         self._target = target
-        self._unions = {member: Union(*member, plan) for member, plan in members.items()}
+        self._unions = {predicate: Union(*predicate, plan) for predicate, plan in predicates.items()}
         self._inlined: dict[Union, set[str]] = {}
         self._operands: dict[int, tuple[tuple[Union, bool], ...]] = {}  # of intersections, by the id of their plan
         self._pending = [(union, _Operand(PermissionLeaf(union.name), -1)) for union in self._unions.values()]
@@ -122,7 +124,7 @@ class _Compiler:
         return self._unions
 
     def _fill(self, union: Union, first: _Operand) -> None:
-        """Add operands breadth first, so that each member is inlined at its lowest level."""
+        """Add operands breadth first, so that each predicate is inlined at its lowest level."""
         self._inlined[union] = set()
         queue = deque([first])
         while queue:
@@ -135,8 +137,8 @@ class _Compiler:
                 for target in sorted(part.targets):
                     self._add_hop(union, slot_of(part.relation, *target), (target.type, part.name), level + 1)
             elif isinstance(part, SubjectLeaf):
-                member = self._unions[self._target.type, part.name]
-                union.conditions.append(AtSubject(Intersection(((member, False),), level + 1)))
+                predicate = self._unions[self._target.type, part.name]
+                union.conditions.append(AtSubject(Intersection(((predicate, False),), level + 1)))
             elif isinstance(part, RuleLeaf):
                 union.conditions.append(part)
                 union.levels = max(union.levels, level + 1)
@@ -144,18 +146,18 @@ class _Compiler:
                 queue.append(_Operand(gate, level + 1))
 
     def _inline(self, union: Union, name: str, level: int) -> GatePlan | None:
-        """Add a member of the same entity; returns the rewrite of a permission, which is still to be added."""
-        member, inlined = (union.entity_type, name), self._inlined[union]
-        plan = self._members.get(member)
+        """Add a predicate of the same entity; returns the rewrite of a permission, which is still to be added."""
+        predicate, inlined = (union.entity_type, name), self._inlined[union]
+        plan = self._predicates.get(predicate)
         if plan is None or name in inlined:
             return None
         if isinstance(plan, PermissionPlan) and len(inlined) >= _MAX_INLINED:
-            union.conditions.append(Intersection(((self._unions[member], False),), level))
+            union.conditions.append(Intersection(((self._unions[predicate], False),), level))
             return None
         inlined.add(name)
-        union.members += 1
+        union.predicates += 1
         union.levels = max(union.levels, level)
-        union.contains_subject |= member == self._target
+        union.contains_subject |= predicate == self._target
         if isinstance(plan, PermissionPlan):
             return plan.gate
         if not isinstance(plan, RelationPlan):
@@ -169,9 +171,9 @@ class _Compiler:
             self._add_hop(union, slot_of(name, *target), target, level + 1)
         return None
 
-    def _add_hop(self, union: Union, slot: str, member: tuple[str, str], levels: int) -> None:
-        if member in self._unions:
-            union.hops.append((slot, self._unions[member], levels))
+    def _add_hop(self, union: Union, slot: str, predicate: tuple[str, str], levels: int) -> None:
+        if predicate in self._unions:
+            union.hops.append((slot, self._unions[predicate], levels))
 
     def _operands_of(self, gate: GatePlan, owner: Union) -> tuple[tuple[Union, bool], ...]:
         if id(gate) not in self._operands:
@@ -185,7 +187,7 @@ class _Compiler:
         return self._operands[id(gate)]
 
     def _drop_contained_hops(self, union: Union) -> None:
-        """Drop each hop whose member is inlined in that of an earlier hop through the same slot."""
+        """Drop each hop whose predicate is inlined in that of an earlier hop through the same slot."""
         covered: dict[str, set[str]] = {}
         hops, union.hops = union.hops, []
         for slot, following, levels in hops:

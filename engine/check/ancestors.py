@@ -1,7 +1,7 @@
-"""Collects the ancestors of a subject: the entities at which it may hold a member, such as its groups and theirs.
+"""Collects the ancestors of a subject: the entities at which it may hold a predicate, such as its groups and theirs.
 
-The search goes up from the subject, through only those slots that the member reads. It follows one required operand of
-each intersection and ignores exclusions, so it finds a superset. At every other entity the member is denied.
+The search goes up from the subject, through only those slots that the predicate reads. It follows one required
+operand of each intersection and ignores exclusions, so it finds a superset. The predicate is denied elsewhere.
 """
 
 from __future__ import annotations
@@ -17,14 +17,15 @@ from ringward.engine.records import EntityKey, Record
 from ringward.engine.unions import Intersection, Union
 
 Edge = tuple[Union, str]
-"""A member, and a slot of its entity type that it reads."""
+"""A predicate, and a slot of its entity type that it reads."""
 
 
 class ReverseGraph(NamedTuple):
-    """The ways up from a subject to one member.
+    """The ways up from a subject to one predicate.
 
-    starts: edges that may hold the subject, or the wildcard given with them. own: members that a userset holds at
-    its own entity. edges: for each member on the way, those that lead to it. readers: members by entity type and slot.
+    starts: edges that may hold the subject, or the wildcard given with them. own: predicates that a userset holds at
+    its own entity. edges: for each predicate on the way, those that lead to it. readers: predicates by entity type
+    and slot.
     """
 
     starts: Sequence[tuple[Edge, EntityKey | None]]
@@ -34,48 +35,48 @@ class ReverseGraph(NamedTuple):
 
 
 def reverse_graph(_: Plan, root: Union) -> ReverseGraph | None:
-    """The graph of a member, for ``Plan.derived``; None if it can hold without a path of tuples to the subject."""
+    """The graph of a predicate, for ``Plan.derived``; None if it can hold without a path of tuples to the subject."""
     unbounded = _unbounded(root)
     if root in unbounded:
         return None
     starts: list[tuple[Edge, EntityKey | None]] = []
-    own, members = [], [root]
+    own, predicates = [], [root]
     edges: dict[Union, list[Edge]] = {root: []}
     readers = defaultdict(list)
-    for member in members:
-        for part in _required_parts(member, unbounded):
-            starts += [((member, slot), None) for slot in part.direct]
-            starts += [((member, slot), wildcard) for slot, wildcard in part.wildcards.items()]
+    for predicate in predicates:
+        for part in _required_parts(predicate, unbounded):
+            starts += [((predicate, slot), None) for slot in part.direct]
+            starts += [((predicate, slot), wildcard) for slot, wildcard in part.wildcards.items()]
             if part.contains_subject:
-                own.append(member)
+                own.append(predicate)
             for slot, following, _levels in part.hops:
                 if following not in edges:
-                    members.append(following)
-                edges.setdefault(following, []).append((member, slot))
+                    predicates.append(following)
+                edges.setdefault(following, []).append((predicate, slot))
             for slot in (*part.direct, *part.wildcards, *(hop[0] for hop in part.hops)):
-                readers[member.entity_type, slot].append(member)
+                readers[predicate.entity_type, slot].append(predicate)
     return ReverseGraph(starts, own, edges, dict(readers))
 
 
 class Ancestors:
     """A search that can be resumed. Its caller makes the ``lookups`` from ``done`` on, and adds what they find.
 
-    found: the entities of each member. lookups: each asks which entities hold a key in the slot of an edge. steps: the
-    work so far. exceeded: the highest limit of steps that was too low.
+    found: the entities of each predicate. lookups: each asks which entities hold a key in the slot of an edge.
+    steps: the work so far. exceeded: the highest limit of steps that was too low.
     """
 
     def __init__(self, graph: ReverseGraph, subject: EntityKey, contextual: Mapping[EntityKey, Record]) -> None:
-        self.found: dict[Union, dict[EntityKey, None]] = {member: {} for member in graph.edges}
+        self.found: dict[Union, dict[EntityKey, None]] = {predicate: {} for predicate in graph.edges}
         self.lookups = [(edge, wildcard or subject) for edge, wildcard in graph.starts]
         self.steps = len(self.lookups)
         self.done = self.exceeded = 0
         self._edges = graph.edges
-        for member in graph.own:
-            self.add(member, (subject,))
+        for predicate in graph.own:
+            self.add(predicate, (subject,))
         for entity, record in contextual.items():
             for slot in record:
-                for member in graph.readers.get((entity.partition(":")[0], slot), ()):
-                    self.add(member, (entity,))
+                for predicate in graph.readers.get((entity.partition(":")[0], slot), ()):
+                    self.add(predicate, (entity,))
 
     @property
     def is_complete(self) -> bool:
@@ -87,15 +88,15 @@ class Ancestors:
         """The keys that change if a new tuple adds an ancestor; only for a complete search."""
         if len(self.lookups) > MAX_ENTITIES:
             return (ANY_ENTITY,)
-        return [holders_key(member.entity_type, slot, key) for (member, slot), key in self.lookups]
+        return [holders_key(predicate.entity_type, slot, key) for (predicate, slot), key in self.lookups]
 
     def can_grow(self, limit: int) -> bool:
         """True if it is worth going on up to a limit. Limits must double, so that failed lookups are few."""
         return not self.is_complete and limit >= 2 * self.exceeded and limit > self.steps
 
-    def add(self, member: Union, entities: Collection[EntityKey]) -> None:
-        """Add entities at which the subject may hold a member."""
-        found, edges, lookups = self.found[member], self._edges[member], self.lookups
+    def add(self, predicate: Union, entities: Collection[EntityKey]) -> None:
+        """Add entities at which the subject may hold a predicate."""
+        found, edges, lookups = self.found[predicate], self._edges[predicate], self.lookups
         before = len(lookups)
         for entity in entities:
             if entity not in found:
@@ -105,9 +106,9 @@ class Ancestors:
         self.steps += len(entities) + len(lookups) - before
 
 
-def _required_parts(member: Union, unbounded: Set[Union]) -> Iterator[Union]:
-    """A member, and one operand of each intersection in it. Operands that name subjects tend to be the smallest."""
-    seen, stack = {member}, [member]
+def _required_parts(predicate: Union, unbounded: Set[Union]) -> Iterator[Union]:
+    """A predicate, and one operand of each intersection in it. Operands that name subjects tend to be the smallest."""
+    seen, stack = {predicate}, [predicate]
     while stack:
         yield (part := stack.pop())
         for operands in _required_operands(part):
@@ -118,7 +119,7 @@ def _required_parts(member: Union, unbounded: Set[Union]) -> Iterator[Union]:
 
 
 def _unbounded(root: Union) -> Set[Union]:
-    """The unions below a member that an attribute, a rule or an arrow to the subject can allow by itself."""
+    """The unions below a predicate that an attribute, a rule or an arrow to the subject can allow by itself."""
     users: dict[Union, list[tuple[Union, Sequence[Union]]]] = {root: []}  # each with the unions that it needs together
     unions = [root]
     for union in unions:

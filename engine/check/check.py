@@ -131,11 +131,11 @@ class CheckRun:
         known = self._facts().want(subject, (union.entity_type, entity_id, union.name), union.plan, in_part=True)
         return None if known.is_being_read else known.record(subject)
 
-    def ancestors(self, subject: SubjectRef, member: Union, width: int) -> Ancestors | None:
+    def ancestors(self, subject: SubjectRef, predicate: Union, width: int) -> Ancestors | None:
         """See ``SearchScope``."""
         pruner = self._pruner()
         before = pruner.steps
-        ancestors = pruner.ancestors(subject, member, width, max_steps=self.steps_left)
+        ancestors = pruner.ancestors(subject, predicate, width, max_steps=self.steps_left)
         self.steps_left -= (pruner.steps - before) // STEPS_PER_ENTITY
         return ancestors
 

@@ -1,8 +1,8 @@
 """The nodes of a check: a relation, permission, attribute or rule call of one entity, for one subject.
 
 Evaluating a node applies its userset rewrite to the facts of its entity. What the facts settle becomes an operand at
-once; other members, of this entity or of others, become nodes of the next level. Each node exists once per subject, so
-all paths to it share its outcome.
+once; other predicates, of this entity or of others, become nodes of the next level. Each node exists once per
+subject, so all paths to it share its outcome.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from ringward.engine.rewrites import (
     AttributePlan,
     GatePlan,
     Leaf,
-    MemberPlan,
     NodePlan,
     PermissionLeaf,
     PermissionPlan,
+    PredicatePlan,
     RelationLeaf,
     RelationPlan,
     RuleLeaf,
@@ -34,7 +34,7 @@ from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import Facts
 
 if TYPE_CHECKING:
-    from ringward.engine.check.reads import KnownFacts
+    from ringward.engine.check.reads import KnownFacts, Place
     from ringward.engine.overlay import Overlay
 
 
@@ -45,7 +45,7 @@ class WalkState(Protocol):
     overlay: Overlay
     is_exhaustive: bool
     is_plain: bool
-    members: Mapping[tuple[str, str], MemberPlan]
+    predicates: Mapping[tuple[str, str], PredicatePlan]
     count: int
 
     @property
@@ -53,11 +53,11 @@ class WalkState(Protocol):
         """True if a permission may settle its relations and attributes without nodes for them."""
 
     def node(self, entity_type: str, entity_id: str, name: str, call: RuleLeaf | None = None) -> SubCheck | None:
-        """The node of a member or rule call; None if it can never allow the subject."""
+        """The node of a predicate or rule call; None if it can never allow the subject."""
 
 
 class SubCheck(Gate):
-    """A member or rule call of one entity.
+    """A predicate or rule call of one entity.
 
     known: the facts it was evaluated with; None for a node that needed none.
     """
@@ -241,9 +241,9 @@ def _attribute(name: str, node: SubCheck, facts: Facts) -> Gate | Outcome:
     return walk.node(node.entity_type, node.entity_id, name) or DENIED
 
 
-def _add_sub_checks(gate: Gate, walk: WalkState, members: Iterable[tuple[str, str, str]]) -> None:
-    """Add the sub-checks of members, by (type, id, name), to a union until one decides it, then close it."""
-    for entity_type, entity_id, name in members:
+def _add_sub_checks(gate: Gate, walk: WalkState, places: Iterable[Place]) -> None:
+    """Add the sub-checks of places to a union until one decides it, then close it."""
+    for entity_type, entity_id, name in places:
         node = walk.node(entity_type, entity_id, name)
         if node is None:
             gate.add_settled(DENIED)

@@ -1,8 +1,8 @@
 """Finds the ancestors with which wide checks are pruned, if that costs less than the entities it saves.
 
-The *width* of a member is the number of entities at which a check has come to ask for it. The search for ancestors gets
-steps in proportion to that, so both sides grow in turn and the smaller one ends first. A document of one team never
-looks at the 5 000 groups of its reader. See docs/adr/0027-wide-checks-are-pruned.md.
+The *width* of a predicate is the number of entities at which a check has come to ask for it. The search for ancestors
+gets steps in proportion to that, so both sides grow in turn and the smaller one ends first. A document of one team
+never looks at the 5 000 groups of its reader. See docs/adr/0027-wide-checks-are-pruned.md.
 
 A lookup that reads the store is cached like a sub-check, with the holders as its reason. So the people of one team read
 only their own memberships. Only new tuples invalidate it, since a superset is enough.
@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from ringward.engine.check.ancestors import Ancestors, Edge, reverse_graph
-from ringward.engine.check.reads import Member, Tally
+from ringward.engine.check.reads import Place, Tally
 from ringward.engine.decisions import ALLOWED, DENIED, CheckMemory, Decision, holders_key
 from ringward.engine.plan import Plan
 from ringward.engine.records import EntityKey, Record, parse_slot, slot_of
@@ -24,7 +24,7 @@ from ringward.model.turns import give_way
 from ringward.storage.reads import EntitiesHolding, IdRange
 
 MAX_NARROW_WIDTH = 8
-"""A member that a check asks for at more entities at once is wide."""
+"""A predicate that a check asks for at more entities at once is wide."""
 
 STEPS_PER_ENTITY = 2
 """Steps up that take as long as one step down."""
@@ -67,19 +67,21 @@ class Pruner:
         self._known: dict[tuple[SubjectRef, Union], Ancestors] = {}
 
     def ancestors(
-        self, subject: SubjectRef, member: Union, width: int, *, max_steps: int = _STEPS_PER_TURN
+        self, subject: SubjectRef, predicate: Union, width: int, *, max_steps: int = _STEPS_PER_TURN
     ) -> Ancestors | None:
-        """The search for a wide member, complete or pending; None if the member is not to be pruned at this width.
+        """The search for a wide predicate, complete or pending; None if it is not to be pruned at this width.
 
         max_steps: how many may be taken at once.
         """
         limit = min(_MIN_STEPS + STEPS_PER_ENTITY * width, _MAX_STEPS) if self.steps < _MAX_TOTAL_STEPS else 0
-        ancestors = self._known.get((subject, member))
+        ancestors = self._known.get((subject, predicate))
         if ancestors is None:
-            graph = self._plan.derived(reverse_graph, member)
+            graph = self._plan.derived(reverse_graph, predicate)
             if graph is None or len(graph.starts) + len(self._contextual) >= limit:
                 return None
-            ancestors = self._known[subject, member] = Ancestors(graph, f"{subject[0]}:{subject[1]}", self._contextual)
+            ancestors = self._known[subject, predicate] = Ancestors(
+                graph, f"{subject[0]}:{subject[1]}", self._contextual
+            )
             self.steps += ancestors.steps
         has_memory = ancestors.can_grow(limit) and self._grow_in_memory(ancestors, limit, max_steps)
         if ancestors.is_complete:
@@ -89,18 +91,18 @@ class Pruner:
         self.pending[ancestors] = max(limit, self.pending.get(ancestors, _MIN_STEPS_IN_STORE))
         return ancestors
 
-    async def prune(self, subject: SubjectRef, members: Sequence[Member]) -> tuple[list[bool], list[EntityKey]]:
-        """For each of many members whether it is denied for lack of a path, and what that depends on.
+    async def prune(self, subject: SubjectRef, places: Sequence[Place]) -> tuple[list[bool], list[EntityKey]]:
+        """For each of many places whether it is denied for lack of a path, and what that depends on.
 
         Raises what the reader raises.
         """
         unions, wide = self._plan.unions_for(subject), {}
-        for kind, width in Counter(member[::2] for member in members).items():
+        for kind, width in Counter(place[::2] for place in places).items():
             if width > MAX_NARROW_WIDTH and kind in unions and (one := self.ancestors(subject, unions[kind], width)):
                 wide[kind] = one
         await self.read_pending()
         found = {kind: one.found[unions[kind]] for kind, one in wide.items() if one.is_complete}
-        denied = [(kind, name) in found and f"{kind}:{one}" not in found[kind, name] for kind, one, name in members]
+        denied = [(kind, name) in found and f"{kind}:{one}" not in found[kind, name] for kind, one, name in places]
         return denied, [key for kind in found for key in wide[kind].dependencies]
 
     async def read_pending(self) -> None:
@@ -119,11 +121,11 @@ class Pruner:
         before, lookups = ancestors.steps, ancestors.lookups
         end = min(limit, before + max_steps)
         while ancestors.done < len(lookups) and (max_steps := max_steps - 1) > 0:
-            (member, slot), key = lookups[ancestors.done]
+            (predicate, slot), key = lookups[ancestors.done]
             room = end - ancestors.steps
-            entities = () if room <= 0 else holders(member.entity_type, slot, key, room) if holders else None
+            entities = () if room <= 0 else holders(predicate.entity_type, slot, key, room) if holders else None
             if entities is None:
-                cached = self._memory.find(_ANY_SUBJECT, holders_key(member.entity_type, slot, key), "")
+                cached = self._memory.find(_ANY_SUBJECT, holders_key(predicate.entity_type, slot, key), "")
                 if cached is None:
                     break
                 entities = cached.reason or ()
@@ -132,7 +134,7 @@ class Pruner:
                 break
             ancestors.done += 1
             if entities:
-                ancestors.add(member, entities)
+                ancestors.add(predicate, entities)
         self.steps += ancestors.steps - before
         return holders is not None
 
@@ -142,13 +144,13 @@ class Pruner:
         room = min(max(limit - one.steps for one, limit in limits.items()), _MAX_TOTAL_STEPS // len(lists) + 1)
         self._tally.reads += 1
         found = await self._list_ids([listing for _, _, listing in lists], beyond="", about=room)
-        for (ancestors, member, listing), (ids, through) in zip(lists, found, strict=True):
+        for (ancestors, predicate, listing), (ids, through) in zip(lists, found, strict=True):
             before = ancestors.steps
             if through is not None or before + len(ids) > limits[ancestors] or self.steps > _MAX_TOTAL_STEPS:
                 ends[ancestors], ancestors.exceeded = ancestors.done, limits[ancestors]
                 continue
-            entities = tuple([f"{member.entity_type}:{one}" for one in ids])
-            ancestors.add(member, entities)
+            entities = tuple([f"{predicate.entity_type}:{one}" for one in ids])
+            ancestors.add(predicate, entities)
             self._keep(listing, entities)
             self.steps += ancestors.steps - before
             if len(ids) > _MAX_SHORT_LIST:

@@ -18,8 +18,8 @@ from ringward.model.tuples import SubjectRef
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import FIRST_SUBJECTS, EntityRead, Facts, Wanted
 
-Member = tuple[str, str, str]
-"""Entity type, entity id, and the name of a relation, permission, attribute or rule call."""
+Place = tuple[str, str, str]
+"""Entity type, entity id, and the name of a predicate (a relation, permission or attribute) or rule call."""
 
 NO_FACTS = Facts(frozenset(), {}, {}, {})
 
@@ -54,7 +54,7 @@ class _PartialSlot:
 class KnownFacts:
     """What was read of one entity; facts accumulate, as the snapshot is fixed.
 
-    covered: members whose facts are here or being read. partial: the slots read in part, by ``partial_reads``.
+    covered: predicates whose facts are here or being read. partial: the slots read in part, by ``partial_reads``.
     is_whole: further reads must not be partial.
     """
 
@@ -68,9 +68,9 @@ class KnownFacts:
         self.partial_reads: tuple[EntityRead, ...] = ()
         self._record: Record | None = None
 
-    def cover(self, members: frozenset[str]) -> None:
-        """Note that the facts of these members are being read."""
-        self.covered = self.covered | members if self.covered else members
+    def cover(self, predicates: frozenset[str]) -> None:
+        """Note that the facts of these predicates are being read."""
+        self.covered = self.covered | predicates if self.covered else predicates
         self.is_being_read = True
 
     def learn(self, facts: Facts) -> None:
@@ -122,9 +122,9 @@ class FactBatcher:
             self._known.clear()
             self._pending.clear()
 
-    def want(self, subject: SubjectRef, member: Member, plan: NodePlan, *, in_part: bool = False) -> KnownFacts:
-        """The facts of a member's entity. Those that the member lacks are added to the next batch."""
-        entity_type, entity_id, name = member
+    def want(self, subject: SubjectRef, place: Place, plan: NodePlan, *, in_part: bool = False) -> KnownFacts:
+        """The facts of a place's entity. Those that its predicate lacks are added to the next batch."""
+        entity_type, entity_id, name = place
         known = self._known.get((subject, entity_type, entity_id))
         if known is None:
             known = self._known[subject, entity_type, entity_id] = KnownFacts()
@@ -133,7 +133,7 @@ class FactBatcher:
         if name in known.covered:
             return known
         wanted, key = plan.wanted, (known, name if isinstance(plan, RuleLeaf) else "")
-        if key in self._pending:  # one read for all members; a rule that is asked for by name is none of them
+        if key in self._pending:  # one read for all predicates; a rule that is asked for by name is none of them
             target = RelationTarget(subject.type, subject.relation)
             whole = self.plan.whole_for(target, entity_type, fits_schema=self.overlay.fits_schema)
             wanted = whole.wanted

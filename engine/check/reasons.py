@@ -94,7 +94,7 @@ class _Facts:
             case ArrowLeaf(relation, name):
                 return self._through(relation, [(end, name) for end in self._ends(relation, self._facts.subjects)])
             case PermissionLeaf() | RuleLeaf() | SubjectLeaf():
-                return self._member(operand, ALLOWED)
+                return self._predicate(operand, ALLOWED)
 
     def _denied(self, operand: GatePlan | Leaf) -> _Proof | None:
         """What stands behind a ``not`` and made an operand DENIED."""
@@ -105,14 +105,14 @@ class _Facts:
                     filter(None, (self._denied(one) for one in operand.operands))
                 )
             case PermissionLeaf() | SubjectLeaf():
-                return self._member(operand, DENIED)
+                return self._predicate(operand, DENIED)
             case ArrowLeaf(relation, name):
                 ends = ((end.type, end.id, name) for end in self._ends(relation, self._facts.subjects))
                 return [], [found for end in ends if (found := self._deciders.get(end)) and found.outcome == DENIED]
             case _:
                 return None
 
-    def _member(self, leaf: PermissionLeaf | RuleLeaf | SubjectLeaf, outcome: Outcome) -> _Proof | None:
+    def _predicate(self, leaf: PermissionLeaf | RuleLeaf | SubjectLeaf, outcome: Outcome) -> _Proof | None:
         """The node of a leaf, if it decided with this outcome."""
         node = self._node
         entity = node.walk.subject[:2] if isinstance(leaf, SubjectLeaf) else (node.entity_type, node.entity_id)
@@ -124,7 +124,7 @@ class _Facts:
         subject = node.walk.subject
         if name in self._facts.memberships or subject in self._ends(name, {}):
             return [str(RelationTuple(node.entity_type, node.entity_id, name, *subject))], []
-        plan = node.walk.members[node.entity_type, name]
+        plan = node.walk.predicates[node.entity_type, name]
         if isinstance(plan, RelationPlan) and plan.wildcard and plan.wildcard in self._ends(name, self._facts.usersets):
             return [str(RelationTuple(node.entity_type, node.entity_id, name, *plan.wildcard))], []
         if name != node.name and (found := self._deciders.get((node.entity_type, node.entity_id, name))):

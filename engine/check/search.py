@@ -5,7 +5,7 @@ Each operand of an intersection is a nested search. Whatever the search can't te
 unknown of Kleene's logic: a record that is not in memory, a cycle through an intersection, a failing rule, the end of
 the depth, too many steps. So a verdict found here is the verdict of the walk, which decides the rest.
 
-Once a member is asked for at many entities, the search visits only the subject's ancestors (``pruning.py``).
+Once a predicate is asked for at many entities, the search visits only the subject's ancestors (``pruning.py``).
 """
 
 from __future__ import annotations
@@ -49,14 +49,14 @@ class SearchScope(Protocol):
     def fetched_record(self, subject: SubjectRef, union: Union, entity: EntityKey) -> Record | None:
         """The record as far as it was read from the store; None if it has yet to be read."""
 
-    def ancestors(self, subject: SubjectRef, member: Union, width: int) -> Ancestors | None:
-        """The ancestors for a wide member: incomplete if they have yet to be read, None to do without them."""
+    def ancestors(self, subject: SubjectRef, predicate: Union, width: int) -> Ancestors | None:
+        """The ancestors for a wide predicate: incomplete if they have yet to be read, None to do without them."""
 
     def has_read(self, subject: SubjectRef, entity: EntityKey, slot: str, keys: Collection[EntityKey] | None) -> bool:
         """True if the entity's record tells whether a slot has these keys; for None, if it has the whole slot."""
 
     def sub_check(self, subject: SubjectRef, union: Union, entity: EntityKey, depth: int) -> Decision | None:
-        """Decide a member of another entity within a depth; None if it is undecided."""
+        """Decide a predicate of another entity within a depth; None if it is undecided."""
 
 
 class UnionSearch:
@@ -109,7 +109,7 @@ class UnionSearch:
         for step in queue:
             union, entity, level, _, previous = step
             scope.steps_left -= 1
-            self._count += union.members
+            self._count += union.predicates
             if level + union.levels > self._levels:
                 if level + union.levels > self._depth:
                     result = UNDECIDED
@@ -166,22 +166,22 @@ class UnionSearch:
         return result
 
     def _pruned(
-        self, entity: EntityKey, slot: str, member: Union, ends: Collection[EntityKey]
+        self, entity: EntityKey, slot: str, predicate: Union, ends: Collection[EntityKey]
     ) -> Collection[EntityKey] | None:
-        """The ends of a wide hop at which the subject may hold the member; None if that takes a read."""
+        """The ends of a wide hop at which the subject may hold the predicate; None if that takes a read."""
         scope, subject = self._scope, self._subject
         for ancestors in self._pruned_by:
-            if member in ancestors.found:
+            if predicate in ancestors.found:
                 break
         else:
-            new = scope.ancestors(subject, member, self._widths[member])
+            new = scope.ancestors(subject, predicate, self._widths[predicate])
             if new is None:
                 return ends if scope.has_read(subject, entity, slot, None) else None
             if not new.is_complete:
                 return None
             self._pruned_by += (ancestors := new,)
             self._entities += ancestors.dependencies
-        found = ancestors.found[member]
+        found = ancestors.found[predicate]
         fewer, more = (found, ends) if len(found) < len(ends) else (ends, found)
         if not scope.has_read(subject, entity, slot, found if fewer is found else None):
             return None
@@ -263,7 +263,7 @@ class UnionSearch:
             if union.needs_any is None or lowest > self._depth or not union.needs_any.isdisjoint(record):
                 operands.append(operand)
                 continue
-            self._count += union.members
+            self._count += union.predicates
             if lowest > self._levels:  # noqa: PLR1730 - max() takes five times as long
                 self._levels = lowest
             if not is_excluded:

@@ -1,7 +1,7 @@
 """Evaluates checks breadth first, in rounds of batched reads. Defines the meaning of cycles, depth and failures.
 
 A round takes the nodes of the frontier, reads in one batch what is not known of their entities, and evaluates them.
-Facts settle what they can, and the members they lead to are the next frontier, one level deeper. The walk ends when
+Facts settle what they can, and the places they lead to are the next frontier, one level deeper. The walk ends when
 every question is decided or no open node is left.
 
 A node is within the depth if its shortest path from the question is. A walk skips branches that are decided already or
@@ -18,7 +18,7 @@ from itertools import compress
 from ringward.engine.check.gates import Gate, release, settle_cycles
 from ringward.engine.check.nodes import NODE_TYPES, SubCheck
 from ringward.engine.check.pruning import MAX_NARROW_WIDTH, Pruner
-from ringward.engine.check.reads import FactBatcher, Member
+from ringward.engine.check.reads import FactBatcher, Place
 from ringward.engine.check.reasons import reason_of
 from ringward.engine.decisions import ALLOWED, ANY_ENTITY, DENIED, FAILED, MAX_ENTITIES, Decision, Outcome
 from ringward.engine.rewrites import RuleLeaf
@@ -50,7 +50,7 @@ async def walk_question(
     *,
     pruner: Pruner | None = None,
     wants_reason: bool = False,
-    decided: dict[Member, Outcome] | None = None,
+    decided: dict[Place, Outcome] | None = None,
 ) -> Decision | AuthzError:
     """The decision of a question, or its error. pruner, decided: see ``Walk``. Raises as ``Walk.run``."""
     facts.trim(MOST_NODES)
@@ -69,7 +69,7 @@ class Walk:
     pruner: denies the nodes of a wide frontier that are no ancestors of the subject, without reading them.
     decided: outcomes of earlier walks, which are used at any level; this walk adds its own when it is closed.
     is_plain: the subject is not a userset and there are no contextual tuples, so that the stored tuples of a relation
-    tell all about it. count: members and rule calls visited so far.
+    tell all about it. count: predicates and rule calls visited so far.
     """
 
     def __init__(
@@ -80,14 +80,14 @@ class Walk:
         *,
         is_exhaustive: bool = False,
         pruner: Pruner | None = None,
-        decided: dict[Member, Outcome] | None = None,
+        decided: dict[Place, Outcome] | None = None,
     ) -> None:
         self.subject = subject
         self.overlay = facts.overlay
         self.is_exhaustive = is_exhaustive
         self.is_plain = not subject.relation and not self.overlay.subjects
         target = RelationTarget(subject.type, subject.relation)
-        self.members = facts.plan.members_for(target, fits_schema=self.overlay.fits_schema)
+        self.predicates = facts.plan.predicates_for(target, fits_schema=self.overlay.fits_schema)
         self.count = 0
         self.has_exceeded_depth = False
         self._facts = facts
@@ -96,7 +96,7 @@ class Walk:
         self._pruner = pruner if self.overlay.fits_schema else None
         self._pruned_by: set[str] = set()  # dependencies
         self._level = 0
-        self._nodes: dict[Member, SubCheck] = {}
+        self._nodes: dict[Place, SubCheck] = {}
         self._frontier: list[SubCheck] = []
         self._waiting: list[SubCheck] = []  # for the next batch of reads
         self._abandoned: list[SubCheck] = []
@@ -108,12 +108,12 @@ class Walk:
         return self._level < self._depth and not self.is_exhaustive
 
     def node(self, entity_type: str, entity_id: str, name: str, call: RuleLeaf | None = None) -> SubCheck | None:
-        """The node of a member or rule call; None if there is no such member or it can never allow the subject."""
+        """The node of a predicate or rule call; None if there is none, or it can never allow the subject."""
         key = (entity_type, entity_id, name)
         if (node := self._nodes.get(key)) is not None:
             self._revives |= not node.needed and node.outcome is None
             return node
-        plan = call or self.members.get((entity_type, name))
+        plan = call or self.predicates.get((entity_type, name))
         if plan is None:
             return None
         node = self._nodes[key] = NODE_TYPES[type(plan)](self, entity_type, entity_id, name, plan)
@@ -188,7 +188,7 @@ class Walk:
         return tuple(entities)
 
     def _root(self, question: Question) -> SubCheck | None:
-        """The node of a question: a member of the entity, or a rule over its attributes. Raises NotFound."""
+        """The node of a question: a predicate of the entity, or a rule over its attributes. Raises NotFound."""
         entity, name, schema = question.entity, question.permission, self._facts.plan.schema
         if schema.definition(entity.type).has_member(name) or self.subject == (*entity, name):
             return self.node(*entity, name)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from ringward.engine.lookup.reverse_expand import (
     IntermediateSet,
-    Member,
+    Predicate,
     SetLeaf,
     SubjectItself,
     ThroughTuples,
@@ -56,7 +56,7 @@ class CandidateSource:
 class CandidateSources:
     """Makes the sources for one request. named: entities that it names, known even if no tuple has them.
 
-    of_subject: the outcome of each member of the subject's own entity that a leaf needs.
+    of_subject: the outcome of each predicate of the subject's own entity that a leaf needs.
     """
 
     def __init__(
@@ -79,13 +79,13 @@ class CandidateSources:
                 leading = self._contextual.setdefault((entity_type, relation, found.type, found.relation), {})
                 leading.setdefault(found.id, set()).add(entity_id)
 
-    def of(self, leaf: SetLeaf, intermediate: Mapping[Member, KnownIds]) -> CandidateSource:
+    def of(self, leaf: SetLeaf, intermediate: Mapping[Predicate, KnownIds]) -> CandidateSource:
         """The source of a leaf whose intermediate sets are complete."""
         match leaf:
             case ThroughTuples(edges):
                 return _joined([self.of_edge(edge, self.subjects_of(edge, intermediate)) for edge in edges])
-            case IntermediateSet(member):
-                found = intermediate[member]
+            case IntermediateSet(predicate):
+                found = intermediate[predicate]
                 return CandidateSource(given_sure=found.sure, given_unsure=found.unsure)
             case SubjectItself():
                 return CandidateSource(given_sure={self._subject.id})
@@ -105,7 +105,7 @@ class CandidateSources:
             given_unsure=self._given(edge, subjects.unsure),
         )
 
-    def subjects_of(self, edge: TupleEdge, intermediate: Mapping[Member, KnownIds]) -> KnownIds:
+    def subjects_of(self, edge: TupleEdge, intermediate: Mapping[Predicate, KnownIds]) -> KnownIds:
         """The subjects that an edge leads from."""
         if edge.source is not None:
             return intermediate[edge.source]

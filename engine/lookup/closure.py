@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Se
 from ringward.engine.lookup.candidates import NO_IDS, CandidateSource, CandidateSources, KnownIds
 from ringward.engine.lookup.reverse_expand import (
     IntermediateSet,
-    Member,
+    Predicate,
     ReverseExpansion,
     ThroughTuples,
     TupleEdge,
@@ -30,7 +30,7 @@ ListIds = Callable[[Sequence[Listing], str, int], Awaitable[Sequence[IdRange]]]
 """``GraphReader.list_ids`` for one tenant at one snapshot: listings, beyond, about."""
 
 Decide = Callable[[str, str, Sequence[str]], Awaitable[KnownIds]]
-"""Checks an entity type, a member's name and ids: allowed ids are sure, those whose check fails are unsure."""
+"""Checks an entity type, a predicate's name and ids: allowed ids are sure, those whose check fails are unsure."""
 
 
 class Closure:
@@ -55,28 +55,30 @@ class Closure:
         self._decide = decide
         self._scope = scope
         self._most_ids = most_ids
-        self._found = {member: KnownIds() for member in self._definitions}
-        self._denied: dict[Member, set[str]] = {member: set() for member in self._definitions}
-        self._onward: dict[Member, list[tuple[Member, TupleEdge | None]]] = {member: [] for member in self._definitions}
-        self._initial: dict[Member, list[CandidateSource]] = {}
-        for member, expression in self._definitions.items():
+        self._found = {predicate: KnownIds() for predicate in self._definitions}
+        self._denied: dict[Predicate, set[str]] = {predicate: set() for predicate in self._definitions}
+        self._onward: dict[Predicate, list[tuple[Predicate, TupleEdge | None]]] = {
+            predicate: [] for predicate in self._definitions
+        }
+        self._initial: dict[Predicate, list[CandidateSource]] = {}
+        for predicate, expression in self._definitions.items():
             for leaf in driving_leaves(expression):
                 match leaf:
                     case ThroughTuples(edges):
                         for edge in edges:
-                            self._connect(member, edge)
+                            self._connect(predicate, edge)
                     case IntermediateSet(other):
-                        self._onward[other].append((member, None))
+                        self._onward[other].append((predicate, None))
                     case _:
-                        self._initial.setdefault(member, []).append(sources.of(leaf, {}))
+                        self._initial.setdefault(predicate, []).append(sources.of(leaf, {}))
 
-    async def sets(self) -> Mapping[Member, KnownIds]:
+    async def sets(self) -> Mapping[Predicate, KnownIds]:
         """All sets, complete. Raises what listing and checking raise, and LimitExceeded."""
         new = await self._add_all(self._initial)
         while new:
-            sources: dict[Member, list[CandidateSource]] = {}
-            for member, ids in new.items():
-                for following, edge in self._onward[member]:
+            sources: dict[Predicate, list[CandidateSource]] = {}
+            for predicate, ids in new.items():
+                for following, edge in self._onward[predicate]:
                     if edge is None:
                         source = CandidateSource(given_sure=ids.sure, given_unsure=ids.unsure)
                     else:
@@ -85,53 +87,53 @@ class Closure:
             new = await self._add_all(sources)
         return self._found
 
-    def _connect(self, member: Member, edge: TupleEdge) -> None:
+    def _connect(self, predicate: Predicate, edge: TupleEdge) -> None:
         if edge.source is not None:
-            self._onward[edge.source].append((member, edge))
+            self._onward[edge.source].append((predicate, edge))
         else:
             from_subject = self._sources.of(ThroughTuples((edge,)), {})
-            self._initial.setdefault(member, []).append(from_subject)
+            self._initial.setdefault(predicate, []).append(from_subject)
 
-    async def _add_all(self, sources: Mapping[Member, Sequence[CandidateSource]]) -> dict[Member, KnownIds]:
+    async def _add_all(self, sources: Mapping[Predicate, Sequence[CandidateSource]]) -> dict[Predicate, KnownIds]:
         """Add the ids of the sources to their sets; returns the new ones of each set that has any."""
         listings = [
-            (member, listing, is_sure)
-            for member, of_member in sources.items()
-            for source in of_member
+            (predicate, listing, is_sure)
+            for predicate, of_predicate in sources.items()
+            for source in of_predicate
             for is_sure, part in ((True, source.sure), (False, source.unsure))
             for listing in part
         ]
         listed = await list_whole(self._list_ids, [listing for _, listing, _ in listings], self._limit)
-        candidates = {member: KnownIds() for member in sources}
-        for (member, _, is_sure), ids in zip(listings, listed, strict=True):
-            (candidates[member].sure if is_sure else candidates[member].unsure).update(ids)
+        candidates = {predicate: KnownIds() for predicate in sources}
+        for (predicate, _, is_sure), ids in zip(listings, listed, strict=True):
+            (candidates[predicate].sure if is_sure else candidates[predicate].unsure).update(ids)
         new = {}
-        for member, found in candidates.items():
-            for source in sources[member]:
+        for predicate, found in candidates.items():
+            for source in sources[predicate]:
                 found.sure |= source.given_sure
                 found.unsure |= source.given_unsure
                 found.sure -= source.doubted
-            added = await self._add(member, found)
+            added = await self._add(predicate, found)
             if added.sure or added.unsure:
-                new[member] = added
+                new[predicate] = added
         return new
 
-    async def _add(self, member: Member, candidates: KnownIds) -> KnownIds:
+    async def _add(self, predicate: Predicate, candidates: KnownIds) -> KnownIds:
         """Add ids to one set; returns the new ones."""
-        known = self._found[member]
-        kind, name = member
+        known = self._found[predicate]
+        kind, name = predicate
         allowed = self._scope.get(kind)
         if allowed is not None:
             candidates.sure &= allowed
             candidates.unsure &= allowed
-        if is_plain(self._definitions[member]):
+        if is_plain(self._definitions[predicate]):
             new = KnownIds(
                 candidates.sure - known.sure, candidates.unsure - candidates.sure - known.sure - known.unsure
             )
         else:
-            open_ids = (candidates.sure | candidates.unsure) - known.sure - known.unsure - self._denied[member]
+            open_ids = (candidates.sure | candidates.unsure) - known.sure - known.unsure - self._denied[predicate]
             new = await self._decide(kind, name, sorted(open_ids))
-            self._denied[member] |= open_ids - new.sure - new.unsure
+            self._denied[predicate] |= open_ids - new.sure - new.unsure
         known.unsure -= new.sure
         known.sure |= new.sure
         known.unsure |= new.unsure

@@ -15,7 +15,13 @@ from ringward.engine.decisions import CheckMemory
 from ringward.engine.lookup.candidates import CandidateSources, KnownIds
 from ringward.engine.lookup.closure import MOST_IDS, Closure
 from ringward.engine.lookup.paging import IDS_PER_PART, Window, WindowCache, candidate_parts
-from ringward.engine.lookup.reverse_expand import IntermediateSet, Member, ReverseExpansion, all_leaves, reverse_expand
+from ringward.engine.lookup.reverse_expand import (
+    IntermediateSet,
+    Predicate,
+    ReverseExpansion,
+    all_leaves,
+    reverse_expand,
+)
 from ringward.engine.lookup.windows import GivenWindows, Windows
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
@@ -45,7 +51,7 @@ async def lookup_entities(
 
     Entities are those known at the snapshot or named by the request. One whose check fails ends the list with that
     error in its place, and errors that end a whole check are raised as in ``engine/check/check.py``; so a list that
-    ends without error is complete. Raises NotFound for an unknown type or member, LimitExceeded for too many
+    ends without error is complete. Raises NotFound for an unknown type or predicate, LimitExceeded for too many
     intermediate ids.
     """
     if not plan.schema.definition(request.entity_type).has_member(request.permission):
@@ -125,7 +131,7 @@ class EntitySearch:
                 return GivenWindows(given, unsure=given, size=self._about)
             raise
         if isinstance(expansion.goal, IntermediateSet):  # the whole list is known, so it is one window
-            found = intermediate[expansion.goal.member]
+            found = intermediate[expansion.goal.predicate]
             return GivenWindows(chain(found.sure, found.unsure), unsure=found.unsure, size=MOST_IDS)
         return Windows(
             expansion.goal,
@@ -144,12 +150,12 @@ class EntitySearch:
 
     async def sets(
         self, expansion: ReverseExpansion, named: Sequence[EntityRef] = ()
-    ) -> tuple[CandidateSources, Mapping[Member, KnownIds]]:
+    ) -> tuple[CandidateSources, Mapping[Predicate, KnownIds]]:
         """The sources of leaves, and all intermediate sets. named: see ``CandidateSources``. Raises as ``Closure``."""
         subject, schema = self.request.subject, self.plan.schema
         of_subject = {
             name: (await self.check(subject.type, name, [subject.id]))[subject.id].outcome
-            for name in (expansion.subject_members() if schema.subject_arrow_types else ())
+            for name in (expansion.subject_predicates() if schema.subject_arrow_types else ())
         }
         sources = CandidateSources(schema, subject, self.overlay, named=named, of_subject=of_subject)
         closure = Closure(expansion, sources, self.list_ids, self._decide, scope=self.request.scope, most_ids=MOST_IDS)

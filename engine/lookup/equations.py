@@ -1,6 +1,6 @@
 """The rewrites of one entity as equations over sets of subjects: a check for all subjects at once.
 
-Every member of every entity that the permission leads to is a *place* with one equation. The subjects that relations
+Every predicate of every entity that the permission leads to is a *place* with one equation. The subjects that relations
 hold directly are the unknowns, listed later and window by window. Built in rounds of batched reads, as in a check.
 """
 
@@ -20,9 +20,9 @@ from ringward.engine.rewrites import (
     AttributePlan,
     GatePlan,
     Leaf,
-    MemberPlan,
     PermissionLeaf,
     PermissionPlan,
+    PredicatePlan,
     RelationLeaf,
     RelationPlan,
     RuleLeaf,
@@ -47,10 +47,10 @@ STRANGER = ""
 
 _PLACES_PER_READ = 200
 _PLACES_PER_TURN = 25
-_MEMBER_LEAVES = (RelationLeaf, PermissionLeaf, AttributeLeaf)
+_PREDICATE_LEAVES = (RelationLeaf, PermissionLeaf, AttributeLeaf)
 
 Place = tuple[str, str, str]
-"""Entity type, entity id, and the name of a member or of a part of one."""
+"""Entity type, entity id, and the name of a predicate or of a part of one."""
 
 
 class SubjectSet(NamedTuple):
@@ -197,14 +197,16 @@ class _Builder:
         self._stranger = SubjectRef(target.type, STRANGER)
         self._target = target
         self._overlay = overlay
-        self._members: Mapping[tuple[str, str], MemberPlan] = plan.members_for(target, fits_schema=overlay.fits_schema)
+        self._predicates: Mapping[tuple[str, str], PredicatePlan] = plan.predicates_for(
+            target, fits_schema=overlay.fits_schema
+        )
         self._known: dict[EntityRef, KnownFacts] = {}
         self.equations = Equations()
-        self.waiting: list[tuple[Place, MemberPlan]] = []
+        self.waiting: list[tuple[Place, PredicatePlan]] = []
 
     def refer_to(self, place: Place) -> SetReference | Extent:
-        """The set at a place, whose equation is built later if it is new; NONE if the member can never allow."""
-        plan = self._members.get((place[0], place[2]))
+        """The set at a place, whose equation is built later if it is new; NONE if the predicate can never allow."""
+        plan = self._predicates.get((place[0], place[2]))
         if plan is None:
             return NONE
         if place not in self.equations.by_place and not (self._is_solved and self._is_solved(place)):
@@ -231,12 +233,12 @@ class _Builder:
         for number, (place, plan) in enumerate(part, 1):
             if self._overlay.rules.is_turn_over or number % _PLACES_PER_TURN == 0:
                 await give_way()
-            equation = self._member(place, plan, self._known[EntityRef(*place[:2])].facts)
+            equation = self._predicate(place, plan, self._known[EntityRef(*place[:2])].facts)
             if (place[0], place[2]) == self._target:  # group:1#member is within group:1#member, by definition
                 equation = _any_of([Extent.of((place[1],)), equation])
             self.equations.by_place[place] = equation
 
-    def _member(self, place: Place, plan: MemberPlan, facts: Facts) -> Equation:
+    def _predicate(self, place: Place, plan: PredicatePlan, facts: Facts) -> Equation:
         match plan:
             case RelationPlan():
                 return self._relation(EntityRelation(*place), plan, facts)
@@ -274,14 +276,14 @@ class _Builder:
         if not isinstance(operand, GatePlan):
             return self._operand(place, operand, facts)
         kind, entity_id, name = place
-        apart = (kind, entity_id, f"{name} / {len(self.equations.by_place)}")  # no member has a blank in its name
+        apart = (kind, entity_id, f"{name} / {len(self.equations.by_place)}")  # no predicate has a blank in its name
         self.equations.by_place[apart] = NONE  # takes the number
         self.equations.by_place[apart] = self._gate(place, operand, facts)
         return SetReference(apart)
 
     def _operand(self, place: Place, operand: GatePlan | Leaf, facts: Facts) -> Equation:
         kind, entity_id, _ = place
-        if isinstance(operand, _MEMBER_LEAVES):
+        if isinstance(operand, _PREDICATE_LEAVES):
             return self.refer_to((kind, entity_id, operand.name))
         match operand:
             case GatePlan():

@@ -23,7 +23,7 @@ from ringward.engine.lookup.reverse_expand import (
     Expression,
     IntermediateSet,
     IntersectionOfSets,
-    Member,
+    Predicate,
     SetLeaf,
     SubjectItself,
     ThroughTuples,
@@ -90,8 +90,8 @@ async def filter_of(
     """A condition that holds for a row exactly if a check of it allows, provided that its columns are as stored.
 
     A column may also hold a subject whose relationship has not started or has ended.
-    Raises NotFound and InvalidRequest for an unknown member or column, LimitExceeded for a condition that is too large,
-    and the error of a check that fails for some row.
+    Raises NotFound and InvalidRequest for an unknown predicate or column, LimitExceeded for a condition that is too
+    large, and the error of a check that fails for some row.
     """
     if not plan.schema.definition(request.entity_type).has_member(request.permission):
         raise plan.schema.unknown_member(request.entity_type, request.permission)
@@ -121,7 +121,7 @@ class _Translation:
         search: EntitySearch,
         columns: _Columns,
         sources: CandidateSources,
-        intermediate: Mapping[Member, KnownIds],
+        intermediate: Mapping[Predicate, KnownIds],
         candidates: ColumnCandidates,
     ) -> None:
         self._search = search
@@ -173,9 +173,9 @@ class _Translation:
         match leaf:
             case ThroughTuples(edges):
                 return any_of([await self._edge(edge) for edge in edges])
-            case IntermediateSet(member):
-                allowed = await self._decided(member)
-                if not await _allows_unknown(self._search, member[1]):
+            case IntermediateSet(predicate):
+                allowed = await self._decided(predicate)
+                if not await _allows_unknown(self._search, predicate[1]):
                     return one_of(ID, allowed)
                 known = await self._listed([KnownEntities(self._type)]) | self._sources.known_by_request(self._type)
                 return negated(one_of(ID, known - allowed))
@@ -202,12 +202,12 @@ class _Translation:
                 return any_of([await test.condition(column, *source.sure), one_of(ID, source.given_sure)])
         return one_of(ID, await self._listed(source.sure) | source.given_sure)
 
-    async def _decided(self, member: Member) -> Set[str]:
+    async def _decided(self, predicate: Predicate) -> Set[str]:
         """The ids of an intermediate set. Raises the error of a check that fails."""
-        known = self._intermediate[member]
+        known = self._intermediate[predicate]
         while known.unsure:
             part = [*islice(known.unsure, _READS_AT_ONCE)]
-            answers = await self._search.check(*member, part)
+            answers = await self._search.check(*predicate, part)
             known.sure |= {each for each in part if answers[each].verdict() is Verdict.ALLOWED}
             known.unsure.difference_update(part)
         return known.sure

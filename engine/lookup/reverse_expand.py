@@ -1,8 +1,8 @@
 """Turns rewrites around: from a subject to the entities on which it has a permission.
 
-For one goal, a member of an entity type, the rewrites become an expression over sets of entity ids: unions,
+For one goal, a predicate of an entity type, the rewrites become an expression over sets of entity ids: unions,
 intersections and differences of leaves. A leaf is a set that can be listed (the entities whose relation holds given
-subjects, those with an attribute), the set of another member, or a rule, whose set cannot be listed.
+subjects, those with an attribute), the set of another predicate, or a rule, whose set cannot be listed.
 
 *Intermediate sets* are those that tuples lead on from: the groups that contain the subject, the folders it may see.
 They are found first and completely (``engine/lookup/closure.py``). What remains is one expression over the type of the
@@ -31,14 +31,14 @@ from ringward.schema.compiled import (
     SubjectArrow,
 )
 
-Member = tuple[str, str]
+Predicate = tuple[str, str]
 """An entity type and the name of one of its relations, permissions or attributes."""
 
 
 class TupleEdge(NamedTuple):
     """Tuples that lead from subjects of one type and relation to the entities whose relation holds them.
 
-    source: the member whose set the subjects are; None for the subject of the lookup. is_stored: False if the schema
+    source: the predicate whose set the subjects are; None for the subject of the lookup. is_stored: False if the schema
     admits no such tuple, so that only the context can have some. is_wildcard: the tuples hold the wildcard in place of
     the subject of the lookup.
     """
@@ -46,7 +46,7 @@ class TupleEdge(NamedTuple):
     entity_type: str
     relation: str
     subject: RelationTarget
-    source: Member | None
+    source: Predicate | None
     is_stored: bool
     is_wildcard: bool = False
 
@@ -60,9 +60,9 @@ class ThroughTuples:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class IntermediateSet:
-    """The intermediate set of a member of the same type."""
+    """The intermediate set of a predicate of the same type."""
 
-    member: Member
+    predicate: Predicate
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -88,7 +88,7 @@ class WhereRule:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class WhereSubjectHas:
-    """All entities of a type if the subject has a member on its own entity, else none."""
+    """All entities of a type if the subject has a predicate on its own entity, else none."""
 
     entity_type: str
     name: str
@@ -174,23 +174,23 @@ class ReverseExpansion:
     """The expressions of one goal for one type of subject. intermediate: what each intermediate set consists of."""
 
     goal: Expression
-    intermediate: Mapping[Member, Expression]
+    intermediate: Mapping[Predicate, Expression]
 
-    def subject_members(self) -> list[str]:
-        """The members of the subject's own entity that the expressions depend on."""
+    def subject_predicates(self) -> list[str]:
+        """The predicates of the subject's own entity that the expressions depend on."""
         leaves = (leaf for one in (self.goal, *self.intermediate.values()) for leaf in all_leaves(one))
         return sorted({leaf.name for leaf in leaves if isinstance(leaf, WhereSubjectHas)})
 
 
-def reverse_expand(plan: Plan, goal: Member, subject: SubjectRef, overlay: Overlay) -> ReverseExpansion:
-    """The expressions for a goal, which must be a member of its type."""
+def reverse_expand(plan: Plan, goal: Predicate, subject: SubjectRef, overlay: Overlay) -> ReverseExpansion:
+    """The expressions for a goal, which must be a predicate of its type."""
     target = RelationTarget(subject.type, subject.relation)
     if overlay.subjects:
         return _Reversal(plan, target, overlay).whole(goal)
     return plan.derived(_reverse_without_context, goal, target)  # a tenth of the engine's CPU for a lookup
 
 
-def _reverse_without_context(plan: Plan, goal: Member, target: RelationTarget) -> ReverseExpansion:
+def _reverse_without_context(plan: Plan, goal: Predicate, target: RelationTarget) -> ReverseExpansion:
     return _Reversal(plan, target, NO_OVERLAY).whole(goal)
 
 
@@ -211,7 +211,7 @@ def all_leaves(expression: Expression) -> Iterator[SetLeaf]:
 def _leaves(
     expression: Expression, parts_of: Callable[[IntersectionOfSets | DifferenceOfSets], tuple[Expression, ...]]
 ) -> Iterator[SetLeaf]:
-    """Each leaf once, though a member that several others refer to is part of several expressions."""
+    """Each leaf once, though a predicate that several others refer to is part of several expressions."""
     seen: set[int] = set()
     stack = [expression]
     while stack:
@@ -229,55 +229,55 @@ def _leaves(
 
 
 _DEEPEST = 100
-"""Members expanded within each other. The next one becomes an intermediate set, lest a long chain exhaust the stack."""
+"""Predicates expanded within each other. The next one becomes an intermediate set, which bounds the stack."""
 
 
 class _Reversal:
-    """Expands one goal. A member met again during its own expansion lies on a cycle: it is an intermediate set too."""
+    """Expands one goal. A predicate met again during its own expansion is on a cycle, so an intermediate set too."""
 
     def __init__(self, plan: Plan, target: RelationTarget, overlay: Overlay) -> None:
         self._schema: CompiledSchema = plan.schema
         self._target = target
-        self._members: Set[Member] = plan.members_for(target, fits_schema=overlay.fits_schema).keys()
-        self._contextual: dict[Member, set[RelationTarget]] = {}
+        self._predicates: Set[Predicate] = plan.predicates_for(target, fits_schema=overlay.fits_schema).keys()
+        self._contextual: dict[Predicate, set[RelationTarget]] = {}
         for held, subjects in overlay.subjects.items():
             targets = self._contextual.setdefault((held.entity_type, held.relation), set())
             targets.update(RelationTarget(found.type, found.relation) for found in subjects)
-        self._intermediate: set[Member] = set()
-        self._open: list[Member] = []
-        self._expanded: dict[Member, Expression] = {}
+        self._intermediate: set[Predicate] = set()
+        self._open: list[Predicate] = []
+        self._expanded: dict[Predicate, Expression] = {}
 
-    def whole(self, goal: Member) -> ReverseExpansion:
+    def whole(self, goal: Predicate) -> ReverseExpansion:
         """The goal and all intermediate sets, expanded again until no more of them turn up."""
         while True:
             before = len(self._intermediate)
             self._expanded = {}
-            expression = self._member(goal)
-            intermediate: dict[Member, Expression] = {}
+            expression = self._predicate(goal)
+            intermediate: dict[Predicate, Expression] = {}
             stack = [*_intermediate_in(expression)]
             while stack:
-                member = stack.pop()
-                if member not in intermediate:
-                    intermediate[member] = self._definition(member)
-                    stack += _intermediate_in(intermediate[member])
+                predicate = stack.pop()
+                if predicate not in intermediate:
+                    intermediate[predicate] = self._definition(predicate)
+                    stack += _intermediate_in(intermediate[predicate])
             if len(self._intermediate) == before:
                 return ReverseExpansion(expression, intermediate)
 
-    def _member(self, member: Member) -> Expression:
-        """The set of a member, as part of another member of its entity."""
-        if member in self._open or len(self._open) == _DEEPEST:
-            self._intermediate.add(member)
-        if member in self._intermediate:
-            return IntermediateSet(member)
-        if member not in self._expanded:
-            self._expanded[member] = self._definition(member)
-        return self._expanded[member]
+    def _predicate(self, predicate: Predicate) -> Expression:
+        """The set of a predicate, as part of another predicate of its entity."""
+        if predicate in self._open or len(self._open) == _DEEPEST:
+            self._intermediate.add(predicate)
+        if predicate in self._intermediate:
+            return IntermediateSet(predicate)
+        if predicate not in self._expanded:
+            self._expanded[predicate] = self._definition(predicate)
+        return self._expanded[predicate]
 
-    def _definition(self, member: Member) -> Expression:
-        if member not in self._members:
+    def _definition(self, predicate: Predicate) -> Expression:
+        if predicate not in self._predicates:
             return UnionOfSets.of(())
-        self._open.append(member)
-        kind, name = member
+        self._open.append(predicate)
+        kind, name = predicate
         entity = self._schema.entities[kind]
         if name in entity.permissions:
             definition = self._rewrite(kind, entity.permissions[name])
@@ -286,7 +286,7 @@ class _Reversal:
         else:
             definition = WhereTrue(kind, name)
         self._open.pop()
-        if self._target == member:
+        if self._target == predicate:
             return UnionOfSets.of((SubjectItself(), definition))
         return definition
 
@@ -300,7 +300,7 @@ class _Reversal:
                     return IntersectionOfSets.of((first, *others))
                 return DifferenceOfSets.of(first, others[0] if len(others) == 1 else UnionOfSets.of(others))
             case ComputedUserset(name) | ComputedAttribute(name):
-                return self._member((kind, name))
+                return self._predicate((kind, name))
             case Arrow(relation, name):
                 return self._tuple_to_userset(kind, relation, name)
             case SubjectArrow(subject_type, name):
@@ -317,7 +317,7 @@ class _Reversal:
             is_stored = target in declared
             if target == self._target:
                 edges.append(TupleEdge(kind, name, target, None, is_stored))
-            if target.relation and target in self._members:
+            if target.relation and target in self._predicates:
                 edges.append(self._edge(kind, name, target, source=target, is_stored=is_stored))
         if not self._target.relation and self._target.type in self._schema.entities[kind].wildcards.get(name, ()):
             edges.append(TupleEdge(kind, name, self._target, None, is_stored=True, is_wildcard=True))
@@ -331,20 +331,22 @@ class _Reversal:
             tuple(
                 self._edge(kind, relation, target, source=(target.type, name), is_stored=target in declared)
                 for target in sorted({*declared, *given})
-                if (target.type, name) in self._members
+                if (target.type, name) in self._predicates
             )
         )
 
-    def _edge(self, kind: str, relation: str, target: RelationTarget, *, source: Member, is_stored: bool) -> TupleEdge:
+    def _edge(
+        self, kind: str, relation: str, target: RelationTarget, *, source: Predicate, is_stored: bool
+    ) -> TupleEdge:
         self._intermediate.add((source[0], source[1]))
         return TupleEdge(kind, relation, target, (source[0], source[1]), is_stored)
 
 
-def _intermediate_in(expression: Expression) -> Iterator[Member]:
+def _intermediate_in(expression: Expression) -> Iterator[Predicate]:
     for leaf in all_leaves(expression):
         match leaf:
-            case IntermediateSet(member):
-                yield member
+            case IntermediateSet(predicate):
+                yield predicate
             case ThroughTuples(edges):
                 yield from (edge.source for edge in edges if edge.source is not None)
             case _:

@@ -49,7 +49,7 @@ def lookup_subjects(
 
     A subject whose check fails ends the list with that error in its place, and errors that end a whole check are raised
     as in ``engine/check/check.py``; so a list that ends without error is complete. Raises NotFound for an unknown type
-    or member, LimitExceeded for too many equations.
+    or predicate, LimitExceeded for too many equations.
     """
     return _Lookup(reader, plan, snapshot, request, memory).ids("allowed", about=about, cache=cache)
 

@@ -168,11 +168,11 @@ async def test_a_failed_compilation_reaches_all_callers_and_is_not_kept(storage)
 
 
 async def test_a_long_schema_is_planned_once_for_all_callers(monkeypatch):
-    monkeypatch.setattr(ringward.engine.plan, "_MOST_MEMBERS_AT_ONCE", 0)
-    plan, planner = Plan(compile_schema(SCHEMA)), HeldFunction(monkeypatch, "plan_members")
+    monkeypatch.setattr(ringward.engine.plan, "_MOST_PREDICATES_AT_ONCE", 0)
+    plan, planner = Plan(compile_schema(SCHEMA)), HeldFunction(monkeypatch, "plan_predicates")
     callers = asyncio.gather(*(plan.prepare([RelationTarget("user")]) for _ in range(20)))
     await eventually(planner.was_called)
     planner.release.set()
     await callers
-    assert ("doc", "viewer") in plan.members_for(RelationTarget("user"))
+    assert ("doc", "viewer") in plan.predicates_for(RelationTarget("user"))
     assert planner.calls == 1

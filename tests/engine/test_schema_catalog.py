@@ -29,8 +29,8 @@ rule small(size integer) { size < context.data.limit }"""
 
 
 def schema(name, types=1):
-    members = "relation owner @user\n attribute public boolean\n permission view = owner or public"
-    return "entity user {}\n" + "".join(f"entity {name}{'x' * n} {{\n{members}\n}}\n" for n in range(types))
+    predicates = "relation owner @user\n attribute public boolean\n permission view = owner or public"
+    return "entity user {}\n" + "".join(f"entity {name}{'x' * n} {{\n{predicates}\n}}\n" for n in range(types))
 
 
 @pytest.fixture

@@ -121,7 +121,7 @@ class TestVerdicts:
         context = Context(tuples=_rows("doc:a#owner@group:x#member", "group:x#member@robot:r"))
         assert await _verdict("doc:a#view@robot:r", context=context) is ALLOWED
 
-    async def test_an_entity_without_the_member_an_arrow_names_contributes_nothing(self) -> None:
+    async def test_an_entity_without_the_predicate_an_arrow_names_contributes_nothing(self) -> None:
         schema = """
             entity user {}
             entity org { relation admin @user permission view = admin }

@@ -119,25 +119,25 @@ def test_a_write_or_delete_that_does_not_invalidate_a_decision_does_not_change_i
                 assert invalidates(case, item, question, decision) or after.outcome(question) == decision.outcome
 
 
-def ann_views(members, *rows):
-    schema = f"entity user {{}} entity group {{ relation member @user }} entity doc {{ {members} }}"
+def ann_views(predicates, *rows):
+    schema = f"entity user {{}} entity group {{ relation member @user }} entity doc {{ {predicates} }}"
     question = Question(EntityRef("doc", "1"), "view", SubjectRef("user", "ann"))
     return Case(schema, tuple(map(RelationTuple.parse, rows)), (), NO_CONTEXT, (question,))
 
 
 @pytest.mark.parametrize("evaluate", [searched, walked])
 def test_the_reason_of_a_denial_is_the_exclusion(runner, evaluate):
-    members = "relation owner @user  relation blocked @user @group#member  permission view = owner not blocked"
+    predicates = "relation owner @user  relation blocked @user @group#member  permission view = owner not blocked"
     exclusion = "doc:1#blocked@group:a#member", "group:a#member@user:ann"
-    assert runner.run(evaluate(ann_views(members, "doc:1#owner@user:ann", *exclusion)))[0][1].reason == exclusion
+    assert runner.run(evaluate(ann_views(predicates, "doc:1#owner@user:ann", *exclusion)))[0][1].reason == exclusion
 
 
 @pytest.mark.parametrize("evaluate", [searched, walked])
 def test_permissions_that_refer_to_each_other_have_a_reason(runner, evaluate):
-    members = """
+    predicates = """
         relation owner @user
         permission read = (edit or owner) and (edit or owner)
         permission edit = (read or owner) and (read or owner)
         permission view = read and edit
     """
-    assert runner.run(evaluate(ann_views(members, "doc:1#owner@user:ann")))[0][1].reason == ("doc:1#owner@user:ann",)
+    assert runner.run(evaluate(ann_views(predicates, "doc:1#owner@user:ann")))[0][1].reason == ("doc:1#owner@user:ann",)

@@ -33,7 +33,7 @@ from tests.support.naive import NaiveEvaluator
 DEEP = 10_000
 FAILURE = "failed"
 STRANGER = "stranger"
-MEMBERS = st.sampled_from([*PERMISSIONS, *RELATIONS, "flag"])
+PREDICATES = st.sampled_from([*PERMISSIONS, *RELATIONS, "flag"])
 ROOMY, NARROW = 1_000_000, 1
 
 
@@ -44,7 +44,7 @@ def runner() -> Iterator[asyncio.Runner]:
 
 
 @settings(max_examples=250, deadline=None)
-@given(case=cases(), name=MEMBERS, longest_stretch=st.sampled_from([ROOMY, NARROW]))
+@given(case=cases(), name=PREDICATES, longest_stretch=st.sampled_from([ROOMY, NARROW]))
 def test_looking_up_entities_is_checking_every_entity(
     runner: asyncio.Runner, case: Case, name: str, longest_stretch: int
 ) -> None:
@@ -58,7 +58,7 @@ SCOPES = st.dictionaries(st.sampled_from(TYPES), st.frozensets(st.sampled_from(I
 
 
 @settings(max_examples=250, deadline=None)
-@given(case=cases(), name=MEMBERS, scope=SCOPES)
+@given(case=cases(), name=PREDICATES, scope=SCOPES)
 def test_a_scope_leaves_out_entities_and_adds_none(
     runner: asyncio.Runner, case: Case, name: str, scope: dict[str, frozenset[str]]
 ) -> None:
@@ -78,7 +78,7 @@ def test_a_scope_leaves_out_entities_and_adds_none(
 
 
 @settings(max_examples=150, deadline=None)
-@given(case=cases(), name=MEMBERS, ids=st.frozensets(st.sampled_from([*IDS, "unheard-of"])))
+@given(case=cases(), name=PREDICATES, ids=st.frozensets(st.sampled_from([*IDS, "unheard-of"])))
 def test_a_long_scope_gives_what_a_short_one_does(
     runner: asyncio.Runner, case: Case, name: str, ids: frozenset[str]
 ) -> None:
@@ -91,7 +91,7 @@ def test_a_long_scope_gives_what_a_short_one_does(
 
 
 @settings(max_examples=150, deadline=None)
-@given(case=cases(), name=MEMBERS, size=st.integers(1, 2))
+@given(case=cases(), name=PREDICATES, size=st.integers(1, 2))
 def test_pages_joined_are_the_whole_list(runner: asyncio.Runner, case: Case, name: str, size: int) -> None:
     subject = case.questions[0].subject
     whole = runner.run(_entities(case, "doc", name, subject, ROOMY))
@@ -116,7 +116,7 @@ SORTS = st.sampled_from([("user", ""), ("user", ""), ("doc", ""), ("group", "mem
 
 
 @settings(max_examples=250, deadline=None)
-@given(case=cases(), name=MEMBERS, sort=SORTS, longest_stretch=st.sampled_from([ROOMY, NARROW]))
+@given(case=cases(), name=PREDICATES, sort=SORTS, longest_stretch=st.sampled_from([ROOMY, NARROW]))
 def test_looking_up_subjects_is_checking_every_subject(
     runner: asyncio.Runner, case: Case, name: str, sort: tuple[str, str], longest_stretch: int
 ) -> None:
@@ -134,7 +134,7 @@ def test_looking_up_subjects_is_checking_every_subject(
 
 
 @settings(max_examples=250, deadline=None)
-@given(case=cases(), name=MEMBERS, sort=SORTS, longest_stretch=st.sampled_from([ROOMY, NARROW]))
+@given(case=cases(), name=PREDICATES, sort=SORTS, longest_stretch=st.sampled_from([ROOMY, NARROW]))
 def test_a_subject_list_determines_the_verdict_of_every_subject(runner, case, name, sort, longest_stretch):
     reader, plan = MemoryReader(case.tuples, case.attributes), Plan(_compiled(case.schema))
     reader.longest_stretch = longest_stretch
@@ -167,7 +167,7 @@ class KeptWindows(list):
 
 
 @settings(max_examples=200, deadline=None)
-@given(case=cases(), name=MEMBERS, longest_stretch=st.sampled_from([ROOMY, 2, NARROW]))
+@given(case=cases(), name=PREDICATES, longest_stretch=st.sampled_from([ROOMY, 2, NARROW]))
 def test_pages_from_cached_windows_agree_with_checks(runner, case, name, longest_stretch):
     reader, plan = MemoryReader(case.tuples, case.attributes), Plan(_compiled(case.schema))
     reader.longest_stretch = longest_stretch

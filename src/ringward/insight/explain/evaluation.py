@@ -10,7 +10,7 @@ from typing import Any, cast
 
 from ringward.engine.check.check import answer_of, check
 from ringward.engine.check.pruning import Pruner
-from ringward.engine.check.reads import NO_FACTS, FactBatcher, Member, Tally
+from ringward.engine.check.reads import NO_FACTS, FactBatcher, Place, Tally
 from ringward.engine.check.walk import Walk, walk_question
 from ringward.engine.decisions import ALLOWED, DENIED, Outcome
 from ringward.engine.overlay import Overlay, overlay_of
@@ -53,7 +53,7 @@ class Evaluation:
         self._facts = FactBatcher(partial(self._reader.read, request.tenant, snapshot), plan, self.overlay, self.tally)
         list_ids = partial(reader.list_ids, request.tenant, snapshot)
         self._pruner = Pruner(list_ids, plan, contextual_records(request.context), self.tally)
-        self._decided: dict[Member, Outcome] = {}
+        self._decided: dict[Place, Outcome] = {}
 
     def __repr__(self) -> str:
         return f"<Evaluation for {self.subject}, {self.tally}>"
@@ -102,7 +102,7 @@ class Evaluation:
         That is what a check reads for the member, so after a check it is known.
         """
         await self.plan.prepare([self._target], fits_schema=self.overlay.fits_schema)
-        plans = self.plan.members_for(self._target, fits_schema=self.overlay.fits_schema)
+        plans = self.plan.predicates_for(self._target, fits_schema=self.overlay.fits_schema)
         found = [plans.get((entity.type, name)) for entity, name in members]
         facts = iter(
             await self._read([(one[0], plan.wanted) for one, plan in zip(members, found, strict=True) if plan])
@@ -111,7 +111,7 @@ class Evaluation:
 
     def is_covered(self, name: str, member: tuple[EntityRef, str]) -> bool:
         """Whether the ``facts`` of a member also tell another one of its entity. A plan leaves out useless operands."""
-        plans = self.plan.members_for(self._target, fits_schema=self.overlay.fits_schema)
+        plans = self.plan.predicates_for(self._target, fits_schema=self.overlay.fits_schema)
         plan = plans.get((member[0].type, member[1]))
         return (member[0].type, name) not in plans or (plan is not None and name in plan.covers)
 
