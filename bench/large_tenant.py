@@ -1,42 +1,49 @@
-"""Measures one large tenant for ``--large``: its memory, its load, and checks beside large changes."""
+"""Runs the parts of ``--large``, each of which measures nodes with a certain budget over one large tenant."""
 
 from __future__ import annotations
 
-import asyncio
-import math
-import time
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager
-from dataclasses import replace
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, ExitStack, aclosing, asynccontextmanager
+from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from itertools import islice, takewhile
 from pathlib import Path
-from statistics import median
+from typing import TypeAlias
 
-from ringward.bench.large_database import TENANT, LargeDatabase, large_database
-from ringward.bench.load import WRONG, Call, LoadResult, Schedule, generate_load, percentile_ms
-from ringward.bench.node_metrics import MetricsUnavailable, read_metric
-from ringward.bench.operations import Operation, RequestFailed
+from ringward.bench.large_database import LargeDatabase, large_database
+from ringward.bench.large_node import LOAD_TIME, MeasuredNode
+from ringward.bench.node_metrics import MetricsUnavailable
+from ringward.bench.operations import RequestFailed
 from ringward.bench.options import BenchOptions
 from ringward.bench.postgres_server import PostgresMissing, server_folder
-from ringward.bench.processes import CpuMeter, peak_bytes, reset_peak, resident_bytes
 from ringward.bench.results import BenchRun
 from ringward.bench.runner import RunProgress
 from ringward.bench.systems.choice import choose_systems
-from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.ringward import RingwardSystem
-from ringward.bench.systems.system import NotStarted, RunningSystem, run_program
-from ringward.bench.tenant_index import IndexNotLoaded, require_complete, wait_until_loaded
+from ringward.bench.systems.system import NotStarted
+from ringward.bench.tenant_index import IndexNotLoaded
 from ringward.bench.workloads.large import LargeData
-from ringward.bench.write_loads import LONGEST_S, write_csv
 
-_PARTS = ("load", "check", "lookup", "delete", "merge", "import")  # in order: the last three change the data
-_MEDIUM_SIZE = 5_000_000  # the largest for the baseline, deletes and imports
+FAILURES = (RequestFailed, MetricsUnavailable, IndexNotLoaded, NotStarted, PostgresMissing, OSError)
+
+BUDGETS_OF_4_GIB = {
+    "service.permission.index.max_size": 2_048 * 2**20,
+    "service.permission.cache.max_cost": 4 * 2**30 // 50,
+    "service.schema.cache.max_size": 409 * 2**20,
+    "server.max_request_memory": 384 * 2**20,
+}
+"""The defaults of a node whose memory limit is 4 GiB. The limit itself is not a setting."""
+
+_WHOLE_BYTES = 110  # budgets of the index, for each relationship
+_PARTIAL_BYTES = 20
+_BASELINE_PARTS = {f"baseline-{budget}": budget for budget in (_PARTIAL_BYTES, _WHOLE_BYTES, 200)}
+_ON_ONE_NODE = ("load", "check", "lookup", "delete")
+_PARTS = (*_ON_ONE_NODE, "partial", *_BASELINE_PARTS, "memory-limit", "merge", "import")  # the slowest to undo last
+_KINDS = ("check", "bulk check", "lookup")
+_MEDIUM_SIZE = 5_000_000  # the largest for the baseline's load, deletes and imports
 _IMPORTED = 1_000_000
 _RATE_PER_S = 500.0
-_CLOSED_LOOP = Schedule(LONGEST_S, callers=16)
-_LOAD_TIME = "time to load, s"
-FAILURES = (RequestFailed, MetricsUnavailable, IndexNotLoaded, NotStarted, PostgresMissing, OSError)
+
+_Figures: TypeAlias = AsyncGenerator[tuple[RingwardSystem, Mapping[str, float]], None]
 
 
 class LargeTenantRunner:
@@ -50,64 +57,42 @@ class LargeTenantRunner:
         self._smallest, *sizes = sorted(set(options.tuples))
         if not sizes:
             raise ValueError(f"--large compares sizes, got only {self._smallest}: give --tuples at least twice")
-        self.parts = _choose_parts(sizes, options.workloads or ("*",))
-        self.listed = [f"{part} tuples={size}" for size, parts in self.parts.items() for part in parts]
         self._systems: list[RingwardSystem] = []
         for system in choose_systems(options):
             if not isinstance(system, RingwardSystem) or system.name.removesuffix("-baseline") != "ringward-postgres":
                 raise ValueError(f"--large measures ringward-postgres and its baseline, got {system.name}")
             self._systems.append(system)
+        self.parts = _choose_parts(sizes, options.workloads or ("*",), has_baseline=len(self._systems) > 1)
+        self.listed = [f"{part} tuples={size}" for size, parts in self.parts.items() for part in parts]
 
     async def run(self, results: BenchRun, problems: list[str], progress: RunProgress, folder: Path) -> None:
         """Add measures to the results, and failures to the problems. folder: empty, for files."""
         progress.set_total(len(self.parts))
-        for size in self.parts:
+        for size, parts in self.parts.items():
             progress.describe(f"filling and measuring {size} tuples")
-            try:
-                async with aclosing(self._measure(size, folder)) as measured:
-                    async for system, figures in measured:
-                        for figure, value in figures.items():
-                            results.measures[name := f"{system.name}: tuples={size}: {figure}"] = value
-                            progress.print(f"{name} {value:.2f}")
-            except FAILURES as error:
-                problems.append(f"tuples={size}: {error}")
+            together = [part for part in parts if part in _ON_ONE_NODE]
+            with ExitStack() as stack:
+                parent = self._options.keep or stack.enter_context(server_folder())
+                for group in filter(None, (together, *([part] for part in parts if part not in together))):
+                    try:
+                        async with (
+                            large_database(parent, LargeData(size)) as database,  # undoes the changes of other parts
+                            aclosing(_Parts(self._options, self._systems, database, folder).measure(group)) as measured,
+                        ):
+                            async for system, figures in measured:
+                                for figure, value in figures.items():
+                                    results.measures[name := f"{system.name}: tuples={size}: {figure}"] = value
+                                    progress.print(f"{name} {value:.2f}")
+                    except FAILURES as error:
+                        problems.append(f"tuples={size}: {', '.join(group)}: {error}")
             progress.advance()
         results.complete = True
 
-    async def _measure(
-        self, size: int, folder: Path
-    ) -> AsyncGenerator[tuple[RingwardSystem, Mapping[str, float]], None]:
-        options, parts, (system, *others) = self._options, self.parts[size], self._systems
-        async with AsyncExitStack() as stack:
-            parent = options.keep or stack.enter_context(server_folder())
-            database = await stack.enter_async_context(large_database(parent, LargeData(size)))
-            baseline: Mapping[str, float] = {}
-            for other in others if "load" in parts and size <= _MEDIUM_SIZE else ():
-                async with _MeasuredNode.start(other, database, folder) as node:
-                    yield other, (baseline := await node.load())
-            node = await stack.enter_async_context(_MeasuredNode.start(system, database, folder))
-            yield system, (loaded := await node.load())
-            if baseline:
-                yield system, {"time to load, relative to the baseline": loaded[_LOAD_TIME] / baseline[_LOAD_TIME]}
-            if kinds := [part for part in parts if part in ("check", "lookup")]:
-                async with (
-                    large_database(parent, LargeData(self._smallest)) as small,
-                    _MeasuredNode.start(system, small, folder) as reference,
-                ):
-                    await reference.load()
-                    for kind in kinds:
-                        yield system, await node.compare(reference, kind=kind, runs=options.runs)
-            if "delete" in parts:
-                yield system, await node.after_delete(options.runs)
-            if "merge" in parts:
-                yield system, await node.merge()
-            if "import" in parts:
-                yield system, await node.beside_import(folder / "import.csv", options.rate or _RATE_PER_S)
 
-
-def _choose_parts(sizes: Sequence[int], patterns: Sequence[str]) -> Mapping[int, Sequence[str]]:
+def _choose_parts(sizes: Sequence[int], patterns: Sequence[str], *, has_baseline: bool) -> Mapping[int, Sequence[str]]:
     def fits(size: int, part: str, pattern: str) -> bool:
-        exists = size <= _MEDIUM_SIZE or part not in ("delete", "import")
+        absent = ("memory-limit",) if size <= _MEDIUM_SIZE else ("delete", "import")
+        exists = part not in absent and (has_baseline or part not in _BASELINE_PARTS)
         return exists and (fnmatchcase(part, pattern) or fnmatchcase(f"{part} tuples={size}", pattern))
 
     for pattern in patterns:
@@ -117,134 +102,114 @@ def _choose_parts(sizes: Sequence[int], patterns: Sequence[str]) -> Mapping[int,
     return {size: parts for size, parts in chosen.items() if parts}
 
 
-class _MeasuredNode:
-    """A node over a filled database. Each measurement returns its figures by name; ``load`` comes first."""
+@dataclass(frozen=True, slots=True)
+class _Parts:
+    """The parts over one running database. systems: the measured one, then its baseline, if there is one."""
 
-    def __init__(self, running: RunningSystem, database: LargeDatabase) -> None:
-        self._running = running
-        self._database = database
-        self._data = database.data
-        self._endpoint = PermifyEndpoint(running.addresses, TENANT)
-        self._pid = running.processes["server"]
-        self._idle_bytes = resident_bytes([self._pid])
-        self._checks = self._data.checks()
-        self._lookups = self._data.lookups()
-        self._batch = self._data.drive.size // 10  # 10 000, or fewer below the size of a full copy
+    options: BenchOptions
+    systems: Sequence[RingwardSystem]
+    database: LargeDatabase
+    folder: Path
 
-    @classmethod
+    def measure(self, parts: Sequence[str]) -> _Figures:
+        """Measure some of the parts that share a node, or one other part."""
+        if parts[0] in _ON_ONE_NODE:
+            return self._whole(parts)
+        if parts[0] in _BASELINE_PARTS:
+            return self._against_baseline(parts[0])
+        others = {"partial": self._partial, "memory-limit": self._limited, "merge": self._merge, "import": self._import}
+        return others[parts[0]]()
+
+    async def _whole(self, parts: Sequence[str]) -> _Figures:
+        (system, *others), runs = self.systems, self.options.runs
+        baseline: Mapping[str, float] = {}
+        for other in others if "load" in parts and self.database.data.size <= _MEDIUM_SIZE else ():
+            async with self._start(other, _ample(self.database.data)) as node:
+                yield other, (baseline := await node.load())
+                await node.require_complete()
+        async with self._start(system, self._budget(_WHOLE_BYTES)) as node:
+            yield system, (loaded := await node.load())
+            await node.require_complete()
+            if baseline:
+                yield system, {"time to load, relative to the baseline": loaded[LOAD_TIME] / baseline[LOAD_TIME]}
+            if kinds := [part for part in parts if part in _KINDS]:
+                async with self._smallest() as reference:
+                    for kind in kinds:
+                        yield system, await node.compare(reference, kind=kind, runs=runs, against="the smallest size")
+            if "delete" in parts:
+                yield system, await node.after_delete(runs)
+
+    async def _partial(self) -> _Figures:
+        system = self.systems[0]
+        async with (
+            self._loaded(system, _ample(self.database.data)) as whole,
+            self._loaded(system, self._budget(_PARTIAL_BYTES)) as node,
+        ):
+            await whole.require_complete()
+            for kind in _KINDS:
+                figures = await node.compare(whole, kind=kind, runs=self.options.runs, against="the whole tenant")
+                yield system, _of_part("partial", figures)
+
+    async def _against_baseline(self, part: str) -> _Figures:
+        system, budget = self.systems[0], self._budget(_BASELINE_PARTS[part])
+        async with self._loaded(self.systems[-1], budget) as baseline, self._loaded(system, budget) as node:
+            for kind in _KINDS:
+                figures = await node.compare(baseline, kind=kind, runs=self.options.runs, against="the baseline")
+                yield system, _of_part(part, figures)
+
+    async def _limited(self) -> _Figures:
+        system = self.systems[0]
+        budgets = [f"--{key.replace('.', '-').replace('_', '-')}={size}B" for key, size in BUDGETS_OF_4_GIB.items()]
+        async with self._loaded(system, budgets) as node, self._smallest() as reference:
+            figures = await node.compare(reference, kind="check", runs=self.options.runs, against="the smallest size")
+            yield system, _of_part("memory-limit", {**figures, "peak resident memory, GiB": node.peak_bytes / 2**30})
+
+    async def _merge(self) -> _Figures:
+        system, rows = self.systems[0], self.database.data.size // 10
+        async with self._loaded(system, self._budget(_WHOLE_BYTES, added=rows)) as node:
+            yield system, await node.merge(rows)
+            await node.require_complete()
+
+    async def _import(self) -> _Figures:
+        system, rows = self.systems[0], min(_IMPORTED, self.database.data.size // 5)
+        file, rate_per_s = self.folder / "import.csv", self.options.rate or _RATE_PER_S
+        async with self._loaded(system, self._budget(_WHOLE_BYTES, added=rows)) as node:
+            await node.require_complete()
+            yield system, await node.beside_import(rows, file=file, rate_per_s=rate_per_s)
+
+    def _budget(self, bytes_each: int, *, added: int = 0) -> Sequence[str]:
+        return _index_size(bytes_each * (self.database.data.relationships + added))
+
+    def _start(self, system: RingwardSystem, options: Sequence[str]) -> AbstractAsyncContextManager[MeasuredNode]:
+        return MeasuredNode.start(system, self.database, options=options, folder=self.folder)
+
     @asynccontextmanager
-    async def start(cls, system: RingwardSystem, database: LargeDatabase, folder: Path) -> AsyncIterator[_MeasuredNode]:
-        budget = (300 if system.baseline else 200) * (database.data.size + _IMPORTED)
-        system = replace(system, options=(f"--service-permission-index-max-size={budget // 1024}KiB", *system.options))
-        async with system.start_on(database.server, folder) as running:
-            yield cls(running, database)
+    async def _loaded(self, system: RingwardSystem, options: Sequence[str]) -> AsyncIterator[MeasuredNode]:
+        async with self._start(system, options) as node:
+            await node.load()
+            yield node
 
-    async def load(self) -> Mapping[str, float]:
-        first, began_s = self._next_checks(1), time.monotonic()
-        await self._send(first)
-        await wait_until_loaded(self._running)
-        took_s = time.monotonic() - began_s
-        peak = await self._per_relationship(peak_bytes([self._pid]))
-        await self._send(self._next_checks(self._batch))
-        return {
-            _LOAD_TIME: took_s,
-            "peak bytes a relationship in a load": peak,
-            "resident bytes a relationship": await self._per_relationship(resident_bytes([self._pid])),
-        }
-
-    async def compare(self, reference: _MeasuredNode, *, kind: str, runs: int) -> Mapping[str, float]:
-        """Send the same questions to both nodes in turns. The first turn is a warm-up."""
-        count = reference._batch // 4 if kind == "check" else max(1, reference._batch // max(100, runs + 1))
-        turns = []
-        for turn in range(runs + 1):
-            order = (self, reference) if turn % 2 else (reference, self)
-            cpu_us = {node: await node.sample(kind, count) for node in order}
-            turns.append((cpu_us[self], cpu_us[reference]))
-        return _cpu_figures(f"CPU of a {kind}", turns[1:], against="the smallest size")
-
-    async def sample(self, kind: str, count: int) -> float:
-        """The CPU time for each of the next checks or lookups, in microseconds."""
-        return await self._cpu_us(list(self._calls(islice(self._checks if kind == "check" else self._lookups, count))))
-
-    async def after_delete(self, runs: int) -> Mapping[str, float]:
-        self._checks = (replace(check, expected=None) for check in self._checks)  # the deletes change answers
-        turns = []
-        for turn in range(runs):
-            usual_us = await self.sample("check", self._batch)
-            calls = self._next_checks(self._batch)  # encoded first, or the node could catch up unmeasured
-            await self._database.delete(3 * self._batch, offset=turn)
-            turns.append((await self._cpu_us(calls), usual_us))
-            await wait_until_loaded(self._running)
-        return _cpu_figures("CPU of a check after a delete", turns, against="usual")
-
-    async def merge(self) -> Mapping[str, float]:
-        """Add up to a tenth of the tenant until a merge has ended. Without a merge there is no peak."""
-        before, added = await self._metric("merges_total"), 0
-        reset_peak(self._pid)
-        deadline_s = math.inf
-        while not (merges := await self._metric("merges_total") - before) and time.monotonic() < deadline_s:
-            if added < self._data.size // 10:
-                await self._database.insert(self._batch, offset=added)
-                added += self._batch
-                deadline_s = time.monotonic() + self._data.size / 50_000  # several times the length of a merge
-            else:
-                await asyncio.sleep(0.2)
-            await self._send(self._next_checks(1))  # a node follows changes when it reads the head
-        peak = await self._per_relationship(peak_bytes([self._pid]))
-        return {"merges": merges, **({"peak bytes a relationship in a merge": peak} if merges else {})}
-
-    async def beside_import(self, file: Path, rate_per_s: float) -> Mapping[str, float]:
-        assert self._running.program is not None
-        write_csv(file, islice(self._data.new_tuples(), min(_IMPORTED, self._data.size // 5)))
-        options = (f"--address={self._endpoint.addresses[0]}", f"--tenant={TENANT}")
-        command = (self._running.program, "import", file, *options)
-        importing = asyncio.create_task(run_program(command, log=file.with_suffix(".log"), within_s=LONGEST_S))
-        try:
-            calls = takewhile(lambda _: not importing.done(), self._calls(self._checks))
-            result = await self._send(calls, Schedule(LONGEST_S, rate_per_s=rate_per_s))
-            await importing
-        finally:
-            importing.cancel()
-            await asyncio.wait([importing])
-        return {
-            "time to import, s": result.ended_s - result.began_s,
-            "p99 beside an import, ms": percentile_ms(result.latencies_s, 99),
-            "checks that failed beside an import, %": 100 * (1 - result.completed / result.sent),
-            "p99 of the load generator's delay, ms": percentile_ms(result.delays_s, 99),
-        }
-
-    def _calls(self, operations: Iterable[Operation]) -> Iterator[Call]:
-        return ((each, self._endpoint.request(each)) for each in operations)
-
-    def _next_checks(self, count: int) -> Sequence[Call]:
-        return list(self._calls(islice(self._checks, count)))
-
-    async def _send(self, calls: Iterable[Call], schedule: Schedule = _CLOSED_LOOP) -> LoadResult:
-        async with self._endpoint.connect(1) as connection:
-            result = await generate_load(self._endpoint, connection, iter(calls), schedule)
-        if not result.sent:
-            raise RequestFailed("NOT_SENT", "no new requests are left; raise --tuples or lower --runs")
-        failed = result.sent - result.completed  # an open loop can overload a node, which is a result
-        if failed and (schedule.rate_per_s is None or result.errors[WRONG] or not result.completed):
-            raise RequestFailed(", ".join(result.errors) or "NOT_SENT", f"{failed} of {result.sent} requests failed")
-        return result
-
-    async def _cpu_us(self, calls: Sequence[Call]) -> float:
-        meter = CpuMeter(self._running.processes)
-        await self._send(calls)
-        return sum(use.cpu_s for use in meter.read()) * 1e6 / len(calls)
-
-    async def _per_relationship(self, size_bytes: int) -> float:
-        await wait_until_loaded(self._running)
-        await require_complete(self._running)
-        return (size_bytes - self._idle_bytes) / await self._metric("relationships")
-
-    async def _metric(self, name: str) -> float:
-        return await read_metric(self._running.metrics[0], f"ringward_index_{name}")
+    @asynccontextmanager
+    async def _smallest(self) -> AsyncIterator[MeasuredNode]:
+        """Run a node that holds the whole tenant of the smallest size."""
+        data = LargeData(min(self.options.tuples))
+        async with (
+            large_database(self.database.server.folder.parent, data) as database,
+            MeasuredNode.start(self.systems[0], database, options=_ample(data), folder=self.folder) as node,
+        ):
+            await node.load()
+            await node.require_complete()
+            yield node
 
 
-def _cpu_figures(name: str, turns: Sequence[tuple[float, float]], *, against: str) -> Mapping[str, float]:
-    return {
-        f"{name}, µs": median(own for own, _ in turns),
-        f"{name}, relative to {against}": median(own / other for own, other in turns),
-    }
+def _ample(data: LargeData) -> Sequence[str]:
+    """A budget in which any build holds the whole tenant, also a small one."""
+    return _index_size(300 * (data.size + 1_000_000))
+
+
+def _index_size(size_bytes: int) -> Sequence[str]:
+    return [f"--service-permission-index-max-size={size_bytes}B"]
+
+
+def _of_part(part: str, figures: Mapping[str, float]) -> Mapping[str, float]:
+    return {f"{part}: {name}": value for name, value in figures.items()}

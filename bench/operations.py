@@ -53,10 +53,11 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class BulkCheck:
-    """Several checks in one request."""
+    """Several checks in one request. expected: their results, where the workload knows them."""
 
     questions: tuple[Question, ...]
     tenant: int = 0
+    expected: tuple[bool, ...] | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,7 +208,7 @@ def is_expected(endpoint: BenchEndpoint, operation: Operation, reply: Reply) -> 
 
 def expected_answer(operation: Operation) -> Answer:
     """None if the workload does not know it."""
-    return operation.expected if isinstance(operation, Check | LookupEntities | LookupSubjects) else None
+    return None if isinstance(operation, SubjectPermission | Write) else operation.expected
 
 
 def only_message(reply: Reply) -> bytes:

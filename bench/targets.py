@@ -209,7 +209,8 @@ def _target(entry: object, place: str) -> PerformanceTarget:
 
 def _measure(entry: object, place: str) -> MeasureTarget:
     target = to_dataclass(MeasureTarget, entry, place)
-    _check_limit(target.at_most, f"{place}.at_most")
+    if target.at_most < 0:  # 0 is the limit for a count of failures
+        raise UnexpectedValue(f"{place}.at_most: expected at least 0, got {target.at_most!r}")
     return target
 
 

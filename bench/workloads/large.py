@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from itertools import count
 from uuid import UUID
 
-from ringward.bench.operations import Check, LookupEntities
+from ringward.bench.operations import BulkCheck, Check, LookupEntities
 from ringward.bench.workloads.drive import DriveData
+from ringward.bench.workloads.requests import BULK
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
@@ -44,6 +45,11 @@ class LargeData:
         """The number of copies."""
         return round(self.size / self.drive.size)
 
+    @property
+    def relationships(self) -> int:
+        """The exact number of tuples."""
+        return self.copies * sum(1 for _ in self.drive.tuples())
+
     def new_tuples(self) -> Iterator[RelationTuple]:
         """The tuples of further copies, without end."""
         for copy in count(self.copies):
@@ -54,10 +60,20 @@ class LargeData:
         """The drive's questions with their answers, each in a random copy. None is repeated."""
         chance, drive = random.Random(1), self.drive
         for question in drive.questions():
+            yield Check(_in_copy(chance.randrange(self.copies), question), drive.is_allowed(question))
+
+    def bulk_checks(self) -> Iterator[BulkCheck]:
+        """Whether one user may view each document of a list page, with the answers, each page in a random copy.
+
+        A page has the document of one of the drive's questions, so that some answers are "allowed", and random others.
+        """
+        chance, drive = random.Random(3), self.drive
+        for first in drive.questions(1, 2):
+            others = (f"d{number}" for number in chance.sample(range(drive.documents), min(BULK, drive.documents)))
+            names = list(dict.fromkeys((first.entity.id, *others)))[:BULK]
+            page = [Question(EntityRef("document", name), "view", first.subject) for name in names]
             copy = chance.randrange(self.copies)
-            document = EntityRef("document", uuid_of(copy, question.entity.id))
-            user = SubjectRef("user", uuid_of(copy, question.subject.id))
-            yield Check(Question(document, question.permission, user), drive.is_allowed(question))
+            yield BulkCheck(tuple(_in_copy(copy, each) for each in page), expected=tuple(map(drive.is_allowed, page)))
 
     def lookups(self) -> Iterator[LookupEntities]:
         """The documents of each user of the drive, in a random copy."""
@@ -65,6 +81,11 @@ class LargeData:
         for number in range(self.drive.users):
             user = SubjectRef("user", uuid_of(chance.randrange(self.copies), f"u{number}"))
             yield LookupEntities("document", "view", user)
+
+
+def _in_copy(copy: int, question: Question) -> Question:
+    document = EntityRef("document", uuid_of(copy, question.entity.id))
+    return Question(document, question.permission, SubjectRef("user", uuid_of(copy, question.subject.id)))
 
 
 class _SparseDrive(DriveData):

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+import fnmatch
+import sys
 from itertools import islice
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
+from click.testing import CliRunner, Result
 
+from ringward.bench import large_tenant
 from ringward.bench.large_database import LargeDatabase, large_database
+from ringward.bench.operations import expected_answer
 from ringward.bench.postgres_server import server_folder
 from ringward.bench.results import from_json
 from ringward.bench.systems.system import NotStarted
 from ringward.bench.targets import read_targets
 from ringward.bench.workloads.large import LargeData
 from ringward.cli.bench import bench
+from ringward.config import loading
+from ringward.text import value_forms
+
+INDEX_SIZE = "--serve-option=--service-permission-index-max-size"
 
 
 @pytest.mark.extended
@@ -22,6 +30,29 @@ def test_checks_have_the_same_answers_in_other_copies() -> None:
     small, large = (list(islice(LargeData(size).checks(), 100)) for size in (100_000, 50_000_000))
     assert [each.expected for each in small] == [each.expected for each in large]
     assert len({*small, *large}) > 190
+
+
+def test_a_bulk_check_asks_for_one_user_about_50_documents() -> None:
+    pages = list(islice(LargeData(2_000).bulk_checks(), 20))
+    for page in pages:
+        assert len({each.subject for each in page.questions}) == 1
+        assert len({each.entity for each in page.questions}) == 50
+        assert expected_answer(page) == page.expected
+    assert {answer for page in pages for answer in page.expected or ()} == {True, False}
+
+
+def test_the_budgets_of_4_gib_are_a_nodes_defaults(monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in (loading, value_forms):
+        monkeypatch.setattr(module, "usable_memory_bytes", lambda: 4 * 2**30)
+    defaults = loading.load_configuration(flags={}, file=None, environment={}).values
+    assert {key: defaults[key] for key in large_tenant.BUDGETS_OF_4_GIB} == large_tenant.BUDGETS_OF_4_GIB
+
+
+def test_parts_depend_on_the_size_and_on_a_baseline() -> None:
+    patterns = ("-w", "memory-limit", "-w", "baseline-2* tuples=5000000")
+    result = CliRunner().invoke(bench, ["--large", "--list", f"--baseline={sys.executable}", *patterns])
+    listed = ["baseline-20 tuples=5000000", "baseline-200 tuples=5000000", "memory-limit tuples=50000000"]
+    assert result.output.splitlines() == listed
 
 
 def test_parts_are_selected_by_name_and_size() -> None:
@@ -33,6 +64,7 @@ def test_parts_are_selected_by_name_and_size() -> None:
     ("arguments", "message"),
     [
         ("--large -w cached", "no workload fits 'cached'"),
+        ("--large -w baseline-20", "no workload fits 'baseline-20'"),
         ("--large -s ringward", "got ringward"),
         ("--large --tuples 1000", "got only 1000"),
         ("--large --writes", "--large excludes"),
@@ -70,9 +102,38 @@ async def test_a_kept_database_is_restored() -> None:
 
 @pytest.mark.extended
 def test_a_run_measures_the_figures_of_the_targets(tmp_path: Path) -> None:
-    result = CliRunner().invoke(bench, ["--large", "--tuples=1000", "--tuples=2000", "--runs=1", "-o", str(tmp_path)])
+    baseline = Path(sys.executable).with_name("ringward")
+    result, measures = run(tmp_path, f"--baseline={baseline}", f"{INDEX_SIZE}=64MiB")
     assert result.exit_code == 0, result.output
-    measures = from_json((tmp_path / "results.json").read_text(encoding="utf-8")).measures
-    wanted = {each.measure.rpartition(": ")[2] for each in read_targets().of_benchmark("large").measure}
-    missing = wanted - {name.rpartition(": ")[2] for name in measures}
-    assert missing == {"time to load, relative to the baseline", "peak bytes a relationship in a merge"}
+    assert measures["incomplete tenants after a load"] == measures["merges"] == 0
+    wanted = {each.measure.split(": ", 2)[2] for each in read_targets().of_benchmark("large").measure}
+    missing = {each for each in wanted if not fnmatch.filter(measures, each) and "memory-limit" not in each}
+    assert missing == {each for each in wanted if each.endswith("a merge")}  # too few rows for one
+
+
+@pytest.mark.extended
+def test_the_part_with_a_memory_limit_measures_its_targets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(large_tenant, "_MEDIUM_SIZE", 1_000)
+    result, measures = run(tmp_path, "--workload=memory-limit")
+    assert result.exit_code == 0, result.output
+    wanted = {each.measure.split(": ", 2)[2] for each in read_targets().of_benchmark("large").measure}
+    assert {each for each in wanted if "memory-limit" in each} < measures.keys()
+
+
+@pytest.mark.extended
+def test_a_tenant_that_does_not_fit_misses_its_targets(tmp_path: Path) -> None:
+    result, measures = run(tmp_path, "--workload=load", "--workload=merge", "--check", f"{INDEX_SIZE}=16KiB")
+    assert result.exit_code
+    assert "tuples=2000: load: the node does not hold the whole tenant with 8 bytes a relationship" in result.output
+    assert "resident bytes a relationship" not in measures
+    for event in ("a load", "a merge"):
+        assert f"missed: ringward-postgres: tuples=2000: incomplete tenants after {event}" in result.output
+
+
+def run(folder: Path, *options: str) -> tuple[Result, dict[str, float]]:
+    """The result of a tiny run, and its figures without system and size."""
+    sizes = ("--tuples=1000", "--tuples=2000", "--runs=1")
+    result = CliRunner().invoke(bench, ["--large", *sizes, "-o", str(folder), *options])
+    assert (folder / "results.json").exists(), result.output
+    measures = from_json((folder / "results.json").read_text(encoding="utf-8")).measures
+    return result, {name.split(": ", 2)[2]: value for name, value in measures.items()}

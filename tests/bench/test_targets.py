@@ -75,7 +75,7 @@ def test_an_empty_target_list_is_valid(tmp_path: Path) -> None:
         ("at_most = 0.5 }", "at_least = 2 }", "against[0].figure: expected one of per_s"),
         ("at_most = 0.5 }", "at_most = 3, at_least = 2 }", "against[0]: give at_most or at_least, not both"),
         (", at_most = 0.5 }", " }", "against[0].at_most: expected more than 0"),
-        ("at_most = 1.5", "at_most = 0", "measure 1 (ringward: start to ready, s).at_most: expected more than 0"),
+        ("at_most = 1.5", "at_most = -1", "measure 1 (ringward: start to ready, s).at_most: expected at least 0"),
         ("at_most = 1.5", "", "measure 1 (ringward: start to ready, s): missing 'at_most'"),
         ("[[measure]]", "[[measures]]", "unknown 'measures'; there are [[target]] and [[measure]]"),
         ("[[measure]]", "[measure]", "measure: expected [[measure]], got"),
