@@ -116,9 +116,8 @@ class MeasuredNode:
         """Add the rows, and wait until a merge has ended. Without a merge, only failures are reported."""
         before, added = await self._metric("merges_total"), 0
         reset_peak(self._pid)
-        peak: dict[str, float] = {}
-        deadline_s = math.inf
-        while await self._is_complete() and (added < rows or (not peak and time.monotonic() < deadline_s)):
+        deadline_s, merges = math.inf, 0.0
+        while await self._is_complete() and (added < rows or (not merges and time.monotonic() < deadline_s)):
             if batch := min(self._batch, rows - added):
                 await self._database.insert(batch, offset=added)
                 added += batch
@@ -126,10 +125,12 @@ class MeasuredNode:
             else:
                 await asyncio.sleep(0.2)
             await self._send(self._next_checks(1))  # a node follows changes when it reads the head
-            if not peak and await self._metric("merges_total") > before and await self._is_complete():
-                peak["peak bytes a relationship in a merge"] = await self._per_relationship(self.peak_bytes)
+            merges = await self._metric("merges_total") - before
         await self._send(self._next_checks(self._batch))  # time to follow the last rows
         merges, failures = await self._metric("merges_total") - before, await self._completeness("a merge")
+        peak: dict[str, float] = {}
+        if merges and await self._is_complete():  # only now, since the small types merge first
+            peak["peak bytes a relationship in a merge"] = await self._per_relationship(self.peak_bytes)
         return {"merges": merges, **peak, **(failures if merges or any(failures.values()) else {})}
 
     async def beside_import(self, rows: int, *, file: Path, rate_per_s: float) -> Mapping[str, float]:
