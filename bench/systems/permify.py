@@ -14,7 +14,6 @@ from typing import Any, Literal, TypeVar, assert_never
 from google.protobuf import json_format
 from google.protobuf.message import DecodeError, Message
 
-from ringward.api.convert import attribute_to_proto, context_to_proto, tuple_to_proto
 from ringward.bench.operations import (
     Answer,
     BenchConnection,
@@ -35,6 +34,7 @@ from ringward.bench.operations import (
 from ringward.bench.processes import free_port
 from ringward.bench.systems.connections import connect_grpc, connect_http
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, send_writes, store
+from ringward.convert import attribute_to_proto, context_to_proto, tuple_to_proto
 from ringward.model.check import NO_CONTEXT, Context, Question
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.node_access.connection import NodeAccess

@@ -1,6 +1,6 @@
 """Finds a node that holds a tenant, to answer in place of an owner that is still loading it.
 
-An owner starts loading at its first call, and marks its answers until it is done. A node that sees that mark, or is
+An owner starts loading at its first call, and says so in its answers until it is done. A node that hears this, or is
 loading itself, polls the members of its ring until none of them loads the tenant. Only the called node redirects, so a
 call is still forwarded at most once, and an outdated poll costs database reads but never an answer.
 """

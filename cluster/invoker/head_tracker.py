@@ -163,19 +163,24 @@ class HeadTracker:
 
     replica: where data is read, if not from the writer. clock: seconds that never go back; also ``now``. on_change:
     called with the changes or the gap of each step, and with None for a head that is new or dropped. database: that of
-    the last read. has_peers: other nodes can answer, so no batch waits for a lost writer.
+    the last read.
     """
 
     def __init__(
-        self, store: VersionReader, *, mark: int, replica: Replica | None = None, clock: Callable[[], float] = _clock
+        self,
+        store: VersionReader,
+        *,
+        mark: int,
+        on_change: Callable[[TenantHead, Versions | UnreadGap | None], None] = lambda _tenant, _changes: None,
+        replica: Replica | None = None,
+        clock: Callable[[], float] = _clock,
     ) -> None:
         self.now = clock
         self.database = DatabaseId(mark, "")
-        self.has_peers = False
         self.outage = WriterOutage()
         self.transitions = Transitions(lambda name: store.apply_due(name))  # noqa: PLW0108 - looked up when called
-        self.on_change: Callable[[TenantHead, Versions | UnreadGap | None], None] = lambda _tenant, _changes: None
         self.store = store
+        self._on_change = on_change
         self._replica = replica
         self._reading: HeadReading | None = None
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
@@ -358,12 +363,12 @@ class HeadTracker:
         if changes is None:
             assert since is not None, "a gap begins at the snapshot that was given"
             tenant.last_gap = UnreadGap(Gap(since, head), tenant.log.open_gap())
-            self.on_change(tenant, tenant.last_gap)
+            self._on_change(tenant, tenant.last_gap)
         elif has_changed:
             tenant.log.advance(changes, len(self._tenants))
-            self.on_change(tenant, changes)
+            self._on_change(tenant, changes)
         elif is_new:
-            self.on_change(tenant, None)
+            self._on_change(tenant, None)
 
     def _replace(self, name: str, reading: HeadReading) -> TenantHead:
         """Begin anew with a tenant whose changes may have been missed."""
@@ -379,4 +384,4 @@ class HeadTracker:
             del self._tenants[tenant.name]
             tenant.reading = replace(tenant.reading)  # requests in progress still use it
             tenant.log.close()
-            self.on_change(tenant, None)
+            self._on_change(tenant, None)

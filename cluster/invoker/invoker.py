@@ -1,80 +1,72 @@
-"""Answers all requests about permissions: checks, lists of permissions, lookups and expansions.
+"""Answers a check: resolves its state, finds its owner, forwards it or tries the cache, and evaluates it.
 
-Every check takes one path: state (``snapshot_resolver.py``), owner (``routed_checker.py``), then cache, single flight
-and evaluation (``stages.py``). A transport calls ``refresh`` once for the calls that have arrived, then ``submit`` for
-each. The other requests are work for ``SnapshotResolver.answer``.
+    submit       resolve the snapshot and the schema version      state.py, snapshot_resolver.py
+    _route       find the owner on the ring, and forward to it    router.py, ../peers/forwarding.py
+    _answer      take what the cache has, and evaluate the rest   cache.py, evaluator.py
+
+If the owner gives no answer, this node does. So owners that are gone, or about which nodes disagree, cost cache hits
+and never an answer. A forwarded check enters its owner's ``submit`` too, on an invoker without a router.
+
+A transport calls ``refresh`` once for the calls that have arrived, and then ``submit`` for each. Every step returns the
+results at once if memory has them, so that most checks need no task. Otherwise it returns a ``Pending``.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from dataclasses import replace
 from functools import partial
-from typing import NamedTuple
 
-from ringward.cluster.invoker.cache import AnswerCache, scope_of
-from ringward.cluster.invoker.lookup_cache import LookupCache
-from ringward.cluster.invoker.results import Checked, Checker, CheckResults, Pending, completed
-from ringward.cluster.invoker.routed_checker import RoutedChecker
+from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key
+from ringward.cluster.invoker.evaluator import Evaluator, results_of, scope_for
+from ringward.cluster.invoker.lookups import Lookups
+from ringward.cluster.invoker.results import OF_THE_REQUEST, Checked, CheckResults, Pending, completed
+from ringward.cluster.invoker.router import Router
+from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest, SnapshotResolver
-from ringward.cluster.invoker.stages import EvaluatingChecker, RequestMemory
-from ringward.cluster.invoker.state import PeerTerms, StateRequest
-from ringward.engine.expand import expand
-from ringward.engine.lookup.columns import ColumnCandidates
-from ringward.engine.lookup.entities import lookup_entities
-from ringward.engine.lookup.filters import filter_of
-from ringward.engine.lookup.subjects import SubjectList, lookup_subject_list, lookup_subjects
+from ringward.cluster.invoker.state import PeerTerms, State, StateRequest
+from ringward.engine.decisions import Decision
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question
-from ringward.model.conditions import Condition
-from ringward.model.current_call import EXACT, StalenessBound
-from ringward.model.expand import ExpandRequest, Expansion
-from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
-from ringward.model.snapshot import encode_snap_token
+from ringward.model.current_call import EXACT, StalenessBound, wants_reasons
 from ringward.model.tuples import EntityRef, SubjectRef
-from ringward.model.turns import as_check
+from ringward.model.turns import as_check, give_way
+from ringward.telemetry.spans import current_span, set_attribute
 
-Request = CheckRequest | PermissionsRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
+CHEAP_STEPS = 100
+"""The steps of a search that take about as long as forwarding a check and answering it from the owner's cache."""
 
+CACHE = "ringward.cache"
+"""The attribute of a traced check that says where its answer came from: hit, near, miss, joined."""
 
-@dataclass(frozen=True, slots=True)
-class Lookup:
-    """Ids as they are found, and the snapshot and schema they are found at. Close ``ids`` to stop early."""
-
-    snap_token: str
-    schema_version: str
-    ids: AsyncGenerator[str]
-
-
-class ListFilter(NamedTuple):
-    """A condition on rows, and the snapshot and schema it is found at."""
-
-    snap_token: str
-    schema_version: str
-    condition: Condition
+Flights = SingleFlight[Hashable, CheckResults]
+_Cached = Sequence[Decision | None]  # for each question of a request
 
 
 class Invoker:
-    """Answers requests. local: the stages on this node. router: the stage before them, in a cluster.
+    """Answers requests. router: None on a single node, and for the calls of peers.
 
-    now: the clock by which ``submit`` takes the arrival of calls.
+    now: the clock by which ``submit`` takes the arrival of calls. lookups: answers what is not a check.
     """
 
     def __init__(
         self,
         resolver: SnapshotResolver,
-        local: Checker,
-        evaluator: EvaluatingChecker,
+        *,
+        router: Router | None,
         cache: AnswerCache,
-        router: RoutedChecker | None = None,
+        flights: Flights,
+        evaluator: Evaluator,
     ) -> None:
         self.resolver = resolver
+        self.lookups = Lookups(evaluator, cache, mark=resolver.heads.database.mark, router=router)
         self.now, self.writing, self.forget = resolver.heads.now, resolver.heads.writing, resolver.catalog.forget
         self.refresh, self.plan, self.plan_for_write = resolver.refresh, resolver.plan, resolver.plan_for_write
-        self._heads = resolver.heads
-        self._local = local
-        self._evaluator = evaluator
-        self._cache = cache
         self._router = router
+        self._cache = cache
+        self._flights = flights
+        self._evaluator = evaluator
+
+    # --- the way of a check ---
 
     def submit(
         self,
@@ -85,41 +77,149 @@ class Invoker:
     ) -> Checked:
         """One answer per question, in order, all at one state. Raises as ``choose_state`` and ``CheckRun.finish``."""
         wanted = StateRequest(request.tenant, request.snap_token, request.schema_version, bound, terms)
-        router, at = self._router, self.resolver.resolve_now(wanted, arrived)
-        if at is not None:
-            results = self._local.check(request, at) if router is None else router.check(request, wanted, at)
-            if isinstance(results, Pending):
-                results.here = partial(self._finish, request, wanted, arrived, router, (at, results.here))
+        at = self.resolver.resolve_now(wanted, arrived)
+        if at is None:
+            return self._resolve_later(request, wanted, arrived)
+        results = self._route(request, wanted, at) if self._router else self._answer(request, at)
+        if isinstance(results, CheckResults):
             return results
-        if router is not None and self._heads.outage.is_lost:
-            return router.check_without_head(request, wanted, Pending(partial(self._finish, request, wanted, arrived)))
-        return Pending(partial(self._finish, request, wanted, arrived, router))
+        return Pending(partial(self._resume, request, wanted, arrived, at, results.here), results.peer)
+
+    def _route(self, request: CheckRequest, wanted: StateRequest, at: ResolvedRequest) -> Checked:
+        """Forward a request to its owner, unless that is this node, or answering it here costs less."""
+        router = self._router
+        if router is None or (owner := router.other_owner(request)) is None:
+            return self._answer(request, at)
+        results = self._answer_cheaply(request, at) if router.tries_here_first(at) else None
+        if results is None and router.should_forward(owner, request):
+            return self._forward(owner, request, wanted, at.state, partial(self._answer, request, at))
+        results = results or self._answer(request, at)
+        router.counts.near += 1
+        set_attribute(CACHE, "near")
+        return results
+
+    def _answer(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
+        """Answer on this node: take what the cache has, evaluate the rest, and cache that."""
+        cache, scope = self._cache, scope_for(request, at)
+        cached: list[Decision | None] = []
+        keys, missing = [], []
+        for question in request.questions:
+            key = question_key(scope, question)
+            decision = cache.find(cache.answers, key, at, question.subject, request.depth)
+            cached.append(decision)
+            if decision is None:
+                keys.append(key)
+                missing.append(question)
+        if (span := current_span()) is not None:
+            if len(cached) == 1:
+                span.set_attribute(CACHE, "miss" if missing else "hit")
+            else:
+                span.set_attribute("ringward.cache.hits", len(cached) - len(missing))
+        if not missing:
+            return results_of(tuple(filter(None, cached)), at, None, (True,) * len(cached))
+        request = request if len(missing) == len(cached) else request.with_questions(*missing)
+        evaluated = self._evaluator.evaluate(request, at)
+        if isinstance(evaluated, Pending):
+            return Pending(partial(self._await_evaluation, evaluated, keys, request.depth, cached, at))
+        self._flights.flown += 1
+        return self._keep(evaluated, keys, cached, at)
+
+    def _keep(self, new: CheckResults, keys: Sequence[CacheKey], cached: _Cached, at: ResolvedRequest) -> CheckResults:
+        """Cache the new decisions, and merge them with the cached ones."""
+        for number, decision in enumerate(new.decisions):
+            if isinstance(decision, Decision):
+                self._cache.keep(self._cache.answers, keys[number], at, decision)
+        if len(keys) == len(cached):
+            return new
+        rest = iter(new.decisions)
+        return results_of([one or next(rest) for one in cached], at, new.tally, [one is not None for one in cached])
+
+    def _answer_cheaply(self, request: CheckRequest, at: ResolvedRequest) -> Checked | None:
+        """The results, if this node finds them within ``CHEAP_STEPS``."""
+        at.max_steps = CHEAP_STEPS
+        results = self._answer(request, at)
+        at.max_steps = None
+        return results if isinstance(results, CheckResults) else None
+
+    # --- where a check has to wait: for its state, a peer or the store ---
+
+    def _resolve_later(self, request: CheckRequest, wanted: StateRequest, arrived: float | None) -> Checked:
+        """A node that has lost the writer forwards without a state, since the owner may still reach the database."""
+        if self._router is None or not self.resolver.heads.outage.is_lost:
+            return Pending(partial(self._retrying, wanted, arrived, partial(self._route, request, wanted)))
+        here = Pending(partial(self._retrying, wanted, arrived, partial(self._answer, request)))
+        owner = self._router.other_owner(request)
+        return here if owner is None else self._forward(owner, request, wanted, None, lambda: here)
+
+    def _resume(
+        self,
+        request: CheckRequest,
+        wanted: StateRequest,
+        arrived: float | None,
+        first: ResolvedRequest,
+        rest: Callable[[], Awaitable[CheckResults]],
+    ) -> Awaitable[CheckResults]:
+        """Go on with the attempt that ``submit`` began. A later one, at another state, starts with its owner again."""
+        return self._retrying(
+            wanted, arrived, lambda at: Pending(rest) if at is first else self._route(request, wanted, at), first
+        )
+
+    async def _retrying(
+        self,
+        wanted: StateRequest,
+        arrived: float | None,
+        attempt: Callable[[ResolvedRequest], Checked],
+        first: ResolvedRequest | None = None,
+    ) -> CheckResults:
+        """While a check waits, its snapshot may be collected or the writer lost. It then gets another state."""
+        with as_check(wanted.tenant):
+            return await self.resolver.answer(wanted, lambda at: completed(attempt(at)), arrived=arrived, first=first)
+
+    def _forward(
+        self, owner: str, request: CheckRequest, wanted: StateRequest, state: State | None, here: Callable[[], Checked]
+    ) -> Pending[CheckResults]:
+        """The results of another node, or else those of ``here``."""
+        router = self._router
+        assert router is not None, "only a node in a ring has peers"
+
+        async def answer_instead() -> CheckResults:
+            await give_way()  # all calls to a peer that fails end at once
+            results = await completed(here())
+            router.counts.unanswered += not any(isinstance(each.outcome, OF_THE_REQUEST) for each in results.answers)
+            return results
+
+        router.counts.passed_on += 1
+        return Pending(answer_instead, router.peers.check(owner, request, self.resolver.offer(wanted, state)))
+
+    async def _await_evaluation(
+        self,
+        evaluation: Pending[CheckResults],
+        keys: Sequence[CacheKey],
+        depth: int,
+        cached: _Cached,
+        at: ResolvedRequest,
+    ) -> CheckResults:
+        """Equal requests that have to wait share one evaluation.
+
+        The key has the snapshot, or a check that arrived after a write could join one that began before it.
+        """
+        if at.tenant is None:  # no head confirms that two equal snapshots are of one timeline
+            return self._keep(await evaluation, keys, cached, at)
+        key = (tuple(keys), depth, at.tenant, at.snapshot, wants_reasons(), at.state.is_writer_lost)
+        if key in self._flights:
+            set_attribute(CACHE, "joined")
+        shared = await self._flights.join(key, evaluation.here)
+        return self._keep(shared._replace(state=at.state), keys, cached, at)  # with this call's age and token
+
+    # --- other entrances ---
 
     async def check(self, request: CheckRequest, bound: StalenessBound = EXACT) -> CheckResults:
         """As ``submit``, for a call that is in no batch."""
         return await completed(self.submit(request, self.now(), bound))
 
-    async def _finish(
-        self,
-        request: CheckRequest,
-        wanted: StateRequest,
-        arrived: float | None,
-        router: RoutedChecker | None = None,
-        begun: tuple[ResolvedRequest, Callable[[], Awaitable[CheckResults]]] | None = None,
-    ) -> CheckResults:
-        """begun: the first attempt and its rest; later attempts start again."""
-
-        def attempt(at: ResolvedRequest) -> Awaitable[CheckResults]:
-            if begun and at is begun[0]:
-                return begun[1]()
-            return completed(self._local.check(request, at) if router is None else router.check(request, wanted, at))
-
-        with as_check(request.tenant):
-            return await self.resolver.answer(wanted, attempt, arrived=arrived, first=begun[0] if begun else None)
-
     def revision(self, tenant: str, arrived: float) -> object | None:
         """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
-        known = self._heads.known(tenant)
+        known = self.resolver.heads.known(tenant)
         if known is None or known.reading.read_at <= arrived or known.is_due:
             return None
         known.used_at = arrived
@@ -146,68 +246,16 @@ class Invoker:
         names = (*definition.permissions, *(definition.relations if request.with_relations else ()))
         questions = tuple(Question(request.entity, name, request.subject) for name in names)
         together = CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)
-        here = partial(self._local.check, together, at)
-        if self._router and questions and (holder := self.holder_of(request.tenant, request.subject, request.context)):
+        here = partial(self._answer, together, at)
+        if questions and (holder := self.holder_of(request.tenant, request.subject, request.context)):
             sent = replace(together, snap_token=request.snap_token, schema_version=request.schema_version)
-            results = await self._router.forward(holder, sent, wanted, at.state, here)
+            results = await self._forward(holder, sent, wanted, at.state, here)
             if results.state.schema_version == at.state.schema_version:  # in an outage the holder may know another
                 return together, results
-        self._count_unrouted(request.tenant)
+        if self._router is not None:
+            self._router.placement.count_unrouted(request.tenant)
         return together, await completed(here())
 
     def holder_of(self, tenant: str, about: SubjectRef | EntityRef, context: Context) -> str | None:
-        """See ``RoutedChecker.holder_of``."""
+        """See ``Router.holder_of``."""
         return self._router.holder_of(tenant, about, context) if self._router else None
-
-    async def expand(self, request: ExpandRequest, at: ResolvedRequest) -> Expansion:
-        """The tree of a permission. Raises as ``engine.expand``."""
-        return await expand(self.memory(at, request), at.plan.schema, at.snapshot, request)
-
-    def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
-        """Ids of entities. about: how many the caller expects to take. They raise as ``engine.lookup.entities``."""
-        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
-        ids = lookup_entities(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
-        return self._lookup(at, ids)
-
-    async def filter(self, request: FilterRequest, at: ResolvedRequest) -> ListFilter:
-        """The condition at a head, since the caller's rows are the newest. Raises as ``filter_of``."""
-        memory = self.memory(at, request)
-        assert at.tenant is not None, "a filter is made at a head"
-        known = ColumnCandidates(
-            at.tenant.columns, store=self._evaluator.store, tenant=request.tenant, snapshot=at.snapshot
-        )
-        condition = await filter_of(memory, at.plan, at.snapshot, request, candidates=known, memory=memory)
-        return ListFilter(encode_snap_token(at.snapshot, self._heads.database.mark), at.state.schema_version, condition)
-
-    def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:
-        """Ids of subjects, as in ``entities``. They raise as ``engine.lookup.subjects``."""
-        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
-        ids = lookup_subjects(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
-        return self._lookup(at, ids)
-
-    async def subject_list(
-        self, request: SubjectsRequest, at: ResolvedRequest, *, about: int
-    ) -> tuple[SubjectList, Lookup]:
-        """The allowed subjects or the exceptions, and the lookup of their ids. Raises as ``subjects``."""
-        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
-        found = await lookup_subject_list(
-            memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache
-        )
-        return found, self._lookup(at, found.ids)
-
-    def memory(self, at: ResolvedRequest, request: Request) -> RequestMemory:
-        """The facts and cached sub-checks for evaluating a request on this node."""
-        self._count_unrouted(request.tenant)
-        self._evaluator.warn_of_ignored_facts(request.tenant, request.context, at)
-        return self._evaluator.memory(at, scope_of(request.tenant, at, request.context.digest))
-
-    def _count_unrouted(self, tenant: str) -> None:
-        if self._router is not None:
-            self._router.placement.count_unrouted(tenant)
-
-    def _lookup_cache(self, at: ResolvedRequest, request: EntitiesRequest | SubjectsRequest) -> LookupCache | None:
-        """None if no head confirms the snapshot: only the store knows whether it has expired."""
-        return None if at.tenant is None else LookupCache(self._cache, request, at, at.tenant.log)
-
-    def _lookup(self, at: ResolvedRequest, ids: AsyncGenerator[str]) -> Lookup:
-        return Lookup(encode_snap_token(at.snapshot, self._heads.database.mark), at.state.schema_version, ids)

@@ -1,13 +1,12 @@
-"""The results of checks, the port between the stages of the pipeline, and the port to other nodes."""
+"""The results of checks, results that are still pending, and the port to other nodes."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Sequence
-from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
-from ringward.cluster.invoker.state import State, StateRequest
+from ringward.cluster.invoker.state import Offer, State
 from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision, Reason
 from ringward.model.check import CheckAnswer, CheckRequest
@@ -60,8 +59,8 @@ class Pending(Generic[T]):
     __slots__ = ("here", "peer")
 
     def __init__(self, here: Callable[[], Awaitable[T]], peer: PeerCall[T] | None = None) -> None:
-        self.here = here
-        self.peer = peer
+        self.here: Final = here
+        self.peer: Final = peer
 
     def after_peer(self) -> T | Pending[T]:
         """The result of the peer's call, which has ended, or what remains to do."""
@@ -88,15 +87,15 @@ async def completed(result: T | Pending[T]) -> T:
 
 Checked = CheckResults | Pending[CheckResults]
 
-NewPeerCheck = Callable[[str, CheckRequest, StateRequest, State | None], PeerCall[CheckResults]]
-"""Makes the call for the peer at an address. The state is None if this node cannot read the head."""
 
+class PeerChecks(Protocol):
+    """Reaches the other nodes of a ring, by address."""
 
-class Checker(Protocol):
-    """A stage of the pipeline."""
+    def check(self, address: str, request: CheckRequest, offer: Offer | None) -> PeerCall[CheckResults]:
+        """Make a call, which is not sent yet. Without an offer, it ends without an answer."""
 
-    def check(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
-        """Answer at the resolved state: at once if possible, so that most checks need no task."""
+    def is_avoided(self, address: str) -> bool:
+        """Whether a node is too slow to be asked."""
 
 
 class NoAnswer(Exception):

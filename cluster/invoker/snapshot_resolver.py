@@ -1,4 +1,4 @@
-"""Does the reads that ``state.py`` asks for, and runs work at the chosen state: the first stage of the pipeline."""
+"""Does the reads that ``state.py`` asks for, and runs work at the chosen state."""
 
 from __future__ import annotations
 
@@ -9,15 +9,20 @@ from typing import Any, TypeVar
 
 from ringward.cluster.invoker.head_tracker import HeadTracker, TenantHead
 from ringward.cluster.invoker.state import (
-    OF_ROWS,
+    BatchHead,
     Known,
     Missing,
-    PeerTerms,
+    Offer,
     State,
     StateRequest,
     choose_state,
+    head_for_batch,
+    is_overtaken_by_outage,
     no_schema,
+    offer_for,
+    replica_age_s,
     retry_of,
+    skips_writer,
 )
 from ringward.engine.plan import Plan
 from ringward.engine.schema_catalog import SchemaCatalog
@@ -55,8 +60,9 @@ First = ResolvedRequest | None  # the result of ``resolve_now``, for the first a
 
 @dataclass(slots=True, eq=False)
 class SnapshotResolver:
-    """Resolves snap tokens and schema versions. is_in_memory: whether a tenant is loaded.
+    """Resolves snap tokens and schema versions. is_in_memory: whether a tenant is loaded completely.
 
+    has_peers: other nodes can answer, so no batch waits for a lost writer.
     requests: how many needed a head. reused, reused_in_outage: how many of these accepted an older one.
     """
 
@@ -64,22 +70,22 @@ class SnapshotResolver:
     catalog: SchemaCatalog
     is_in_memory: Callable[[TenantHead], object]
     advances_tokens: bool = False
+    has_peers: bool = False
     requests: int = 0
     reused: int = 0
     reused_in_outage: int = 0
 
     async def refresh(self, names: Collection[str], bound: StalenessBound) -> None:
         """Read the head once for the calls of a batch, unless they accept a known one. Raises as the head read."""
-        heads, has_fallback = self.heads, False
-        if bound != EXACT and (tenant := heads.known(*names)) is not None:  # such a batch is of one tenant
+        heads = self.heads
+        tenant = None if bound == EXACT else heads.known(*names)  # such a batch is of one tenant
+        if tenant is not None:
             tenant.serves_stale = True
-            if tenant.is_within(bound.usual_s, heads.now()):
-                return
-            has_fallback = tenant.is_within(bound.outage_s, heads.now())
-        if has_fallback or heads.has_peers:
-            await heads.read_unless_lost([*names], accepts_stale=has_fallback)
-        else:
+        needed = head_for_batch(bound, tenant, heads.now(), has_peers=self.has_peers)
+        if needed is BatchHead.FRESH:
             await heads.read([*names])
+        elif needed is not BatchHead.KNOWN:
+            await heads.read_unless_lost([*names], accepts_stale=needed is BatchHead.FRESH_OR_KNOWN)
 
     def resolve_now(self, wanted: StateRequest, arrived: float | None) -> ResolvedRequest | None:
         """The resolved request, if that needs no read. arrived: as for ``run``. Raises as ``choose_state``."""
@@ -110,12 +116,14 @@ class SnapshotResolver:
         The work must change nothing. It runs again as ``retry_of`` says, and if the writer is lost meanwhile.
         """
         heads, outage, state = self.heads, self.heads.outage, None
-        if wanted.terms and wanted.terms.schema_version and arrived is None:
-            arrived = heads.now()  # the store may have become another database since this node's last read
+        if arrived is None and wanted.is_decided:
+            # The state was accepted from memory. Before the store is read at it, a head read must show that the store
+            # has not become another database, in which the same snapshot would mean other rows.
+            arrived = heads.now()
             await heads.read_unless_lost([wanted.tenant])
             first = first if first and first.state.database == heads.database else None
-        can_lose_writer = wanted.bound.outage_s or wanted.terms
-        if first and can_lose_writer and outage.is_lost and not first.state.is_writer_lost:
+        can_lose_writer = wanted.outlasts_writer
+        if first and is_overtaken_by_outage(wanted, first.state, is_writer_lost=outage.is_lost):
             first = arrived = None
 
         async def attempt() -> T:
@@ -133,18 +141,11 @@ class SnapshotResolver:
                     raise
                 wanted = again
 
-    def terms_for(self, wanted: StateRequest, state: State | None) -> tuple[PeerTerms, float] | None:
-        """The terms for an owner, and the greatest age of a state that it chooses; None if it must not be asked."""
-        if state is not None and not state.is_writer_lost:
-            head, bound = None if state.is_at_token else state.snapshot, EXACT if state.age_s is None else wanted.bound
-            return state.database and (PeerTerms(state.database, head, state.schema_version, bound), 0.0)
-        heads = self.heads
-        tenant, written_at = heads.known(wanted.tenant), heads.written_at(wanted.tenant)
-        if written_at >= heads.read_at:  # the write may have gone to a promoted standby
-            return None
-        own_age_s = state.age_s if state and state.database and tenant and self.is_in_memory(tenant) else None
-        terms = PeerTerms(heads.database, None, "", wanted.bound, self.advances_tokens)
-        return terms, heads.now() - written_at if own_age_s is None else own_age_s
+    def offer(self, wanted: StateRequest, state: State | None) -> Offer | None:
+        """See ``offer_for``."""
+        return offer_for(
+            wanted, state, self.heads, is_in_memory=self.is_in_memory, advances_tokens=self.advances_tokens
+        )
 
     async def plan(self, name: str, schema_version: str) -> Plan:
         """The plan of the version, or of the latest at the time of the call."""
@@ -170,7 +171,7 @@ class SnapshotResolver:
                     self._count(wanted, state, tenant)
                     return state, tenant
                 case Missing.TIMES:
-                    set_writer_lost(known.is_writer_lost and wanted.bound != EXACT)
+                    set_writer_lost(skips_writer(wanted, known))
                     outcomes["has_times"] = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
                 case Missing.TRANSITION if tenant:
                     tenant, outcomes["has_waited"] = await heads.after_transition(tenant), True
@@ -185,13 +186,13 @@ class SnapshotResolver:
                     tenant, is_fresh = read[0] if read else heads.known(name), bool(read)
 
     def _known(self, wanted: StateRequest, tenant: TenantHead | None, is_fresh: bool) -> Known:
-        heads, replicated = self.heads, None
+        heads = self.heads
         if is_fresh and wanted.terms is None:
             return Known(heads.database, tenant, is_fresh)
-        limit_s = wanted.bound.limit_s(heads.outage.is_lost)
-        if tenant and limit_s and (wanted.use in OF_ROWS or not self.is_in_memory(tenant)):
-            replicated = heads.shown_by_replica(tenant, limit_s)
-        return Known(heads.database, tenant, is_fresh, heads.now(), heads.outage.is_lost, replicated)
+        is_lost = heads.outage.is_lost
+        age_s = tenant and replica_age_s(wanted, tenant, is_writer_lost=is_lost, is_in_memory=self.is_in_memory)
+        replicated = heads.shown_by_replica(tenant, age_s) if tenant and age_s else None
+        return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, replicated)
 
     async def _with_plan(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> ResolvedRequest:
         plan = await self.catalog.plan(wanted.tenant, state.schema_version, tenant.log if tenant else None)

@@ -1,17 +1,19 @@
 """Chooses the state at which a request is answered: database, snapshot and schema version.
 
-``choose_state`` holds all rules about snap tokens, staleness, starts and ends, erasure and forwarding
-(docs/design/consistency.md). It does no I/O: ``snapshot_resolver.py`` does the read that it names, and calls it again.
+This module holds all rules about snap tokens, staleness, starts and ends, erasure and forwarding
+(docs/design/consistency.md). It does no I/O: ``snapshot_resolver.py`` does the read that ``choose_state`` names, and
+calls it again.
 ``tests/cluster/invoker/test_state.py`` has the rules as tables.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from enum import Enum, auto
 from typing import NamedTuple
 
-from ringward.cluster.invoker.head_tracker import HeadReading, TenantHead
+from ringward.cluster.invoker.head_tracker import HeadReading, HeadTracker, TenantHead
 from ringward.model.check import value_class
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, NotFound, SnapshotExpired, Unavailable
@@ -71,6 +73,16 @@ class StateRequest:
     is_token_expired: bool = False
     is_retry: bool = False
 
+    @property
+    def is_decided(self) -> bool:
+        """Whether the called node has chosen the state, and this one answers as the owner."""
+        return bool(self.terms and self.terms.schema_version)
+
+    @property
+    def outlasts_writer(self) -> bool:
+        """Whether the call has another way to an answer if the writer is lost: an older head, or the called node."""
+        return bool(self.bound.outage_s or self.terms)
+
 
 @value_class
 class Known:
@@ -107,6 +119,26 @@ class State:
     is_at_token: bool = False
 
 
+class Offer(NamedTuple):
+    """The terms on which an owner is asked. state: that of this node, if the terms name it.
+
+    max_age_s: of a state that the owner chooses.
+    """
+
+    terms: PeerTerms
+    state: State | None
+    max_age_s: float = 0.0
+
+
+class BatchHead(Enum):
+    """The head that the calls of a batch need."""
+
+    KNOWN = auto()  # the last one is new enough
+    FRESH_OR_KNOWN = auto()  # the last one will do if the writer turns out to be lost
+    FRESH_OR_PEERS = auto()  # without the writer, the owners may answer
+    FRESH = auto()
+
+
 class Missing(Enum):
     """What must be read before the state can be chosen."""
 
@@ -115,6 +147,15 @@ class Missing(Enum):
     TIMES = auto()  # whether the token's snapshot has timed relationships
     TRANSITION = auto()  # see ``HeadTracker.after_transition``
     ALL_TRANSITIONS = auto()  # see ``HeadTracker.without_due``
+
+
+def head_for_batch(bound: StalenessBound, tenant: TenantHead | None, now: float, *, has_peers: bool) -> BatchHead:
+    """The head for calls with one bound. tenant: theirs, if they accept an older head and one is known."""
+    if tenant and tenant.is_within(bound.usual_s, now):
+        return BatchHead.KNOWN
+    if tenant and tenant.is_within(bound.outage_s, now):
+        return BatchHead.FRESH_OR_KNOWN
+    return BatchHead.FRESH_OR_PEERS if has_peers else BatchHead.FRESH
 
 
 def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -> State | Missing:
@@ -149,13 +190,66 @@ def retry_of(wanted: StateRequest, state: State | None, error: AuthzError, is_wr
     A read that fails without the writer runs again as an exact call, since a writer that counts as lost may be slow.
     """
     is_expired = isinstance(error, SnapshotExpired)
-    if wanted.terms is not None and wanted.terms.schema_version:
+    if wanted.is_decided:
         return None
     if state and state.is_at_token and is_expired:
         return replace(wanted, is_token_expired=True) if wanted.use is TokenUse.QUESTION else None
     is_gone = state and (is_expired or (isinstance(error, NotFound) and state.age_s is not None))
     needs_writer = is_writer_lost and isinstance(error, Unavailable)
     return replace(wanted, bound=EXACT, is_retry=True) if (is_gone or needs_writer) and not wanted.is_retry else None
+
+
+def is_overtaken_by_outage(wanted: StateRequest, state: State, *, is_writer_lost: bool) -> bool:
+    """Whether a state must be chosen again, since its reads would wait for a writer that was lost after the choice."""
+    return wanted.outlasts_writer and is_writer_lost and not state.is_writer_lost
+
+
+def skips_writer(wanted: StateRequest, known: Known) -> bool:
+    """Whether the reads of a call at an unconfirmed token must not wait for the writer."""
+    return known.is_writer_lost and wanted.bound != EXACT
+
+
+def replica_age_s(
+    wanted: StateRequest, tenant: TenantHead, *, is_writer_lost: bool, is_in_memory: Callable[[TenantHead], object]
+) -> float:
+    """How old a head may be so that the replica can answer at it; 0 if the call needs the newest, or reads no rows."""
+    limit_s = wanted.bound.limit_s(is_writer_lost)
+    return limit_s if limit_s and (wanted.use in OF_ROWS or not is_in_memory(tenant)) else 0.0
+
+
+def no_schema(tenant: str) -> NotFound:
+    """The error for a tenant that never wrote a schema."""
+    return NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
+
+
+# --- the rules of forwarding ---
+
+
+def offer_for(
+    wanted: StateRequest,
+    state: State | None,
+    heads: HeadTracker,
+    *,
+    is_in_memory: Callable[[TenantHead], object],
+    advances_tokens: bool,
+) -> Offer | None:
+    """The offer to an owner; None if it must not be asked. state: None if this node cannot read the head."""
+    if state is not None and not state.is_writer_lost:
+        head, bound = None if state.is_at_token else state.snapshot, EXACT if state.age_s is None else wanted.bound
+        return state.database and Offer(PeerTerms(state.database, head, state.schema_version, bound), state)
+    tenant, written_at = heads.known(wanted.tenant), heads.written_at(wanted.tenant)
+    if written_at >= heads.read_at:  # the write may have gone to a promoted standby, which the owner doesn't use yet
+        return None
+    own_age_s = state.age_s if state and state.database and tenant and is_in_memory(tenant) else None
+    terms = PeerTerms(heads.database, None, "", wanted.bound, advances_tokens)
+    return Offer(terms, None, heads.now() - written_at if own_age_s is None else own_age_s)
+
+
+def state_of_answer(offer: Offer, reported: State | None) -> State | None:
+    """The state of an owner's answer, given the one that it reports; None if that is older than the offer accepts."""
+    if offer.state is not None:
+        return offer.state if reported is None else replace(offer.state, snapshot=reported.snapshot)
+    return reported if reported is not None and (reported.age_s or 0.0) <= offer.max_age_s else None
 
 
 def has_reached(tenant: TenantHead, terms: PeerTerms, snap_token: str) -> bool:
@@ -165,9 +259,23 @@ def has_reached(tenant: TenantHead, terms: PeerTerms, snap_token: str) -> bool:
     return tenant.reading.head.includes(terms.head or parse_snap_token(snap_token, terms.database.mark)[0])
 
 
-def no_schema(tenant: str) -> NotFound:
-    """The error for a tenant that never wrote a schema."""
-    return NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
+def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | Missing:
+    """The called node's state, or for a call at the head the owner's later head, at which its cache hits."""
+    tenant, version = known.tenant, terms.schema_version
+    if tenant is None or known.is_writer_lost or not has_reached(tenant, terms, wanted.snap_token):
+        if known.is_fresh:
+            raise Unavailable("its database is behind the snapshot of the called node")
+        return _missing_head(wanted, known)
+    snapshot = terms.head or parse_snap_token(wanted.snap_token, terms.database.mark)[0]
+    has_same_schema = wanted.schema_version or tenant.schema_version == version
+    if terms.head and has_same_schema and not (snapshot.time or known.replicated or tenant.may_be_due(known.now)):
+        return State(tenant.database, tenant.reading.head.snapshot, version)
+    if expiry := tenant.expiry_of(snapshot):
+        raise SnapshotExpired(expiry)
+    return State(tenant.database, snapshot, version, is_at_token=terms.head is None)
+
+
+# --- the rules of heads and tokens ---
 
 
 def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = False) -> State | Missing:
@@ -227,22 +335,6 @@ def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Sn
     return token, TokenKind.EXPIRED if tenant.expiry_of(token) else TokenKind.VALID
 
 
-def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | Missing:
-    """The called node's state, or for a call at the head the owner's later head, at which its cache hits."""
-    tenant, version = known.tenant, terms.schema_version
-    if tenant is None or known.is_writer_lost or not has_reached(tenant, terms, wanted.snap_token):
-        if known.is_fresh:
-            raise Unavailable("its database is behind the snapshot of the called node")
-        return _missing_head(wanted, known)
-    snapshot = terms.head or parse_snap_token(wanted.snap_token, terms.database.mark)[0]
-    has_same_schema = wanted.schema_version or tenant.schema_version == version
-    if terms.head and has_same_schema and not (snapshot.time or known.replicated or tenant.may_be_due(known.now)):
-        return State(tenant.database, tenant.reading.head.snapshot, version)
-    if expiry := tenant.expiry_of(snapshot):
-        raise SnapshotExpired(expiry)
-    return State(tenant.database, snapshot, version, is_at_token=terms.head is None)
-
-
 # --- the rules of an outage ---
 
 
@@ -256,8 +348,7 @@ def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advanc
             version, age_s = version or tenant.schema_version, known.now - tenant.reading.read_at
         elif advances or not (version and known.head_error):
             return _missing_head(wanted, known)
-    is_lost = known.is_writer_lost and wanted.bound != EXACT
-    state = State(None, token, version, age_s=age_s, is_writer_lost=is_lost, is_at_token=True)
+    state = State(None, token, version, age_s=age_s, is_writer_lost=skips_writer(wanted, known), is_at_token=True)
     return state if use in _OF_PAST else _unless_timed(wanted, known, state)
 
 

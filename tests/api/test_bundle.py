@@ -10,7 +10,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from ringward.api.bundle_changes import MAX_FILLED_CHARACTERS
-from ringward.api.convert import attribute_from_proto, tuple_from_proto
+from ringward.convert import attribute_from_proto, tuple_from_proto
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb

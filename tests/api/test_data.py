@@ -8,8 +8,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from ringward.api.convert import attribute_to_proto
 from ringward.api.rpc import pages
+from ringward.convert import attribute_to_proto
 from ringward.model.attributes import Attribute
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base

@@ -6,9 +6,9 @@ from contextlib import asynccontextmanager
 import grpc
 import pytest
 
-from ringward.api.convert import tuple_from_proto
 from ringward.api.rpc import commit_messages
 from ringward.api.settings import WatchSettings
+from ringward.convert import tuple_from_proto
 from ringward.model.snapshot import decode_snap_token
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base

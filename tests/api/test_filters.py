@@ -77,7 +77,7 @@ async def test_a_relation_is_scanned_once_and_a_changed_entity_read_once(storage
     for rows in ((), (), ("group:new#member@user:bob",), ()):
         await write(storage, *rows)
         node.store.calls.clear()
-        await node.invoker.filter(request, await node.at(request))
+        await node.invoker.lookups.filter(request, await node.at(request))
         reads.append([name for name in node.store.calls if name in ("list_ids", "read", "read_versions")])
     assert reads == [["list_ids"], [], ["read_versions"], []]
 

@@ -189,7 +189,7 @@ async def test_a_bug_of_the_owner_is_logged_there_with_the_request_id(node, monk
         seen.append(current_call().request_id)
         raise ZeroDivisionError("secret")
 
-    monkeypatch.setattr(node.peer.local, "check", fail)
+    monkeypatch.setattr(node.peer.evaluator, "evaluate", fail)
     set_call(CurrentCall(type("Headers", (), {"header": lambda *_: "r1"})(), None))
     with capture_logs() as logs:
         assert (await node.invoker.check(request("ann"))).answers[0].outcome is Verdict.ALLOWED
@@ -303,7 +303,7 @@ async def test_a_bad_read_fails_as_on_one_node(node):
 async def test_an_overloaded_owner_evaluates_nothing_and_is_then_avoided(node, monkeypatch):
     monkeypatch.setattr(node.calls.check.batches, "backlog_s", lambda _flow: 1.0)
     monkeypatch.setattr(node.connection, "_clock", lambda: 0.0)
-    node.routed.is_avoided = lambda _: node.connection.is_avoided
+    node.avoids_slow_peer = True
     set_call(CurrentCall(None, None))
     with capture_logs() as logs:
         results = [await node.invoker.check(request(user)) for user in ("ann", "eve", "bob", "zoe")]

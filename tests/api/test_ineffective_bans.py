@@ -3,7 +3,7 @@
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.api.convert import tuple_to_proto
+from ringward.convert import tuple_to_proto
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import TENANT

@@ -7,7 +7,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import expect
 
-from ringward.api.convert import period_to_proto
+from ringward.convert import period_to_proto
 from ringward.model.periods import parse_relationship
 from ringward.proto.ringward.v1 import changes_pb2
 from ringward_client import AsyncClient, Attribute, Relationship, SubjectSet

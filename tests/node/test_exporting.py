@@ -22,8 +22,8 @@ from opentelemetry.proto.trace.v1.trace_pb2 import Span
 from structlog.testing import capture_logs
 
 from ringward.api.settings import RestSettings
+from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import Pending
-from ringward.cluster.invoker.stages import SingleFlightChecker
 from ringward.node.node import Node, open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.storage.sqlite.versions import SqliteVersionReader
@@ -153,19 +153,19 @@ async def test_check_trace_has_a_span_for_each_step(
 
 
 async def test_batched_calls_have_separate_traces(settings: NodeSettings, collector: Collector, monkeypatch) -> None:
-    join, arrived = SingleFlightChecker._join, []
+    join, arrived = Invoker._await_evaluation, []
 
-    async def join_held(checker, request, at, rest):
+    async def join_held(invoker, rest, *others):
         """A check that came just after the evaluation, before its result is cached, would be a second miss."""
 
         async def held():
             await wait_until(lambda: len(arrived) == 8)
             return await rest
 
-        arrived.append(request)
-        return await join(checker, request, at, Pending(held))
+        arrived.append(rest)
+        return await join(invoker, Pending(held), *others)
 
-    monkeypatch.setattr(SingleFlightChecker, "_join", join_held)
+    monkeypatch.setattr(Invoker, "_await_evaluation", join_held)
     settings = replace(settings, index_bytes=0)  # so that every check waits for the store
     async with filled(tracing(settings, collector)) as (_, client), asyncio.TaskGroup() as group:
         for _ in range(8):

@@ -12,7 +12,7 @@ from google.protobuf.message_factory import GetMessageClass
 from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 
-from ringward.api.convert import attribute_to_proto, tuple_to_proto
+from ringward.convert import attribute_to_proto, tuple_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2 as base

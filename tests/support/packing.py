@@ -27,4 +27,4 @@ def force_gaps(patch, *, rows):
     """Have a head read of either store bring at most so many changed rows, and checks not wait for the others."""
     for module in ("sqlite.versions", "postgres.head_query"):
         patch.setattr(f"ringward.storage.{module}.MAX_CHANGED_ROWS", rows)
-    patch.setattr("ringward.cluster.invoker.stages.GAP_WAIT_S", 0)
+    patch.setattr("ringward.cluster.invoker.evaluator.GAP_WAIT_S", 0)

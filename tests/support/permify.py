@@ -13,7 +13,7 @@ from typing import Any
 import asyncpg
 from google.protobuf import json_format
 
-from ringward.api.convert import value_to_any
+from ringward.convert import value_to_any
 from ringward.model.attributes import Attribute
 from ringward.node_access.data_text import Stored, parse_stored
 

@@ -17,7 +17,7 @@ from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.node.check_stack import CheckStack
-from ringward.node.settings import NodeSettings
+from ringward.node.settings import ClusterSettings, NodeSettings
 from ringward.storage.base import Changeset
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.writes import write_to
@@ -34,6 +34,7 @@ entity doc {
 rule cleared(level integer) { double(level) <= context.data.clearance }
 """
 GRANT, MEMBERSHIP = "doc:1#viewer@group:g#member", "group:g#member@user:ann"
+COSTLY = ClusterSettings("static://", forwards_all=False)
 
 
 class RecordingStore:
@@ -80,9 +81,9 @@ class RecordingStore:
 class Pipeline:
     """Loads tenants only in ``load``. skipped_s: added to its clock."""
 
-    def __init__(self, storage, **settings):
+    def __init__(self, storage, *, is_placed_here=lambda _: True, **settings):
         self.store = RecordingStore(storage)
-        self.stack = CheckStack.over(self.store, NodeSettings(**settings))
+        self.stack = CheckStack.over(self.store, NodeSettings(**settings), is_placed_here=is_placed_here)
         self.heads, self.indexes, self.cache = self.stack.heads, self.stack.indexes, self.stack.cache
         self.skipped_s = 0.0
         self.heads.now = lambda: monotonic() + self.skipped_s

@@ -7,14 +7,15 @@ from contextlib import asynccontextmanager
 from typing import Any
 from unittest.mock import patch
 
-from ringward.api.rpc.forwarding import Forwarder
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import outage
-from ringward.cluster.invoker.placement import routing_key
-from ringward.cluster.invoker.routed_checker import RoutedChecker
+from ringward.cluster.invoker.handover import Handover
+from ringward.cluster.invoker.placement import Placement, routing_key
+from ringward.cluster.invoker.router import Router
 from ringward.cluster.member import Member
+from ringward.cluster.peers.forwarding import Forwarder
 from ringward.model.errors import Unavailable
 from ringward.model.tuples import SubjectRef
 from ringward.node.check_stack import CheckStack
@@ -62,13 +63,14 @@ class TwoStacks:
         self.local = CheckStack.over(self.store, NodeSettings())
         self.peer = CheckStack.over(self.peer_store, NodeSettings())
         self.local.heads.now = self.peer.heads.now = self._now
-        self.local.heads.has_peers = self.peer.heads.has_peers = True
-        forwarder = Forwarder(self, self.local.resolver)
-        self.routed = RoutedChecker(
-            self.local.local,
-            forwarder.check,
-            self,
+        self.local.resolver.has_peers = self.peer.resolver.has_peers = True
+        handover = Handover(self, ME, heads=self.local.heads, indexes=self.local.indexes)
+        forwarder = Forwarder(self, on_loading=handover.watch)
+        self.routed = Router(
             ME,
+            placement=Placement(self),
+            handover=handover,
+            peers=forwarder,
             heads=self.local.heads,
             indexes=self.local.indexes,
             forwards_all=forwards_all,
@@ -79,6 +81,7 @@ class TwoStacks:
         self.calls = PeerCalls(self.peer.invoker(), me=PEER, count_received=lambda _: None, tracer=self.traces.tracer)
         self.asked, self.sent = [], []
         self.fails: Exception | None = None
+        self.avoids_slow_peer = False
 
     @asynccontextmanager
     async def connected(self):
@@ -90,6 +93,9 @@ class TwoStacks:
     def at(self, address: str) -> TwoStacks:
         self.asked.append(address)
         return self
+
+    def is_avoided(self, _address: str) -> bool:
+        return self.avoids_slow_peer and self.connection.is_avoided
 
     def ask(self, ask) -> None:
         self.sent.append((ask, ask.timeout_s))

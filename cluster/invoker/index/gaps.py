@@ -1,7 +1,7 @@
 """Reads the changes that were too many for a head read, behind the checks.
 
 Until a *gap* is read, it is unknown what it touches. So the tenant's index answers nothing, and no earlier cached
-answer holds. Checks wait a moment (``stages.py``), and then read the store. The steps are ordered by urgency:
+answer holds. Checks wait a moment (``evaluator.py``), and then read the store. The steps are ordered by urgency:
 
     1. one statement reads the gap in pages, unless it has more rows than anything here would use
     2. the journal notes what the pages touch; from then on, the index answers for everything else

@@ -61,16 +61,24 @@ class Indexes:
     long as there is free room. hot: entities of the tenants that are not loaded.
     """
 
-    def __init__(self, store: VersionReader, heads: HeadTracker, max_bytes: int) -> None:
+    def __init__(
+        self,
+        store: VersionReader,
+        heads: HeadTracker,
+        max_bytes: int,
+        *,
+        is_placed_here: Callable[[str], bool],
+        fills_room: bool,
+    ) -> None:
         self.max_bytes = max_bytes
-        self.is_placed_here: Callable[[str], bool] = lambda _: True
-        self.fills_room = False
+        self._is_placed_here = is_placed_here
+        self._fills_room = fills_room
         self.loads = self.merges = 0
         self._store = store
         self._heads = heads
         self._budget = budget = IndexBudget(
             max_bytes,
-            is_placed_here=lambda name: self.is_placed_here(name),  # noqa: PLW0108 - looked up when called
+            is_placed_here=is_placed_here,
             is_idle=self._is_idle,
             on_drop=lambda loaded: self._free_later(loaded.index),
         )
@@ -81,7 +89,6 @@ class Indexes:
         self._lanes = self._loading, self._packing, self._gaps.lane, self._chores
         self._retry_at: LRUCache[str, float] = LRUCache(MAX_TENANTS)
         self._next_warning_at = -inf
-        heads.on_change = self._follow
 
     @property
     def size_bytes(self) -> int:
@@ -124,7 +131,7 @@ class Indexes:
             return loaded if loaded.head is tenant and loaded.horizon is not None and not loaded.unread else None
         if self.max_bytes and name not in self._wanted and self._retry_at.get(name, 0) <= self._heads.now():
             self._retry_at[name] = self._heads.now() + _RETRY_S
-            if self.is_placed_here(name) or (self.fills_room and self._budget.has_spare_room):
+            if self._is_placed_here(name) or (self._fills_room and self._budget.has_spare_room):
                 self._wanted.add(name)
                 self._loading.add(name, partial(self._try_to_load, name))
         return None
@@ -247,7 +254,7 @@ class Indexes:
 
     async def _warn_of_size(self, name: str, rows: int, row_bytes: float = 0.0) -> None:
         """Log the budget that a tenant needs beside the others in use, unless a warning was logged recently."""
-        if not self.is_placed_here(name) or self._heads.now() < self._next_warning_at:
+        if not self._is_placed_here(name) or self._heads.now() < self._next_warning_at:
             return
         with suppress(AuthzError):  # the first count may have stopped at its limit
             rows = await self._store.count_versions(name, _MAX_REPORTED_ROWS)
@@ -268,7 +275,8 @@ class Indexes:
 
     # --- following ---
 
-    def _follow(self, tenant: TenantHead, changes: Versions | UnreadGap | None) -> None:
+    def follow(self, tenant: TenantHead, changes: Versions | UnreadGap | None) -> None:
+        """Take what a head read has found; see ``on_change`` of ``HeadTracker``."""
         if tenant.log.is_closed:
             self._release_hot(tenant)
         if (loaded := self._loaded.get(tenant.name)) is not None:

@@ -1,8 +1,8 @@
 """Keeps the changes of a tenant that its index has not applied yet, and those that the next merge needs.
 
 While changes are pending, the index still answers for the entities and subjects that they don't touch. A table records
-for each key, at two places chosen by its hash, the number of the last page that touched it. So nothing has to be
-removed from it, and keys that collide only cost a read of the store.
+for each key, at two places chosen by its hash, a *stamp*: the number of the last page that touched it. So nothing has
+to be removed from it, and keys that collide only cost a read of the store.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from ringward.storage.versions import VersionPage
 AS_SUBJECT = "@"
 """Precedes the key of a subject. Alone with a colon, it stands for the value of any attribute."""
 
-_ROWS_PER_MARK = 3
-_MIN_MARKS = 64
+_ROWS_PER_STAMP = 3
+_MIN_STAMPS = 64
 
 
 class Journal:
@@ -29,12 +29,12 @@ class Journal:
         self.page_bytes = 0
         self._kept: list[VersionPage] = []
         self._applied = 0  # pages are numbered from 1
-        self._marks = memoryview(b"").cast("Q")
+        self._stamps = memoryview(b"").cast("Q")
 
     @property
     def size_bytes(self) -> int:
         """About how much memory is used."""
-        return self.page_bytes + self._marks.nbytes
+        return self.page_bytes + self._stamps.nbytes
 
     @property
     def pages(self) -> Sequence[VersionPage]:
@@ -43,24 +43,24 @@ class Journal:
 
     def make_room(self, rows: int) -> None:
         """Size the table for a tenant. Call it before the first ``add``, and never between ``pages`` and ``rebase``."""
-        marks = max(_MIN_MARKS, rows // _ROWS_PER_MARK)
-        if not self.pending and marks > 2 * len(self._marks):
-            self._marks = memoryview(zeroed(8 * marks)).cast("Q")
+        stamps = max(_MIN_STAMPS, rows // _ROWS_PER_STAMP)
+        if not self.pending and stamps > 2 * len(self._stamps):
+            self._stamps = memoryview(zeroed(8 * stamps)).cast("Q")
 
     def add(self, page: VersionPage) -> None:
         """Append a pending page."""
         self.pending.append(page)
         self.page_bytes += page.size_bytes
-        marks, count, number = self._marks, len(self._marks), self._applied + len(self.pending)
+        stamps, count, number = self._stamps, len(self._stamps), self._applied + len(self.pending)
         keys, subjects = page.entities(), zip(page.texts(3), page.texts(4), strict=True)
         keys.update([f"{AS_SUBJECT}{kind}:{kind and name}" for kind, name in subjects])
         for hashed in map(hash, keys):
-            marks[hashed % count] = marks[hashed // count % count] = number
+            stamps[hashed % count] = stamps[hashed // count % count] = number
 
     def touches(self, key: str) -> bool:
         """Whether pending pages, of which there must be some, may change an entity or a subject."""
-        marks, hashed, count = self._marks, hash(key), len(self._marks)
-        return marks[hashed % count] > self._applied and marks[hashed // count % count] > self._applied
+        stamps, hashed, count = self._stamps, hash(key), len(self._stamps)
+        return stamps[hashed % count] > self._applied and stamps[hashed // count % count] > self._applied
 
     def take(self) -> VersionPage:
         """Return the oldest pending page, which the caller applies before its next await."""

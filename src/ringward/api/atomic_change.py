@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
 
-from ringward.api.convert import (
+from ringward.convert import (
     attribute_filter_from_proto,
     tuple_filter_from_proto,
     tuple_from_proto,

@@ -23,8 +23,8 @@ from dataclasses import dataclass
 from itertools import chain, zip_longest
 from typing import Generic, TypeVar
 
-from ringward.api.convert import attribute_to_proto, tuple_to_proto
 from ringward.api.validation import check_fields
+from ringward.convert import attribute_to_proto, tuple_to_proto
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import ErrorCode, InvalidRequest, LimitExceeded
 from ringward.model.tuples import ELLIPSIS_RELATION, EntityRef, RelationTuple, SubjectRef

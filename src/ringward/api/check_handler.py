@@ -10,12 +10,12 @@ from typing import Any, ClassVar, Protocol
 from google.protobuf.message import Message
 
 from ringward.api.batches import CheckBatches
-from ringward.api.convert import RESULTS
 from ringward.api.errors import explanation_of, reason_of, shorten, status_of
 from ringward.api.headers import note_reason, note_state, staleness_bound
 from ringward.api.observation import CallHead
 from ringward.cluster.invoker.results import Checked, CheckResults, Pending, completed
 from ringward.cluster.invoker.state import PeerTerms
+from ringward.convert import RESULTS
 from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest, Verdict
 from ringward.model.current_call import StalenessBound, set_wants_reasons

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import grpc.aio
 from google.protobuf.message import Message
 
-from ringward.api.convert import time_to_proto, tuple_to_proto
+from ringward.convert import time_to_proto, tuple_to_proto
 from ringward.model.history import CHANGE_REASON
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1.service_pb2 import SchemaWriteRequest

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
-from ringward.api.convert import attribute_to_proto, period_to_proto, time_from_proto, time_to_proto, tuple_to_proto
 from ringward.api.rpc.pages import copying, fill_page, page_request
+from ringward.convert import attribute_to_proto, period_to_proto, time_from_proto, time_to_proto, tuple_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.history import Author, HistoryEntry, HistoryFilter, ItemKind

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from ringward.api.convert import (
+from ringward.api.rpc.permission import check_request_of
+from ringward.api.services import takes
+from ringward.api.streams import Responses
+from ringward.convert import (
     RESULTS,
     VERDICTS,
     attribute_to_proto,
@@ -16,9 +19,6 @@ from ringward.api.convert import (
     tuple_from_proto,
     tuple_to_proto,
 )
-from ringward.api.rpc.permission import check_request_of
-from ringward.api.services import takes
-from ringward.api.streams import Responses
 from ringward.insight.decision_log.streams import DecisionStreams
 from ringward.insight.explain.explainer import Explainer
 from ringward.insight.explain.explanation import (

@@ -14,20 +14,21 @@ import structlog
 
 from ringward.api.addresses import wanted_address
 from ringward.api.health import NodeStatus
-from ringward.api.rpc.forwarding import Forwarder
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.tls import ListenerTls
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.handover import Holdings
+from ringward.cluster.invoker.handover import Handover, Holdings
+from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.invoker.routed_checker import RoutedChecker
+from ringward.cluster.invoker.router import Router
 from ringward.cluster.invoker.warm_up import HotEntries, WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.membership.backends import membership_of
-from ringward.cluster.membership.base import Membership, PeerTls
+from ringward.cluster.membership.base import PeerTls
 from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.admin import NodeCounts
 from ringward.cluster.peers.client import PeerClient
+from ringward.cluster.peers.forwarding import Forwarder
 from ringward.cluster.peers.handshake import ClusterKey, Handshake
 from ringward.cluster.peers.node_info import LEAVE, PROTOCOLS, NodeInfo, NodeState
 from ringward.cluster.peers.peers import Peers
@@ -40,8 +41,8 @@ from ringward.model.errors import AuthzError
 from ringward.node.check_stack import CheckStack
 from ringward.node.cluster_admin import NodeClusterAdmin
 from ringward.node.load import LoadReporter
-from ringward.node.settings import ClusterSettings, NodeSettings
-from ringward.node.transports import PeerTransport, Transports
+from ringward.node.settings import NodeSettings
+from ringward.node.transports import Transports
 
 if TYPE_CHECKING:
     from ringward.telemetry.tracing import Tracer
@@ -60,61 +61,72 @@ _LEAVING_S = 1.0  # for telling the other members
 _MOST_TENANTS = 2_000  # that are considered for a node that joins
 
 
+class RingView:
+    """A node's view of the ring, which the check pipeline is built on. Raises Misconfigured, naming the value.
+
+    info: this node as others see it once it serves.
+    """
+
+    def __init__(self, settings: NodeSettings, transports: Transports, tls: ListenerTls | None) -> None:
+        cluster = settings.cluster
+        assert cluster, "only a node that is told of a cluster has one"
+        me, key = Member(address_of(settings), cluster.zone, cluster.weight, cluster.release), ClusterKey(cluster.key)
+        backend = membership_of(
+            cluster.engine, PeerTls(cluster.server_name) if cluster.tls else None, peer_port=cluster.port
+        )
+        self.settings = cluster
+        self.info = NodeInfo(key.digest, PROTOCOLS, me, NodeState.SERVING)
+        self.handshake = Handshake(me.address, key, PROTOCOLS)
+        self.transport = transports.peers(PEER_SETTINGS, cluster, wanted_address(settings.host, cluster.port), tls)
+        self.peer_client = PeerClient(self.handshake, PEER_SETTINGS, self.transport.client)
+        self.member_tracker = MemberTracker(backend, self.peer_client, self.info, is_zonal=cluster.is_zonal)
+        self.placement = Placement(self.member_tracker)
+        self.is_placed_here = partial(self.placement.is_placed_here, me=me.address)
+
+
 class Cluster:
     """A node among the others: it joins when ``running`` is entered, and leaves when told to or at the context's end.
 
-    me: as others see this node. engine: who tells of the others. answering: what this node answers itself, and gives to
-    others who come. transport: made for ``PEER_SETTINGS``. reach: told how far it has come on its way into the ring.
-    stop: called when people want it to end. tracer: goes on with traces of its peers. own_share_ratio: the part of the
-    keys it owns, 0 to 1.
+    answering: what this node answers itself, and gives to others who come. reach: told how far it has come on its way
+    into the ring. stop: called when people want it to end. tracer: goes on with traces of its peers. own_share_ratio:
+    the part of the keys it owns, 0 to 1.
     """
 
-    def __init__(  # noqa: PLR0913 - all that a member is connected with
+    def __init__(
         self,
-        settings: ClusterSettings,
-        me: Member,
-        engine: Membership,
+        view: RingView,
         answering: CheckStack,
-        transport: PeerTransport,
         *,
         load: LoadReporter,
         reach: Callable[[NodeStatus], None],
         stop: Callable[[], None],
         tracer: Tracer | None = None,
     ) -> None:
-        key = ClusterKey(settings.key)
-        handshake = Handshake(me.address, key, PROTOCOLS)
+        settings, me = view.settings, view.info.member
         self._settings = settings
         self._reach = reach
         self.own_share_ratio = 1.0
         self._state = NodeState.JOINING
-        self._info = NodeInfo(key.digest, PROTOCOLS, me, NodeState.SERVING)
-        self._peer_client = PeerClient(handshake, PEER_SETTINGS, transport.client)
-        self.member_tracker = MemberTracker(engine, self._peer_client, self._info, is_zonal=settings.is_zonal)
+        self._info, self._peer_client, self.member_tracker = view.info, view.peer_client, view.member_tracker
+        self._heads, self._indexes = answering.heads, answering.indexes
         self.peers = Peers(
             self._peer_client,
             PEER_SETTINGS,
             on_leave=self.member_tracker.member_left,
             on_suspect=self.member_tracker.suspect,
         )
-        self.forwarder = Forwarder(self.peers, answering.resolver)
-        self._heads = answering.heads
-        self._heads.has_peers = True
-        self.checks = RoutedChecker(
-            answering.local,
-            self.forwarder.check,
-            self.member_tracker,
+        handover = Handover(self.member_tracker, me.address, heads=self._heads, indexes=self._indexes)
+        self.forwarder = Forwarder(self.peers, on_loading=handover.watch)
+        self.router = Router(
             me.address,
-            heads=answering.heads,
-            indexes=answering.indexes,
+            placement=view.placement,
+            handover=handover,
+            peers=self.forwarder,
+            heads=self._heads,
+            indexes=self._indexes,
             forwards_all=settings.forwards_all,
         )
-        self.checks.is_avoided = self.peers.is_avoided
-        self.forwarder.on_loading = self.checks.handover.watch
-        self._indexes = answering.indexes
-        self._indexes.is_placed_here = partial(self.checks.placement.is_placed_here, me=me.address)
-        self._indexes.fills_room = not settings.forwards_all
-        local, count_received = answering.invoker(), self.checks.placement.count_received
+        local, count_received = answering.invoker(), view.placement.count_received
         calls = PeerCalls(
             local, me=me.address, count_received=count_received, is_loading=self._indexes.is_loading, tracer=tracer
         )
@@ -124,7 +136,7 @@ class Cluster:
             load=load.report,
             member_tracker=self.member_tracker,
             peers=self.peers,
-            placement=self.checks.placement,
+            placement=self.router.placement,
             resolver=answering.resolver,
             peer_client=self._peer_client,
             is_zonal=settings.is_zonal,
@@ -133,7 +145,7 @@ class Cluster:
         self._cache = answering.cache
         self._service = PeerService(
             calls.new_call,
-            handshake,
+            view.handshake,
             PEER_SETTINGS,
             info=self._current_info,
             on_leave=self.member_tracker.member_left,
@@ -142,8 +154,8 @@ class Cluster:
             admin=self.admin,
         )
         self.warm_up = WarmUp(answering.cache, answering.indexes, local)
-        self._transport = transport
-        self._listener = transport.listener(self._service.methods())
+        self._transport = view.transport
+        self._listener = view.transport.listener(self._service.methods())
 
     @property
     def address(self) -> str:
@@ -167,7 +179,7 @@ class Cluster:
                     self._forget_who_has_gone,
                     self._weigh_own_share,
                     self._poll_database,
-                    partial(self.checks.handover.run, self._peer_client.fetch_holdings),
+                    partial(self.router.handover.run, self._peer_client.fetch_holdings),
                 ),
             ):
                 await self._join()
@@ -226,8 +238,8 @@ class Cluster:
                 tenants = dict.fromkeys(name for each in found for name in each.tenants)
                 tenants |= dict.fromkeys(request.tenant for each in found for request in each.questions)
                 for name in tenants:
-                    self.checks.placement.count_received(name)
-                    self.checks.handover.watch(name)  # to know its holders if the load outlasts the warm-up
+                    self.router.placement.count_received(name)
+                    self.router.handover.watch(name)  # to know its holders if the load outlasts the warm-up
                 await self.warm_up.load(tenants)
                 log.info("tenants were loaded", wanted=len(tenants), complete=self._indexes.tenants["complete"])
                 for address, (_, questions) in zip(others, found, strict=True):
@@ -246,7 +258,7 @@ class Cluster:
             return HotEntries([], [])
 
     async def _give(self, newcomer: Member, most: int) -> HotEntries:
-        ring, me, placement = self.member_tracker.ring, self._info.member, self.checks.placement
+        ring, me, placement = self.member_tracker.ring, self._info.member, self.router.placement
         if self._settings.is_zonal and newcomer.zone != me.zone:
             return HotEntries([], [])
         others = [member for member in ring.members if member.address != newcomer.address]
@@ -260,9 +272,9 @@ class Cluster:
         return HotEntries(tenants, await self.warm_up.hottest(is_needed, min(most, _MOST_TAKEN_OVER)))
 
     def _holdings(self, tenants: Sequence[str]) -> Holdings:
-        holdings = self.checks.handover.holdings(tenants)
+        holdings = self.router.handover.holdings(tenants)
         for name in holdings.loading:
-            self.checks.placement.count_received(name)  # it stays placed here while peers withhold its checks
+            self.router.placement.count_received(name)  # it stays placed here while peers withhold its checks
         return holdings
 
     async def _poll_database(self) -> None:
@@ -298,36 +310,11 @@ class Cluster:
 
     def counts(self) -> NodeCounts:
         """What it has counted since it started."""
-        routing = replace(self.checks.counts)
+        routing = replace(self.router.counts)
         return NodeCounts(self._cache.counts, routing, self.member_tracker.counts, self._service.answered)
 
     def __repr__(self) -> str:
         return f"<Cluster as {self.address}, {self._state.value}, {self.member_tracker!r}>"
-
-
-def cluster_of(  # noqa: PLR0913 - as for Cluster
-    settings: NodeSettings,
-    answering: CheckStack,
-    transports: Transports,
-    tls: ListenerTls | None,
-    *,
-    load: LoadReporter,
-    reach: Callable[[NodeStatus], None],
-    stop: Callable[[], None],
-    tracer: Tracer | None = None,
-) -> Cluster:
-    """The cluster a node is told of. Raises Misconfigured, naming the value, for what cannot be one.
-
-    reach: told how far the node has come. stop: called when people want it to end. tracer: goes on with the traces of
-    peers, if there are any.
-    """
-    cluster = settings.cluster
-    assert cluster, "only a node that is told of a cluster has one"
-    me = Member(address_of(settings), cluster.zone, cluster.weight, cluster.release)
-    peer_tls = PeerTls(cluster.server_name) if cluster.tls else None
-    engine = membership_of(cluster.engine, peer_tls, peer_port=cluster.port)
-    transport = transports.peers(PEER_SETTINGS, cluster, wanted_address(settings.host, cluster.port), tls)
-    return Cluster(cluster, me, engine, answering, transport, load=load, reach=reach, stop=stop, tracer=tracer)
 
 
 def address_of(settings: NodeSettings) -> str:

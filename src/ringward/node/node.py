@@ -42,7 +42,7 @@ from ringward.insight.impact.comparer import SchemaComparer
 from ringward.insight.replay.replayer import Replayer
 from ringward.insight.service import InsightService
 from ringward.node.check_stack import CheckStack
-from ringward.node.cluster import Cluster, cluster_of
+from ringward.node.cluster import Cluster, RingView
 from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog, opened_decision_log
 from ringward.node.erasure import NodeLogEraser, announcing_log, new_node_name
 from ringward.node.exporting import ExportQueues, logs_sent, opened_tracer
@@ -130,25 +130,16 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         opened_decision_log(settings, storage, export_queues) as decisions,
     ):
         tails = _tails(settings, storage)
-        answering = CheckStack.over(storage, settings, is_traced=tracer is not None)
-        drained = asyncio.Event()
         transports = Transports(settings.grpc_transport)
+        view = RingView(settings, transports, tls.get("peer")) if settings.cluster else None
+        is_placed_here = view.is_placed_here if view else lambda _: True
+        answering = CheckStack.over(storage, settings, is_placed_here=is_placed_here, is_traced=tracer is not None)
+        drained = asyncio.Event()
         load = LoadReporter(answering, health, measured.calls if measured else None)
         cluster = (
-            cluster_of(
-                settings,
-                answering,
-                transports,
-                tls.get("peer"),
-                load=load,
-                reach=health.reach,
-                stop=drained.set,
-                tracer=tracer,
-            )
-            if settings.cluster
-            else None
+            Cluster(view, answering, load=load, reach=health.reach, stop=drained.set, tracer=tracer) if view else None
         )
-        invoker = answering.invoker(cluster.checks if cluster else None)
+        invoker = answering.invoker(cluster.router if cluster else None)
         inspect = InspectService(
             storage,
             invoker,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from ringward.api.convert import attribute_to_proto, period_to_proto, tuple_to_proto
+from ringward.convert import attribute_to_proto, period_to_proto, tuple_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple

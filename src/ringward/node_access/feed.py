@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import grpc
 
-from ringward.api.convert import attribute_from_proto, relationship_from_proto
+from ringward.convert import attribute_from_proto, relationship_from_proto
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem
 from ringward.node_access.retries import TRANSIENT

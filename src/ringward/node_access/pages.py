@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import grpc
 
-from ringward.api.convert import attribute_from_proto, relationship_from_proto, tuple_from_proto
+from ringward.convert import attribute_from_proto, relationship_from_proto, tuple_from_proto
 from ringward.model.periods import Relationship
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern

@@ -15,7 +15,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from ringward.api.convert import attribute_from_proto
+from ringward.convert import attribute_from_proto
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.cel_text import NotPrintable

@@ -12,7 +12,7 @@ from typing import Any
 
 from google.protobuf import json_format
 
-from ringward.api.convert import attribute_from_proto, tuple_from_proto
+from ringward.convert import attribute_from_proto, tuple_from_proto
 from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.tuples import EntityRef, RelationTuple

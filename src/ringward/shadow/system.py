@@ -7,7 +7,7 @@ from copy import deepcopy
 from dataclasses import dataclass, replace
 from typing import Any
 
-from ringward.api.convert import tuple_to_proto
+from ringward.convert import tuple_to_proto
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
 from ringward.node_access.pages import pages

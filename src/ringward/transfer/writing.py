@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import grpc
 
-from ringward.api.convert import attribute_to_proto
+from ringward.convert import attribute_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.node_access.change_request import ADD, APPLY, PatternChange, add_request, apply_request

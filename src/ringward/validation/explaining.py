@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from ringward.api.convert import tuple_from_proto
 from ringward.api.services import Services
+from ringward.convert import tuple_from_proto
 from ringward.model.errors import AuthzError
 from ringward.model.periods import Relationship
 from ringward.node.simulation import open_simulation

@@ -11,7 +11,7 @@ from typing import assert_never
 
 from google.protobuf.message import Message
 
-from ringward.api.convert import attribute_to_proto, checked_context_to_proto, tuple_to_proto
+from ringward.convert import attribute_to_proto, checked_context_to_proto, tuple_to_proto
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import AuthzError, FailedPrecondition
 from ringward.model.tuples import EntityRef, SubjectRef

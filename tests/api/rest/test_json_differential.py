@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from google.protobuf import json_format
 
-from ringward.api.convert import context_from_proto
 from ringward.api.rest.json_form import from_json, to_json
 from ringward.api.rest.json_reader import fill_plain
+from ringward.convert import context_from_proto
 from ringward.model.errors import InvalidRequest
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from tests.support.random_messages import MESSAGE_TYPES, randomize

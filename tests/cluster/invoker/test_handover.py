@@ -25,7 +25,6 @@ class Nodes(TwoStacks):
         self.third = Holdings(["t1"], [])
         self.checks = self.fetches = 0
         self.calls.is_loading = self.peer.indexes.is_loading
-        self.permission.lookup_entity.forwarder.on_loading = self.routed.handover.watch
 
     async def answerer(self, owner, **options):
         """The node that answers a new check of an owner."""

@@ -25,6 +25,7 @@ from hypothesis import strategies as st
 from ringward.api.rpc.reads import state_request
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import cache, invalidation_log, placement
+from ringward.cluster.invoker.handover import Handover
 from ringward.cluster.invoker.index import (
     former_holders,
     gaps,
@@ -37,8 +38,8 @@ from ringward.cluster.invoker.index import (
 )
 from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, Pending, completed
-from ringward.cluster.invoker.routed_checker import RoutedChecker
-from ringward.cluster.invoker.state import PeerTerms, State
+from ringward.cluster.invoker.router import Router
+from ringward.cluster.invoker.state import Offer
 from ringward.cluster.invoker.subject_spread import SubjectSpread
 from ringward.cluster.member import Member
 from ringward.cluster.task_group import kept_running
@@ -99,7 +100,7 @@ def thresholds_for_small_data() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(placement, "SubjectSpread", partial(SubjectSpread, 100))
         patch.setattr("ringward.engine.overlay._TURN_S", inf)  # time must not decide the course of a history
-        patch.setattr("ringward.cluster.invoker.routed_checker.CHEAP_STEPS", 3)
+        patch.setattr("ringward.cluster.invoker.invoker.CHEAP_STEPS", 3)
         patch.setattr(engine, "MIN_CACHED_COST", 1)
         patch.setattr(loaded_tenant, "ROWS_PER_TURN", 3)
         patch.setattr(indexes, "MIN_RESUMED_ROWS", 0)
@@ -134,17 +135,15 @@ class Node:
         stack.catalog._by_digest.update(plans)  # no threads, for the same
         self.me = address
         self.ring = _ring_of(frozenset({address}))
-        router = RoutedChecker(
-            stack.local,
-            history.new_call,
-            self,
+        router = Router(
             address,
+            placement=(PlacementByQuestion if chance.random() < 0.3 else Placement)(self),
+            handover=Handover(self, address, heads=stack.heads, indexes=stack.indexes),
+            peers=history,
             heads=stack.heads,
             indexes=stack.indexes,
             forwards_all=history.forwards_all,
         )
-        if chance.random() < 0.3:
-            router.placement = PlacementByQuestion(self)
         self.local, self.routed = stack.invoker(), stack.invoker(router)
 
 
@@ -187,7 +186,7 @@ class History:
 
     async def run(self) -> None:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("ringward.cluster.invoker.stages.GAP_WAIT_S", self.chance.choice((0, PATIENCE_S)))
+            patch.setattr("ringward.cluster.invoker.evaluator.GAP_WAIT_S", self.chance.choice((0, PATIENCE_S)))
             if self.chance.random() < 0.5:
                 force_packing(patch, rows=self.chance.choice((0, 0, 9)))
             await self._run()
@@ -212,16 +211,18 @@ class History:
 
     # --- what nodes do when a question is somebody else's ---
 
-    def new_call(self, address, request, _wanted, state) -> Sent:
-        return Sent(partial(self._answer, address, request, state))
+    def check(self, address, request, offer) -> Sent:
+        return Sent(partial(self._answer, address, request, offer))
 
-    async def _answer(self, address: str, request: CheckRequest, state: State) -> CheckResults:
+    def is_avoided(self, _address) -> bool:
+        return False
+
+    async def _answer(self, address: str, request: CheckRequest, offer: Offer | None) -> CheckResults:
         await self._pause()
-        if self.chance.random() < 0.1 or state.database is None:
+        if self.chance.random() < 0.1 or offer is None:
             raise NoAnswer("gone")
         node = next(node for node in self.nodes if node.me == address)
-        terms = PeerTerms(state.database, None if state.is_at_token else state.snapshot, state.schema_version)
-        answered = await completed(node.local.submit(request, inf, EXACT, terms))
+        answered = await completed(node.local.submit(request, inf, EXACT, offer.terms))
         await self._pause()
         if self.chance.random() < 0.05:
             raise NoAnswer("gone meanwhile")
@@ -366,12 +367,12 @@ class History:
         ask, plainly, wanted = self.chance.choice(
             (
                 (
-                    node.local.entities,
+                    node.local.lookups.entities,
                     lookup_entities,
                     EntitiesRequest("t1", entity.type, permission, subject, DEEP, **pinned),
                 ),
                 (
-                    node.local.subjects,
+                    node.local.lookups.subjects,
                     lookup_subjects,
                     SubjectsRequest("t1", entity, permission, *subject[::2], **pinned),
                 ),

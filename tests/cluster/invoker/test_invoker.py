@@ -101,7 +101,7 @@ async def test_a_token_pins_no_schema_version(storage: CountingStorage, invoker:
     token = encode_snap_token(await write(storage, ANN_VIEWS))
     latest = await storage.schemas.write("t1", STRICT)
     anything = EntitiesRequest("t1", "doc", "view", SubjectRef("user", "ann"), depth=10, snap_token=token)
-    lookup = invoker.entities(anything, await invoker.resolver.resolve(state_request(anything, EXACT)), about=1)
+    lookup = invoker.lookups.entities(anything, await invoker.resolver.resolve(state_request(anything, EXACT)), about=1)
     assert decode_snap_token(lookup.snap_token) == decode_snap_token(token)
     assert lookup.schema_version == latest
 

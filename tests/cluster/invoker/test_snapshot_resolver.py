@@ -337,7 +337,7 @@ def test_a_writer_that_is_merely_slow_keeps_the_head_young() -> None:
 def test_a_member_does_not_cut_off_each_read_of_a_slow_writer() -> None:
     async def play(store: Store) -> None:
         resolver = resolver_of(store)
-        resolver.heads.has_peers, store.reads_s = True, 2 * PATIENCE_S
+        resolver.has_peers, store.reads_s = True, 2 * PATIENCE_S
         await asked(resolver, 0.0)
         await resolver.refresh([TENANT], EXACT)
         assert not resolver.heads.outage.is_lost

@@ -2,7 +2,7 @@
 
 from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.task_group import kept_running
-from tests.support.pipeline import MEMBERSHIP, SCHEMA, Pipeline, request, write
+from tests.support.pipeline import COSTLY, MEMBERSHIP, SCHEMA, Pipeline, request, write
 
 
 def warm_up(pipeline):
@@ -40,10 +40,8 @@ async def test_busy_tenants_are_in_memory_when_the_loading_returns(storage, pipe
     assert pipeline.indexes.busy == []
 
 
-async def test_a_tenant_placed_elsewhere_uses_free_memory_without_evicting(storage, pipeline):
-    pipeline.indexes.is_placed_here = lambda _: False
-    assert await pipeline.load() is None
-    pipeline.indexes.fills_room, pipeline.skipped_s = True, 10
+async def test_a_tenant_placed_elsewhere_uses_free_memory_without_evicting(storage):
+    pipeline = Pipeline(storage, is_placed_here=lambda _: False, cluster=COSTLY)
     held = await pipeline.load()
     await storage.schemas.write("t2", SCHEMA)
     await write(storage, *(f"doc:{n}#viewer@user:{n}" for n in range(200)), tenant="t2")

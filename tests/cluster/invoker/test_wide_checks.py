@@ -127,7 +127,7 @@ async def test_a_check_that_waits_does_not_use_the_groups_of_a_later_head(over, 
     earlier = await pipeline.at(asked)
     await write(storage, deleted=[ANN])
     assert await pipeline.can("ann", member=VIEW) == [False]
-    (answer,) = (await completed(pipeline.stack.local.check(asked, earlier))).answers
+    (answer,) = (await completed(pipeline.invoker._answer(asked, earlier))).answers
     assert answer.outcome is Verdict.ALLOWED
 
 

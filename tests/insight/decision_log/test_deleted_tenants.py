@@ -1,6 +1,6 @@
 from datetime import UTC, datetime, timedelta
 
-from ringward.api.convert import time_to_proto
+from ringward.convert import time_to_proto
 from ringward.insight.decision_log.deleted_tenants import tenant_after_deletion
 from ringward.proto.ringward.v1.insight_pb2 import Decision
 from ringward.storage.sqlite import SqliteStorage

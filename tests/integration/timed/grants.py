@@ -1,6 +1,6 @@
 """Writes relationships with times that count from the start of the test's clock."""
 
-from ringward.api.convert import period_to_proto
+from ringward.convert import period_to_proto
 from ringward.model.periods import ALWAYS, Period
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import RelationTuple

@@ -189,7 +189,7 @@ async def test_the_token_of_an_answer_before_its_transition_shows_that_answer_on
     assert await node.can("ann", snap_token=token) == [False]
     await node.load()
     past = await node.resolve("t1", token)
-    memory = node.invoker.memory(past, request("ann"))
+    memory = node.invoker.lookups.memory(past, request("ann"))
     (answer,) = await check(memory, past.plan, past.snapshot, request("ann"), memory=memory)
     assert answer.outcome is Verdict.ALLOWED
 
@@ -290,7 +290,7 @@ class History:
                 found = await node.can(*USERS)
             else:
                 wanted = SubjectsRequest("t1", EntityRef("doc", "1"), "view", "user", "")
-                async with aclosing(node.invoker.subjects(wanted, await node.at(wanted), about=10).ids) as ids:
+                async with aclosing(node.invoker.lookups.subjects(wanted, await node.at(wanted), about=10).ids) as ids:
                     listed = [one async for one in ids]
                 found = [user in listed for user in USERS]
             assert found in self._states[first:]

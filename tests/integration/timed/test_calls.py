@@ -6,8 +6,8 @@ from functools import partial
 import grpc
 import pytest
 
-from ringward.api.convert import period_from_proto, tuple_from_proto
 from ringward.api.settings import WatchSettings
+from ringward.convert import period_from_proto, tuple_from_proto
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base

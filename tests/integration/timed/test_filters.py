@@ -56,7 +56,7 @@ def node_over(store):
 
 async def condition_for(node, user="ann", **options):
     request = FilterRequest("t1", "doc", "view", SubjectRef("user", user), 20, columns=COLUMNS, **options)
-    return (await node.invoker.filter(request, await node.at(request))).condition
+    return (await node.invoker.lookups.filter(request, await node.at(request))).condition
 
 
 def selects(condition, doc="1", **row):

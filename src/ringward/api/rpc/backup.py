@@ -9,11 +9,11 @@ from functools import partial
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from ringward.api.convert import time_from_proto, time_to_proto
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import copying, fill_page, page_request, permitted_tenants
 from ringward.api.rpc.tenancy import tenant_to_proto
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.convert import time_from_proto, time_to_proto
 from ringward.model.caller import Role, current_caller
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.snapshot import encode_snap_token

@@ -8,9 +8,9 @@ from functools import lru_cache, partial
 import structlog
 
 from ringward.api.bundle_changes import check_bundle, clipped, mistyped_lists
-from ringward.api.convert import bundle_from_proto, bundle_to_proto
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import copying, fill_page, page_request
+from ringward.convert import bundle_from_proto, bundle_to_proto
 from ringward.model.attributes import MISTYPED_LIST
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
 from ringward.proto.base.v1 import service_pb2 as pb

@@ -16,9 +16,9 @@ from functools import partial
 from typing import Any
 from weakref import WeakValueDictionary
 
-from ringward.api.convert import attribute_to_proto, fill_period, fill_tuple
 from ringward.api.rpc.pages import MAX_RESPONSE_BYTES
 from ringward.cluster.invoker.single_flight import SingleFlight
+from ringward.convert import attribute_to_proto, fill_period, fill_tuple
 from ringward.model.periods import Relationship
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import RelationTuple

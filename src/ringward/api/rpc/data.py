@@ -23,7 +23,14 @@ from ringward.api.atomic_change import (
     precondition_from_proto,
 )
 from ringward.api.bundle_changes import changes_of, count_changes, mistyped_results
-from ringward.api.convert import (
+from ringward.api.rpc.author import current_author
+from ringward.api.rpc.bundle import find_bundle, warn_of_lists
+from ringward.api.rpc.pages import copying, fill_page, page_request
+from ringward.api.rpc.reads import read_rows
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.snapshot_resolver import latest_version
+from ringward.cluster.invoker.state import TokenUse
+from ringward.convert import (
     attribute_filter_from_proto,
     attribute_from_proto,
     attribute_to_proto,
@@ -33,13 +40,6 @@ from ringward.api.convert import (
     tuple_filter_from_proto,
     tuple_from_proto,
 )
-from ringward.api.rpc.author import current_author
-from ringward.api.rpc.bundle import find_bundle, warn_of_lists
-from ringward.api.rpc.pages import copying, fill_page, page_request
-from ringward.api.rpc.reads import read_rows
-from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.snapshot_resolver import latest_version
-from ringward.cluster.invoker.state import TokenUse
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
 from ringward.model.periods import ALWAYS, Relationship

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from math import inf
 from typing import Any
 
-from ringward.api.convert import ensure_names
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.convert import ensure_names
 from ringward.model.snapshot import Snapshot
 from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
 from ringward.schema.compiled import CompiledSchema

@@ -16,7 +16,7 @@ from typing import NamedTuple, Protocol, TypeVar
 from google.protobuf.internal.containers import RepeatedCompositeFieldContainer as Repeated
 from google.protobuf.message import Message
 
-from ringward.cluster.invoker.invoker import Lookup
+from ringward.cluster.invoker.lookups import Lookup
 from ringward.model.caller import current_caller
 from ringward.model.turns import in_turns
 from ringward.storage.reads import Page, PageRequest

@@ -12,16 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from ringward.api.batches import CheckBatches
 from ringward.api.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder, DecideHandler
-from ringward.api.convert import (
-    RESULTS,
-    arguments_from_proto,
-    context_from_proto,
-    entity_from_proto,
-    expansion_to_proto,
-    subject_from_proto,
-)
 from ringward.api.headers import note_state, staleness_bound
-from ringward.api.rpc.forwarding import Forwarder
 from ringward.api.rpc.pages import MAX_RESPONSE_BYTES, MOST_ITEMS, cursor_of, page_of, tokens_of
 from ringward.api.rpc.reads import ReadHandler, state_request
 from ringward.api.services import parsed_off_loop, takes
@@ -29,6 +20,15 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import CheckResults
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state import StateRequest, TokenUse
+from ringward.cluster.peers.forwarding import Forwarder
+from ringward.convert import (
+    RESULTS,
+    arguments_from_proto,
+    context_from_proto,
+    entity_from_proto,
+    expansion_to_proto,
+    subject_from_proto,
+)
 from ringward.engine.lookup.filters import ADVICE
 from ringward.model.check import CheckRequest, PermissionsRequest, Question
 from ringward.model.conditions import Condition
@@ -211,7 +211,7 @@ class PermissionService:
 
         async def begin(at: ResolvedRequest) -> tuple[tuple[str, str] | None, AsyncGenerator[tuple[str, str]]]:
             await give_way()
-            found = tokens_of(self._invoker.entities(wanted, at, about=size + 1), size)
+            found = tokens_of(self._invoker.lookups.entities(wanted, at, about=size + 1), size)
             first = await anext(found, None)
             note_state(at.state)
             return first, found
@@ -225,25 +225,25 @@ class PermissionService:
 
     async def _expand(self, request: ExpandRequest, at: ResolvedRequest) -> PermissionExpandResponse:
         """How a permission comes about, as a tree."""
-        return PermissionExpandResponse(tree=expansion_to_proto(await self._invoker.expand(request, at)))
+        return PermissionExpandResponse(tree=expansion_to_proto(await self._invoker.lookups.expand(request, at)))
 
     async def _entities(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> PermissionLookupEntityResponse:
         """A page of the entities the subject may act on."""
         size = min(request.size, MOST_ITEMS)
-        page = await page_of(self._invoker.entities(request.of, at, about=size + 1), size)
+        page = await page_of(self._invoker.lookups.entities(request.of, at, about=size + 1), size)
         return PermissionLookupEntityResponse(entity_ids=page.ids, continuous_token=page.next_token)
 
     async def _stream_part(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> dispatch.EntityStream:
         """The responses of a stream in one message."""
         part, (wanted, size) = dispatch.EntityStream(), request
-        async for entity_id, token in tokens_of(self._invoker.entities(wanted, at, about=size + 1), size):
+        async for entity_id, token in tokens_of(self._invoker.lookups.entities(wanted, at, about=size + 1), size):
             part.responses.add(entity_id=entity_id, continuous_token=token)
         return part
 
     async def _subjects(self, request: PageOf[SubjectsRequest], at: ResolvedRequest) -> PermissionLookupSubjectResponse:
         """A page of the subjects who may act on the entity."""
         size = min(request.size, MOST_ITEMS)
-        page = await page_of(self._invoker.subjects(request.of, at, about=size + 1), size)
+        page = await page_of(self._invoker.lookups.subjects(request.of, at, about=size + 1), size)
         return PermissionLookupSubjectResponse(subject_ids=page.ids, continuous_token=page.next_token)
 
     async def _permissions(self, request: PermissionsRequest) -> AnsweredChecks:
@@ -285,7 +285,7 @@ class LookupService:
 
     async def _filter(self, request: FilterRequest, at: ResolvedRequest) -> lookup_pb2.FilterResponse:
         """The condition for the rows that the subject may act on. Raises LimitExceeded if no response can hold it."""
-        found = await self._invoker.filter(request, at)
+        found = await self._invoker.lookups.filter(request, at)
         response = lookup_pb2.FilterResponse(snap_token=found.snap_token, schema_version=found.schema_version)
         await _fill(response.condition, found.condition)
         if response.ByteSize() > MAX_RESPONSE_BYTES:
@@ -298,7 +298,7 @@ class LookupService:
         Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) if the page would differ from those before it in ``everyone``.
         """
         wanted, size = request.of, min(request.size, MOST_ITEMS)
-        found, lookup = await self._invoker.subject_list(wanted, at, about=size + 1)
+        found, lookup = await self._invoker.lookups.subject_list(wanted, at, about=size + 1)
         if wanted.beyond and not at.state.is_at_token and found.is_everyone != await self._allowed_everyone(wanted):
             message = "a start or an end has changed whether everyone is allowed; begin the list anew"
             raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
@@ -315,7 +315,9 @@ class LookupService:
         """``SubjectList.is_everyone`` as it was at the request's snap token; None if that state is gone."""
         past = StateRequest(request.tenant, request.snap_token, request.schema_version, use=TokenUse.PAST)
         with suppress(SnapshotExpired):
-            found, _ = await self._invoker.subject_list(request, await self._invoker.resolver.resolve(past), about=1)
+            found, _ = await self._invoker.lookups.subject_list(
+                request, await self._invoker.resolver.resolve(past), about=1
+            )
             return found.is_everyone
         return None
 

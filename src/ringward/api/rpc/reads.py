@@ -10,16 +10,23 @@ from typing import Any, Generic, TypeVar
 from google.protobuf.message import Message
 
 from ringward.api.headers import note_state, staleness_bound
-from ringward.api.rpc.forwarding import Forwarder, Read
-from ringward.cluster.invoker.invoker import Invoker, Request
-from ringward.cluster.invoker.results import Pending
+from ringward.api.rpc.pages import PageCursor
+from ringward.cluster.invoker.invoker import Invoker
+from ringward.cluster.invoker.lookups import Request
+from ringward.cluster.invoker.results import PeerCall, Pending
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state import PeerTerms, State, StateRequest, TokenUse
+from ringward.cluster.peers.forwarding import Forwarder, common_fields, fields_of
 from ringward.model.current_call import StalenessBound
-from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf
+from ringward.model.expand import ExpandRequest
+from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.turns import give_way
+from ringward.proto.base.v1 import service_pb2 as public
 from ringward.proto.dispatch.v1 import dispatch_pb2 as dispatch
+from ringward.proto.ringward.v1 import lookup_pb2
+
+Read = FilterRequest | ExpandRequest | PageOf[EntitiesRequest] | PageOf[SubjectsRequest]
 
 T = TypeVar("T")
 R = TypeVar("R", bound=Read)
@@ -65,7 +72,14 @@ class ReadHandler(Generic[R, M]):
 
     async def _forward(self, forwarder: Forwarder, holder: str, request: R, bound: StalenessBound) -> tuple[M, State]:
         resolver, wanted, arrived = self.invoker.resolver, state_request(request, bound), self.invoker.now()
-        call = partial(forwarder.read, holder, request, wanted, method=self.method, response_type=self.response_type)
+        asked, message = request.of if isinstance(request, PageOf) else request, partial(_message_of, request)
+
+        def call(state: State | None) -> PeerCall[tuple[M, State]]:
+            offer, response_type = resolver.offer(wanted, state), self.response_type
+            return forwarder.read(
+                holder, asked, offer, method=self.method, message=message, response_type=response_type
+            )
+
         await resolver.refresh([wanted.tenant], bound)
         if resolver.heads.outage.is_lost:
             return await Pending(partial(self.answer, request, bound), call(None))
@@ -110,3 +124,28 @@ async def read_rows(
         return result
 
     return await invoker.resolver.run(StateRequest(tenant, snap_token, bound=staleness_bound(), use=use), noted)
+
+
+def _message_of(request: Read) -> Message:
+    """The public message of a request, for a peer. Raises ValueError."""
+    wanted = request.of if isinstance(request, PageOf) else request
+    fields = common_fields(wanted)
+    fields["permission"] = wanted.permission
+    if isinstance(wanted, ExpandRequest):
+        return public.PermissionExpandRequest(**fields, entity=fields_of(wanted.entity))
+    if isinstance(wanted, FilterRequest):
+        fields["metadata"]["depth"] = wanted.depth
+        fields |= {"entity_type": wanted.entity_type, "columns": wanted.columns}
+        return lookup_pb2.FilterRequest(**fields, subject=fields_of(wanted.subject))
+    assert isinstance(request, PageOf)
+    fields["page_size"] = request.size
+    if wanted.beyond:
+        fields["continuous_token"] = PageCursor(wanted.snap_token, wanted.schema_version, wanted.beyond).token
+    if isinstance(wanted, SubjectsRequest):
+        fields["subject_reference"] = {"type": wanted.subject_type, "relation": wanted.subject_relation}
+        return public.PermissionLookupSubjectRequest(**fields, entity=fields_of(wanted.entity))
+    fields["metadata"]["depth"] = wanted.depth
+    fields["scope"] = {kind: {"data": list(ids)} for kind, ids in wanted.scope.items()}
+    return public.PermissionLookupEntityRequest(
+        **fields, entity_type=wanted.entity_type, subject=fields_of(wanted.subject)
+    )

@@ -8,10 +8,10 @@ from functools import partial
 from typing import NamedTuple
 
 from ringward.api.atomic_change import ensure_can_match
-from ringward.api.convert import ensure_names, fill_period, fill_tuple, tuple_filter_from_proto
 from ringward.api.rpc.pages import Room, page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.convert import ensure_names, fill_period, fill_tuple, tuple_filter_from_proto
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.periods import Period, Relationship
 from ringward.model.snapshot import Snapshot, encode_snap_token

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from functools import partial
 
-from ringward.api.convert import time_to_proto
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import copying, fill_page, page_request, permitted_tenants
 from ringward.cluster.invoker.invoker import Invoker
+from ringward.convert import time_to_proto
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb

@@ -12,7 +12,6 @@ from typing import Any
 import click
 import grpc
 
-from ringward.api.convert import attribute_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DURATION, MOMENT, TextForm, texts_to
 from ringward.cli.node_commands.apply import apply
@@ -20,6 +19,7 @@ from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCom
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import deleted_warnings, written_warnings
 from ringward.cli.terminal import confirm, give_up, say_line, warn
+from ringward.convert import attribute_to_proto, tuple_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import ALWAYS, Period, Relationship, time_at

@@ -10,13 +10,13 @@ from typing import Any
 
 import click
 
-from ringward.api.convert import context_to_proto, tuple_to_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TextForm
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.node_commands.questions import DENIED, context_of, context_options, first_known, readings
 from ringward.cli.terminal import say
+from ringward.convert import context_to_proto, tuple_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.errors import InvalidRequest
 from ringward.model.snapshot import decode_snap_token

@@ -9,12 +9,12 @@ from typing import Any
 
 import click
 
-from ringward.api.convert import period_from_proto
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TIME
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each
 from ringward.cli.terminal import say_line
+from ringward.convert import period_from_proto
 from ringward.model.errors import InvalidRequest
 from ringward.model.history import ItemKind
 from ringward.node_access.connection import NodeClient

@@ -12,10 +12,10 @@ import click
 import grpc
 from google.protobuf.json_format import MessageToDict
 
-from ringward.api.convert import checked_context_to_proto, context_to_proto
 from ringward.cli.arguments import TextForm, texts_to
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each
+from ringward.convert import checked_context_to_proto, context_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest

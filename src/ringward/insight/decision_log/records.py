@@ -18,9 +18,9 @@ from typing import Any
 
 from google.protobuf import json_format
 
-from ringward.api.convert import context_to_proto
 from ringward.api.errors import code_of, explanation_of, shorten
 from ringward.cluster.invoker.results import CheckResults
+from ringward.convert import context_to_proto
 from ringward.engine.decisions import Reason
 from ringward.insight.decision_log.search import RESULT_NAMES
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Verdict

@@ -9,7 +9,7 @@ from typing import Protocol
 
 from google.protobuf import json_format
 
-from ringward.api.convert import RESULTS
+from ringward.convert import RESULTS
 from ringward.model.decision_log import DecisionQuery
 from ringward.proto.base.v1.base_pb2 import CheckResult
 from ringward.proto.ringward.v1.insight_pb2 import Decision

@@ -7,8 +7,8 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 
-from ringward.api.convert import VERDICTS, time_from_proto
 from ringward.api.streams import STALL_TIMEOUT_S, StreamOpened
+from ringward.convert import VERDICTS, time_from_proto
 from ringward.insight.decision_log.deleted_tenants import tenant_after_deletion
 from ringward.insight.decision_log.search import DecisionSearch
 from ringward.model.decision_log import DecisionQuery

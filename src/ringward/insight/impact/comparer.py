@@ -48,7 +48,7 @@ class SchemaComparer:
         draft = await resolver.catalog.draft(request.schema)
         wanted = StateRequest(tenant, schema_version=request.schema_version)
         at = await resolver.resolve(wanted)
-        data = TenantSnapshot(self._invoker.memory(at, CheckRequest(tenant, (), 0)), tenant, at.snapshot)
+        data = TenantSnapshot(self._invoker.lookups.memory(at, CheckRequest(tenant, (), 0)), tenant, at.snapshot)
         affected = await asyncio.to_thread(AffectedMembers, at.plan, draft)
         examples = request.examples or _USUAL_EXAMPLES
         comparison = SchemaComparison(data, at.plan, draft, affected=affected, examples=examples)

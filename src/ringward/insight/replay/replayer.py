@@ -116,7 +116,7 @@ class Replayer:
         if has_masked_rules := plan is not at.plan:
             version = f"{at.state.schema_version} without {one.masks}"  # for cache keys of its own
             at = ResolvedRequest(replace(at.state, schema_version=version), plan, at.tenant)
-        memory = self._invoker.memory(at, request)
+        memory = self._invoker.lookups.memory(at, request)
         try:
             (answer,) = await check(memory, at.plan, at.snapshot, request, memory=memory)
         except LimitExceeded as error:

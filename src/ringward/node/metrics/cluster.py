@@ -20,14 +20,14 @@ def declare_cluster(metrics: Metrics, cluster: Cluster) -> None:
 
 def _declare_routing(metrics: Metrics, cluster: Cluster) -> None:
     def routed() -> Numbers:
-        counts = cluster.checks.counts
+        counts = cluster.router.counts
         return {("own",): counts.owned, ("near",): counts.near, ("passed_on",): counts.passed_on}
 
     metrics.counters("ringward_checks_routed_total", "Checks of clients, by route.", ("route",), routed)
     metrics.counter(
         "ringward_checks_fallen_back_total",
         "Checks answered locally because their owner did not answer.",
-        lambda: cluster.checks.counts.unanswered,
+        lambda: cluster.router.counts.unanswered,
     )
     metrics.counters(
         "ringward_warm_up_answers_total",

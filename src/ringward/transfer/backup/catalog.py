@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 
 import grpc
 
-from ringward.api.convert import time_from_proto, time_to_proto
+from ringward.convert import time_from_proto, time_to_proto
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pages import PAGE_SIZE, pages, read_schema, read_version
 from ringward.node_access.retries import RetryingCaller

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from google.protobuf import json_format
 
-from ringward.api.convert import value_to_any
+from ringward.convert import value_to_any
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import ALWAYS, Relationship, parse_relationship

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 
-from ringward.api.convert import time_from_proto
+from ringward.convert import time_from_proto
 from ringward.model.errors import InvalidRequest
 from ringward.node_access.connection import NodeClient
 from ringward.node_access.data_text import DataItem, DataPattern

@@ -11,8 +11,8 @@ import grpc
 from google.protobuf import json_format
 
 from ringward.api.bundle_changes import check_bundle
-from ringward.api.convert import bundle_from_proto
 from ringward.api.validation import check_fields
+from ringward.convert import bundle_from_proto
 from ringward.model.errors import AuthzError
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.pages import pages

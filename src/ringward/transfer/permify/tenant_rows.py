@@ -10,7 +10,7 @@ from typing import Any
 
 from google.protobuf import any_pb2, json_format
 
-from ringward.api.convert import value_from_any
+from ringward.convert import value_from_any
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.periods import Relationship
 from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple

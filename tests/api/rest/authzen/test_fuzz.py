@@ -8,11 +8,11 @@ from functools import partial
 
 import pytest
 
-from ringward.api.convert import context_from_proto, context_to_proto
 from ringward.api.rest.authzen.evaluations import batch_of
 from ringward.api.rest.authzen.exchange import DENIED, Unanswerable, with_reason
 from ringward.api.rest.authzen.reader import MAX_NESTING, check_of, context_of, object_of
 from ringward.api.rest.authzen.searches import search_of
+from ringward.convert import context_from_proto, context_to_proto
 from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.api.rest.authzen.pdp import ask, entity

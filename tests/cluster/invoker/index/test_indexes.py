@@ -12,7 +12,7 @@ from ringward.cluster.task_group import kept_running
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import Unavailable
 from tests.support.packing import force_gaps
-from tests.support.pipeline import MEMBERSHIP, SCHEMA, Pipeline, write
+from tests.support.pipeline import COSTLY, MEMBERSHIP, SCHEMA, Pipeline, write
 
 
 def viewers(count, prefix="d"):
@@ -139,8 +139,8 @@ async def test_a_failed_load_is_logged_and_retried_after_a_pause(storage, pipeli
     assert await pipeline.load()
 
 
-async def test_a_tenant_placed_elsewhere_is_not_loaded(pipeline):
-    pipeline.indexes.is_placed_here = lambda _: False
+async def test_a_tenant_placed_elsewhere_is_not_loaded(storage):
+    pipeline = Pipeline(storage, is_placed_here=lambda _: False)
     assert await pipeline.load() is None
     assert await pipeline.can("ann") == [True]
 
@@ -170,8 +170,7 @@ async def test_a_tenant_that_does_not_fit_is_reported_rarely_with_a_size_that_is
 
 async def test_a_tenant_that_is_placed_elsewhere_is_not_reported(storage):
     await write(storage, *viewers(100))
-    pipeline = Pipeline(storage, index_bytes=10_000)
-    pipeline.indexes.is_placed_here, pipeline.indexes.fills_room = lambda _: False, True
+    pipeline = Pipeline(storage, index_bytes=10_000, is_placed_here=lambda _: False, cluster=COSTLY)
     with capture_logs() as logs:
         assert await pipeline.load() is None
     assert logs == []

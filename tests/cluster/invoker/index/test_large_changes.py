@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.cluster.invoker import stages
+from ringward.cluster.invoker import evaluator
 from ringward.cluster.invoker.index import gaps, journal, packer
 from ringward.cluster.invoker.index.indexes import IDLE_S
 from ringward.cluster.invoker.index.packed_index import PackedIndex
@@ -28,7 +28,7 @@ def viewers(count, prefix="d"):
 def small_limits(monkeypatch):
     force_packing(monkeypatch, rows=50, merged_bytes=50_000, on_thread=True)
     monkeypatch.setattr("ringward.storage.sqlite.versions.MAX_CHANGED_ROWS", 150)
-    monkeypatch.setattr(journal, "_MIN_MARKS", 2**20)  # no keys collide
+    monkeypatch.setattr(journal, "_MIN_STAMPS", 2**20)  # no keys collide
 
 
 async def test_a_tenant_that_grows_is_packed_and_then_merged_without_the_store(storage, pipeline):
@@ -61,7 +61,7 @@ async def test_a_large_change_is_read_and_not_served_before_that(storage, pipeli
 
 @pytest.mark.parametrize("wait_s", [0, PATIENCE_S])
 async def test_a_check_waits_for_a_gap_only_for_a_moment(storage, pipeline, monkeypatch, wait_s):
-    monkeypatch.setattr(stages, "GAP_WAIT_S", wait_s)
+    monkeypatch.setattr(evaluator, "GAP_WAIT_S", wait_s)
     await pipeline.load()
     await write(storage, *viewers(200), deleted=[MEMBERSHIP])
     pipeline.store.calls.clear()
@@ -228,7 +228,7 @@ async def test_entities_that_were_read_during_a_load_are_freed_after_it(storage,
 
 
 async def test_packing_needs_room_for_its_peak(storage, monkeypatch):
-    monkeypatch.setattr(journal, "_MIN_MARKS", 1)
+    monkeypatch.setattr(journal, "_MIN_STAMPS", 1)
     await write(storage, *viewers(300, "x" * 100))
     pipeline = Pipeline(storage, index_bytes=(await Pipeline(storage).load()).size_bytes * 5 // 4)
     with capture_logs() as logs:

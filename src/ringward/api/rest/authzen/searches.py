@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from hashlib import blake2b
 from typing import Any, NamedTuple
 
-from ringward.api.convert import RESULTS
 from ringward.api.rest.authzen.exchange import NO_RESULTS, Unanswerable
 from ringward.api.rest.authzen.reader import DEPTH, Fields, JsonObject, context_of, fields_of, optional
 from ringward.api.rest.calls import aside
@@ -19,6 +18,7 @@ from ringward.api.rest.json_form import print_json
 from ringward.api.rpc.pages import MOST_ITEMS, cursor_of
 from ringward.api.rpc.permission import DEFAULT_PAGE_SIZE
 from ringward.api.traces import describe
+from ringward.convert import RESULTS
 from ringward.model.check import Context, PermissionsRequest, Verdict
 from ringward.model.errors import InvalidRequest, NotFound
 from ringward.model.lookup import EntitiesRequest, PageOf, SubjectsRequest

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
-from ringward.api.convert import RESULTS
 from ringward.api.rpc.permission import PermissionService
 from ringward.cluster.invoker.state import StateRequest
+from ringward.convert import RESULTS
 from ringward.model.check import Context, PermissionsRequest, Verdict
 from ringward.model.current_call import EXACT
 from ringward.model.errors import DepthExhausted, InvalidRequest

@@ -8,12 +8,12 @@ import pytest
 
 from ringward.api.batches import CheckBatches
 from ringward.api.headers import SNAP_TOKEN, CallStaleness, staleness_headers
-from ringward.api.rpc import forwarding
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker import outage, routed_checker
+from ringward.cluster.invoker import invoker, outage
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.member import Member
+from ringward.cluster.peers import forwarding
 from ringward.cluster.task_group import kept_running
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question, Verdict
 from ringward.model.current_call import StalenessBound, time_limited
@@ -297,9 +297,7 @@ async def test_costly_mode_answers_cheap_in_memory_checks_locally(storage: Sqlit
         "= viewer", "= viewer or public"
     )
     await storage.schemas.write("t1", schema)
-    groups = [
-        RelationTuple("doc", "wide", "viewer", "doc", str(n), "view") for n in range(2 * routed_checker.CHEAP_STEPS)
-    ]
+    groups = [RelationTuple("doc", "wide", "viewer", "doc", str(n), "view") for n in range(2 * invoker.CHEAP_STEPS)]
     await write_to(storage, "t1", [Changeset(groups)])
     async with TwoStacks(storage, forwards_all=False).connected() as node:
         user = node.user_of(PEER)

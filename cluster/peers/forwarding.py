@@ -1,41 +1,36 @@
 """Forwards checks and reads to other nodes as the public messages, and reads their answers.
 
-Each call carries this node's terms (``SnapshotResolver.terms_for``).
-
-Only successes come back. If a peer gives no answer, for whatever reason, this node answers itself, and so finds the
-error of a bad request too. ``peer_calls.py`` is the other end.
+Each call carries this node's terms (``state.offer_for``). Only successes come back. If a peer gives no answer, for
+whatever reason, this node answers itself, and so finds the error of a bad request too. ``api/rpc/peer_calls.py`` is the
+other end.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from functools import lru_cache
 from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from ringward.api.convert import VERDICTS, context_to_proto
-from ringward.api.rpc.pages import PageCursor
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall
-from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
-from ringward.cluster.invoker.state import State, StateRequest
+from ringward.cluster.invoker.state import Offer, State, state_of_answer
 from ringward.cluster.peers.peer import Peer
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.stream import Ask
 from ringward.cluster.peers.wire import encode_terms, snapshot_from_proto
+from ringward.convert import VERDICTS, context_to_proto
 from ringward.model.check import NO_CONTEXT, CheckAnswer, CheckRequest
 from ringward.model.current_call import (
     current_call,
     wants_reasons,
 )
 from ringward.model.expand import ExpandRequest
-from ringward.model.lookup import EntitiesRequest, FilterRequest, PageOf, SubjectsRequest
+from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.base.v1 import service_pb2 as public
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from ringward.proto.ringward.v1 import lookup_pb2
 from ringward.telemetry.spans import SpanKind, current_span
 
 PATIENCE_S = 1.0
@@ -47,69 +42,81 @@ take longer, as long as its node is heard.
 
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
-Read = FilterRequest | ExpandRequest | PageOf[EntitiesRequest] | PageOf[SubjectsRequest]
+Read = FilterRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
 
 
 class Forwarder:
-    """Makes the calls for peers. A state is None if this node cannot read the head.
+    """Makes the calls for peers. Fulfils ``PeerChecks``.
 
     on_loading: called with the tenant of an answer whose sender is still loading it.
     """
 
-    def __init__(self, peers: Peers, resolver: SnapshotResolver) -> None:
+    def __init__(self, peers: Peers, *, on_loading: Callable[[str], None]) -> None:
         self.peers = peers
-        self.resolver = resolver
-        self.on_loading: Callable[[str], None] = lambda _: None
+        self.is_avoided = peers.is_avoided
+        self.on_loading = on_loading
 
-    def check(
-        self, address: str, request: CheckRequest, wanted: StateRequest, state: State | None
-    ) -> PeerCall[CheckResults]:
-        """See ``NewPeerCheck``."""
+    def check(self, address: str, request: CheckRequest, offer: Offer | None) -> PeerCall[CheckResults]:
+        """See ``PeerChecks``."""
         method = pb.METHOD_CHECK if len(request.questions) == 1 else pb.METHOD_BULK_CHECK
-        return _ForwardedCall(self, address, method, request, wanted, state, _check_results)
+        return _ForwardedCall(self, address, offer, method, request, _check_message, _check_results)
 
     def read(
         self,
         address: str,
         request: Read,
-        wanted: StateRequest,
-        state: State | None,
+        offer: Offer | None,
         *,
         method: pb.Method,
+        message: Callable[[], Message],
         response_type: type[M],
     ) -> PeerCall[tuple[M, State]]:
-        """The call for a lookup or an expansion."""
+        """The call for a lookup or an expansion. message: makes the request's message, or raises ValueError."""
         return _ForwardedCall(
             self,
             address,
+            offer,
             method,
             request,
-            wanted,
-            state,
+            lambda _: message(),
             lambda call, at: (response_type.FromString(call.response), at),
         )
+
+
+def common_fields(request: CheckRequest | Read) -> dict[str, Any]:
+    """The fields that the messages of all requests have. Raises ValueError for a context that fits into none."""
+    metadata = {"snap_token": request.snap_token, "schema_version": request.schema_version}
+    fields: dict[str, Any] = {"tenant_id": request.tenant, "metadata": metadata}
+    if request.context is not NO_CONTEXT:
+        fields["context"] = context_to_proto(request.context)
+    return fields
+
+
+def fields_of(reference: EntityRef | SubjectRef) -> dict[str, str]:
+    """The fields of an entity's or a subject's message."""
+    return dict(zip(("type", "id", "relation"), reference, strict=False))
 
 
 class _ForwardedCall(Ask, Generic[T]):
     """A call with its span. Fulfils ``PeerCall``."""
 
     __slots__ = (
-        *("_forwarder", "_address", "_method", "_asked", "_wanted", "_state", "_parse"),
-        *("_terms", "_max_age_s", "_peer", "_refusal", "_span", "questions"),
+        *("_forwarder", "_address", "_offer", "_method", "_asked", "_message_of", "_parse"),
+        *("_peer", "_refusal", "_span", "questions"),
     )
 
     def __init__(
         self,
         forwarder: Forwarder,
         address: str,
+        offer: Offer | None,
         method: pb.Method,
         request: CheckRequest | Read,
-        wanted: StateRequest,
-        state: State | None,
+        message_of: Callable[[Any], Message],
         parse: Callable[[_ForwardedCall[T], State], T],
     ) -> None:
-        self._forwarder, self._address, self._method = forwarder, address, method
-        self._asked, self._wanted, self._state, self._parse = request, wanted, state, parse
+        self._forwarder, self._address, self._offer, self._method = forwarder, address, offer, method
+        self._asked, self._message_of, self._parse = request, message_of, parse
         self.questions = len(request.questions) if isinstance(request, CheckRequest) else 0
 
     def send(self, on_end: Callable[[], object], left_s: float | None, message: bytes | None) -> None:
@@ -129,11 +136,10 @@ class _ForwardedCall(Ask, Generic[T]):
                 span.set_attribute("network.peer.address", self._address)
                 span.set_attribute("ringward.questions", self.questions)
         try:
-            if not (offer := self._forwarder.resolver.terms_for(self._wanted, self._state)):
+            if self._offer is None:
                 raise NoAnswer("no head confirms the snap token, or this node's last write")
-            self._terms, self._max_age_s = offer
-            self.terms = encode_terms(self._terms)
-            self.request = message or _message_of(self._asked).SerializeToString()
+            self.terms = encode_terms(self._offer.terms)
+            self.request = message or self._message_of(self._asked).SerializeToString()
             self._peer = self._forwarder.peers.at(self._address)
             self._peer.ask(self)
         except (NoAnswer, ValueError, RecursionError, DecodeError) as error:  # not every context fits into a message
@@ -155,7 +161,7 @@ class _ForwardedCall(Ask, Generic[T]):
         if (call := current_call()) is not None:
             call.wait_for(None)
         if self.details is not None and self.details.is_loading:
-            self._forwarder.on_loading(self._wanted.tenant)
+            self._forwarder.on_loading(self._asked.tenant)
         if not self.failure:
             try:
                 result = self._parse(self, self._answered_at())
@@ -170,14 +176,15 @@ class _ForwardedCall(Ask, Generic[T]):
 
     def _answered_at(self) -> State:
         """Raises NoAnswer if the owner has chosen an older state than the terms accept."""
-        state, details = self._state, self.details
-        if state is not None and self._terms.schema_version:
-            return state if details is None else replace(state, snapshot=snapshot_from_proto(details.snapshot))
-        if details is None or details.staleness_s > self._max_age_s:
+        offer, details, reported = self._offer, self.details, None
+        assert offer is not None, "it was not sent without one"
+        if details is not None:
+            age_s = details.staleness_s if details.HasField("staleness_s") else None
+            snapshot = snapshot_from_proto(details.snapshot)
+            reported = State(offer.terms.database, snapshot, details.schema_version, details.is_token_replaced, age_s)
+        if (state := state_of_answer(offer, reported)) is None:
             raise NoAnswer("this node knows of a newer state")
-        age_s = details.staleness_s if details.HasField("staleness_s") else None
-        snapshot = snapshot_from_proto(details.snapshot)
-        return State(self._terms.database, snapshot, details.schema_version, details.is_token_replaced, age_s)
+        return state
 
 
 def _check_results(call: _ForwardedCall[CheckResults], state: State) -> CheckResults:
@@ -211,43 +218,15 @@ def _answer_of(response: public.PermissionCheckResponse) -> CheckAnswer:
     return CheckAnswer(VERDICTS[response.can], response.metadata.check_count)
 
 
-def _message_of(request: CheckRequest | Read) -> Message:
+def _check_message(request: CheckRequest) -> Message:
     """The public message of a request that came in another form, or was changed. Raises ValueError."""
-    wanted = request.of if isinstance(request, PageOf) else request
-    metadata: dict[str, Any] = {"snap_token": wanted.snap_token, "schema_version": wanted.schema_version}
-    fields: dict[str, Any] = {"tenant_id": wanted.tenant, "metadata": metadata}
-    if wanted.context is not NO_CONTEXT:
-        fields["context"] = context_to_proto(wanted.context)
-    if isinstance(wanted, CheckRequest):
-        metadata["depth"] = wanted.depth
-        fields["arguments"] = [{"computed_attribute": {"name": name}} for name in wanted.questions[0].arguments]
-        items: list[Any] = [
-            {"entity": _fields(each.entity), "permission": each.permission, "subject": _fields(each.subject)}
-            for each in wanted.questions
-        ]
-        if len(items) == 1:
-            return public.PermissionCheckRequest(**fields, **items[0])
-        return public.PermissionBulkCheckRequest(**fields, items=items)
-    fields["permission"] = wanted.permission
-    if isinstance(wanted, ExpandRequest):
-        return public.PermissionExpandRequest(**fields, entity=_fields(wanted.entity))
-    if isinstance(wanted, FilterRequest):
-        metadata["depth"] = wanted.depth
-        fields |= {"entity_type": wanted.entity_type, "columns": wanted.columns}
-        return lookup_pb2.FilterRequest(**fields, subject=_fields(wanted.subject))
-    assert isinstance(request, PageOf)
-    fields["page_size"] = request.size
-    if wanted.beyond:
-        fields["continuous_token"] = PageCursor(wanted.snap_token, wanted.schema_version, wanted.beyond).token
-    if isinstance(wanted, SubjectsRequest):
-        fields["subject_reference"] = {"type": wanted.subject_type, "relation": wanted.subject_relation}
-        return public.PermissionLookupSubjectRequest(**fields, entity=_fields(wanted.entity))
-    metadata["depth"] = wanted.depth
-    fields["scope"] = {kind: {"data": list(ids)} for kind, ids in wanted.scope.items()}
-    return public.PermissionLookupEntityRequest(
-        **fields, entity_type=wanted.entity_type, subject=_fields(wanted.subject)
-    )
-
-
-def _fields(reference: EntityRef | SubjectRef) -> dict[str, str]:
-    return dict(zip(("type", "id", "relation"), reference, strict=False))
+    fields = common_fields(request)
+    fields["metadata"]["depth"] = request.depth
+    fields["arguments"] = [{"computed_attribute": {"name": name}} for name in request.questions[0].arguments]
+    items: list[Any] = [
+        {"entity": fields_of(each.entity), "permission": each.permission, "subject": fields_of(each.subject)}
+        for each in request.questions
+    ]
+    if len(items) == 1:
+        return public.PermissionCheckRequest(**fields, **items[0])
+    return public.PermissionBulkCheckRequest(**fields, items=items)

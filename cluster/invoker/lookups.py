@@ -1,0 +1,102 @@
+"""Answers the requests that are not checks, each at a resolved state: lookups, list filters and expansions."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ringward.cluster.invoker.cache import AnswerCache, scope_of
+from ringward.cluster.invoker.evaluator import Evaluator, RequestMemory
+from ringward.cluster.invoker.lookup_cache import LookupCache
+from ringward.cluster.invoker.router import Router
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.engine.expand import expand
+from ringward.engine.lookup.columns import ColumnCandidates
+from ringward.engine.lookup.entities import lookup_entities
+from ringward.engine.lookup.filters import filter_of
+from ringward.engine.lookup.subjects import SubjectList, lookup_subject_list, lookup_subjects
+from ringward.model.check import CheckRequest, PermissionsRequest
+from ringward.model.conditions import Condition
+from ringward.model.expand import ExpandRequest, Expansion
+from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
+from ringward.model.snapshot import encode_snap_token
+
+Request = CheckRequest | PermissionsRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
+
+
+@dataclass(frozen=True, slots=True)
+class Lookup:
+    """Ids as they are found, and the snapshot and schema they are found at. Close ``ids`` to stop early."""
+
+    snap_token: str
+    schema_version: str
+    ids: AsyncGenerator[str]
+
+
+class ListFilter(NamedTuple):
+    """A condition on rows, and the snapshot and schema it is found at."""
+
+    snap_token: str
+    schema_version: str
+    condition: Condition
+
+
+class Lookups:
+    """Evaluates on this node; its methods are work for ``SnapshotResolver.answer``. mark: that of the database."""
+
+    def __init__(self, evaluator: Evaluator, cache: AnswerCache, *, mark: int, router: Router | None) -> None:
+        self._evaluator = evaluator
+        self._cache = cache
+        self._mark = mark
+        self._router = router
+
+    async def expand(self, request: ExpandRequest, at: ResolvedRequest) -> Expansion:
+        """The tree of a permission. Raises as ``engine.expand``."""
+        return await expand(self.memory(at, request), at.plan.schema, at.snapshot, request)
+
+    def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
+        """Ids of entities. about: how many the caller expects to take. They raise as ``engine.lookup.entities``."""
+        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
+        ids = lookup_entities(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
+        return self._lookup(at, ids)
+
+    async def filter(self, request: FilterRequest, at: ResolvedRequest) -> ListFilter:
+        """The condition at a head, since the caller's rows are the newest. Raises as ``filter_of``."""
+        memory = self.memory(at, request)
+        assert at.tenant is not None, "a filter is made at a head"
+        known = ColumnCandidates(
+            at.tenant.columns, store=self._evaluator.store, tenant=request.tenant, snapshot=at.snapshot
+        )
+        condition = await filter_of(memory, at.plan, at.snapshot, request, candidates=known, memory=memory)
+        return ListFilter(encode_snap_token(at.snapshot, self._mark), at.state.schema_version, condition)
+
+    def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:
+        """Ids of subjects, as in ``entities``. They raise as ``engine.lookup.subjects``."""
+        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
+        ids = lookup_subjects(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
+        return self._lookup(at, ids)
+
+    async def subject_list(
+        self, request: SubjectsRequest, at: ResolvedRequest, *, about: int
+    ) -> tuple[SubjectList, Lookup]:
+        """The allowed subjects or the exceptions, and the lookup of their ids. Raises as ``subjects``."""
+        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
+        found = await lookup_subject_list(
+            memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache
+        )
+        return found, self._lookup(at, found.ids)
+
+    def memory(self, at: ResolvedRequest, request: Request) -> RequestMemory:
+        """The facts and cached sub-checks for evaluating a request on this node."""
+        if self._router is not None:
+            self._router.placement.count_unrouted(request.tenant)
+        self._evaluator.warn_of_ignored_facts(request.tenant, request.context, at)
+        return self._evaluator.memory(at, scope_of(request.tenant, at, request.context.digest))
+
+    def _lookup_cache(self, at: ResolvedRequest, request: EntitiesRequest | SubjectsRequest) -> LookupCache | None:
+        """None if no head confirms the snapshot: only the store knows whether it has expired."""
+        return None if at.tenant is None else LookupCache(self._cache, request, at, at.tenant.log)
+
+    def _lookup(self, at: ResolvedRequest, ids: AsyncGenerator[str]) -> Lookup:
+        return Lookup(encode_snap_token(at.snapshot, self._mark), at.state.schema_version, ids)
