@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import AsyncGenerator, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Mapping, Sequence
+from itertools import compress
 from math import inf
 from typing import Any, NamedTuple, Protocol
 
@@ -35,11 +36,42 @@ MAX_ENTITY_ROWS = 200
 NONE_DUE: Mapping[str, float] = {}
 
 
+class TypeRange(NamedTuple):
+    """The entity types from ``first`` to below ``end``, in the order of their bytes. All names of types are ASCII."""
+
+    first: str = ""
+    end: str = "\x7f"
+
+    @classmethod
+    def only(cls, entity_type: str) -> TypeRange:
+        """Return the range of one type."""
+        return cls(entity_type, f"{entity_type}\x01")  # no stored text has NUL
+
+    @classmethod
+    def all_but(cls, entity_types: Collection[str]) -> Sequence[TypeRange]:
+        """Return the ranges before, between and after some types."""
+        holes = sorted(map(cls.only, entity_types))
+        firsts, ends = (
+            [ALL_TYPES.first, *(hole.end for hole in holes)],
+            [*(hole.first for hole in holes), ALL_TYPES.end],
+        )
+        return [*map(cls, firsts, ends)]
+
+
+ALL_TYPES = TypeRange()
+
+
 class Versions(NamedTuple):
     """Row versions of one tenant, each at most once."""
 
     tuples: Sequence[TupleVersion] = ()
     attributes: Sequence[AttributeVersion] = ()
+
+    def of_types(self, is_wanted: Callable[[str], bool]) -> Versions:
+        """Return those of some entity types."""
+        return Versions(
+            [row for row in self.tuples if is_wanted(row[0])], [row for row in self.attributes if is_wanted(row[0])]
+        )
 
     def parts(self, size: int) -> Iterator[Versions]:
         """Yield up to ``size`` of them at a time."""
@@ -86,6 +118,16 @@ class VersionPage(NamedTuple):
     def texts(self, column: int) -> Sequence[str]:
         """Return one of the first six columns."""
         return self[column][:-1].decode().split("\0")
+
+    def types(self) -> set[str]:
+        """Return its entity types."""
+        return {*self.texts(0)}
+
+    def of_types(self, entity_types: Collection[str]) -> VersionPage:
+        """Return the rows of some of its entity types."""
+        is_kept = [each in entity_types for each in self.texts(0)]
+        texts = (b"\0".join((*compress(column.split(b"\0"), is_kept), b"")) for column in self[:6])
+        return VersionPage(*texts, *(_pack_ids([*compress(_unpack_ids(column), is_kept)]) for column in self[6:]))
 
     def entities(self) -> set[str]:
         """Return the keys of its entities."""
@@ -246,10 +288,12 @@ class VersionReader(IndexedStore, Protocol):
     async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:
         """Whether the tenant has or had timed relationships. False only if the snapshot shows none. Needs no head."""
 
-    async def count_versions(self, tenant: str, limit: int) -> int:
-        """Count the live tuples and attributes of a tenant, up to a limit."""
+    async def count_versions(self, tenant: str, limit: int, types: TypeRange = ALL_TYPES) -> Mapping[str, int]:
+        """Count the live tuples and attributes of each entity type that has any, each up to the limit."""
 
-    def scan_versions(self, tenant: str, snapshot: Snapshot, size: int = 2000) -> AsyncGenerator[VersionPage]:
+    def scan_versions(
+        self, tenant: str, snapshot: Snapshot, size: int = 2000, types: TypeRange = ALL_TYPES
+    ) -> AsyncGenerator[VersionPage]:
         """Yield all versions whose creation a snapshot sees, expired ones included, in pages of up to ``size``.
 
         Tuples are sorted by entity type, entity id, relation, subject relation, subject type and subject id; attributes

@@ -40,7 +40,7 @@ _TEXT_BYTES = 57
 
 _PROBATION_ANSWERS = 10_000
 _PROBATION_SUB_CHECKS = 5_000  # both together take about 10 MB
-_COSTLY_COUNT = 100  # visited members; a check of a document in nested folders and groups visits up to 50
+_COSTLY_COUNT = 100  # visited predicates; a check of a document in nested folders and groups visits up to 50
 _MAX_GHOSTS = 4_000_000
 _GHOST_MASKS = [1 << a | 1 << b | 1 << c for a, b, c in combinations(range(30), 3)]
 

@@ -27,7 +27,7 @@ _MAX_POLLED = 1_000  # tenants; further ones wait until these are loaded
 
 
 class Holdings(NamedTuple):
-    """The tenants that a node answers from memory, and those that it is loading."""
+    """The tenants that a node holds, with all types that fit, and those that it is loading."""
 
     held: Collection[str]
     loading: Collection[str]

@@ -88,7 +88,7 @@ class Router:
 
     def tries_here_first(self, at: ResolvedRequest) -> bool:
         """Whether a request of another owner is answered here if that turns out to be cheap."""
-        return not self._forwards_all and at.tenant is not None and self._indexes.find(at.tenant) is not None
+        return not self._forwards_all and at.tenant is not None and self._indexes.is_complete(at.tenant)
 
     def should_forward(self, owner: str, request: CheckRequest) -> bool:
         """False if the owner is slow, or the question is so hot that this node should cache it too."""
@@ -97,7 +97,7 @@ class Router:
     def holder_of(self, tenant: str, about: SubjectRef | EntityRef, context: Context) -> str | None:
         """The node for a read that no cache answers: one that holds its tenant; None if that is this one."""
         known = self._heads.known(tenant)
-        if _is_large(context) or (known is not None and self._indexes.find(known) is not None):
+        if _is_large(context) or (known is not None and self._indexes.is_complete(known)):
             return None
         holder = self.handover.node_for(self.placement.holder(tenant, about, me=self._me) or self._me, tenant, about)
         return None if holder == self._me or self._avoids(holder) else holder

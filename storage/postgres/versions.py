@@ -1,4 +1,4 @@
-"""Reads row versions at a snapshot: all of a tenant page by page, or those of single entities.
+"""Reads row versions at a snapshot: all of some entity types page by page, or those of single entities.
 
 A scan follows the index by entity, and each page starts behind the last key of the one before. The key ends with the
 expiry, which may be set during the scan. That moves no row across a page boundary: the transactions that change one
@@ -7,7 +7,7 @@ item have increasing ids, so its live version stays its last when it expires.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable, Sequence
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 
 from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import Snapshot
@@ -24,11 +24,13 @@ from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visib
 from ringward.storage.statement_batcher import KeyedStatementBatcher
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import (
+    ALL_TYPES,
     CHANGES_PER_PAGE,
     MAX_ENTITY_ROWS,
     AttributeVersion,
     Gap,
     TupleVersion,
+    TypeRange,
     VersionPage,
     Versions,
 )
@@ -70,12 +72,24 @@ WITH pages AS MATERIALIZED (
 SELECT proof.*, pages.* FROM proof LEFT JOIN pages ON NOT is_too_many
 """  # noqa: S608 - names are constants
 
+# Parameters: $1 the tenant, $2 the limit, $3 and $4 the range of types. Each step to the next type is one descent into
+# the index by entity; the orders keep the planner to that index.
+_FIRST_TYPE = "least({})".format(
+    ", ".join(
+        f"(SELECT entity_type FROM ringward.{table.name} WHERE tenant = $1 AND entity_type {{0}} AND entity_type < $4"  # noqa: S608
+        " ORDER BY entity_type, entity_id LIMIT 1)"
+        for table in (TUPLES, ATTRIBUTES)
+    )
+)
+_OF_TYPE = f"tenant = $1 AND entity_type = found AND expired = '{LIVE}' ORDER BY entity_id LIMIT (SELECT $2::bigint)"
 _COUNT = f"""
-SELECT count(*) FROM (
-    SELECT FROM ringward.tuples WHERE tenant = $1 AND expired = '{LIVE}'
-    UNION ALL SELECT FROM ringward.attributes WHERE tenant = $1 AND expired = '{LIVE}'
-    LIMIT $2
-) AS live
+WITH RECURSIVE types (found) AS (
+    SELECT {_FIRST_TYPE.format(">= $3")}
+    UNION ALL SELECT {_FIRST_TYPE.format("> found")} FROM types WHERE found IS NOT NULL
+)
+SELECT found, (SELECT count(*) FROM (
+    (SELECT FROM ringward.tuples WHERE {_OF_TYPE}) UNION ALL (SELECT FROM ringward.attributes WHERE {_OF_TYPE}) LIMIT $2
+) AS live) FROM types WHERE found IS NOT NULL
 """  # noqa: S608 - names are constants
 
 # The order and the limit keep the planner to one descent into the index by entity. Attributes have no subject relation.
@@ -101,17 +115,18 @@ class PostgresVersionReader:
         self._heads = heads
         self._batcher = KeyedStatementBatcher(self._read_entities, at_once=1, most=_ENTITIES_PER_STATEMENT)
 
-    async def count(self, tenant: str, limit: int) -> int:
+    async def count(self, tenant: str, limit: int, types: TypeRange = ALL_TYPES) -> Mapping[str, int]:
         """See ``VersionReader.count_versions``."""
-        ((count,),) = await self._writer.fetch(_COUNT, _or_null(tenant), limit)
-        return int(count)
+        return {row[0]: row[1] for row in await self._writer.fetch(_COUNT, _or_null(tenant), limit, *types) if row[1]}
 
-    async def scan(self, tenant: str, snapshot: Snapshot, size: int = 2000) -> AsyncGenerator[VersionPage]:
+    async def scan(
+        self, tenant: str, snapshot: Snapshot, size: int = 2000, types: TypeRange = ALL_TYPES
+    ) -> AsyncGenerator[VersionPage]:
         """See ``VersionReader.scan_versions``."""
         for table, limit in ((TUPLES, size), (ATTRIBUTES, min(size, _ATTRIBUTES_PER_PAGE))):
             statement, key = _page_statement(table), [*map(table.columns.index, table.indexes[0].columns)]
-            after: list[object] = [*("" for _ in key), 0]
-            while rows := await self._reads.fetch(snapshot, statement, _or_null(tenant), limit, *after):
+            after: list[object] = [types.first, *("" for _ in key[1:]), 0]
+            while rows := await self._reads.fetch(snapshot, statement, _or_null(tenant), limit, types.end, *after):
                 page, (count, last_expiry) = VersionPage(*rows[0][:8]), rows[0][8:10]
                 yield page.raised(self._heads.id_offset)
                 if count < limit:
@@ -168,7 +183,8 @@ class PostgresVersionReader:
 
 
 def _page_statement(table: Table) -> str:
-    """Return the statement for a page. Parameters: $2 the tenant, $3 the size, then the key to start behind.
+    """Return the statement for a page. Parameters: $2 the tenant, $3 the size, $4 the type to end before, then the key
+    to start behind.
 
     The subquery hides the size from the planner, which would sort the tenant if it expected fewer rows than that.
     """
@@ -180,8 +196,8 @@ def _page_statement(table: Table) -> str:
         count(*) AS count, (array_agg(expired))[count(*)] AS last_expiry
     FROM (
         SELECT {", ".join(table.columns)}, created, expired FROM ringward.{table.name}
-        WHERE tenant = $2 AND ({", ".join(key)}) > ({", ".join(f"${4 + place}" for place in range(len(key)))})
-            AND pg_visible_in_snapshot(created, {{at}})
+        WHERE tenant = $2 AND ({", ".join(key)}) > ({", ".join(f"${5 + place}" for place in range(len(key)))})
+            AND entity_type < $4 AND pg_visible_in_snapshot(created, {{at}})
         ORDER BY {", ".join(key)} LIMIT (SELECT $3::int)
     ) AS page HAVING count(*) > 0
     """  # noqa: S608 - names are constants

@@ -6,6 +6,7 @@ The head comes from the commit_range in memory. The file may be ahead of it, so 
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import product
@@ -21,6 +22,7 @@ from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute,
 from ringward.storage.sqlite.schedule import NEXT_DUE, TIMED_BY
 from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
 from ringward.storage.versions import (
+    ALL_TYPES,
     CHANGES_PER_PAGE,
     MAX_CHANGED_ROWS,
     MAX_ENTITY_ROWS,
@@ -29,6 +31,7 @@ from ringward.storage.versions import (
     StoreHead,
     StoreUpdate,
     TenantUpdate,
+    TypeRange,
     VersionPage,
     Versions,
     attribute_version_of,
@@ -36,7 +39,7 @@ from ringward.storage.versions import (
 
 _ROWS_PER_STATEMENT = 500  # about a millisecond
 _CHANGES_PER_STATEMENT = 2 * MAX_CHANGED_ROWS  # a head read stops after the first
-_ROWS_PER_COUNT = 5000
+_ROWS_PER_COUNT = 2000
 _MAX_COMMITS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
 
 _CHANGED_TENANTS = """
@@ -56,7 +59,8 @@ class _Statements:
         self.key_places = [table.columns.index(column) for column in key]
         self.page = f"""
         {select}, expired FROM {name} INDEXED BY {name}_by_entity
-        WHERE tenant = ?1 AND ({order}) > ({", ".join(f"?{3 + place}" for place in range(len(key) + 1))})
+        WHERE tenant = ?1 AND entity_type < ?3
+            AND ({order}) > ({", ".join(f"?{4 + place}" for place in range(len(key) + 1))})
         ORDER BY {order} LIMIT {_ROWS_PER_STATEMENT}"""
         self.entity = f"""
         {select} FROM {name} INDEXED BY {name}_by_entity
@@ -68,10 +72,10 @@ class _Statements:
         self.expired = f"""
         {select}, id FROM {name} INDEXED BY {name}_by_expiry WHERE expired = ?3 AND expired < {LIVE} AND {by_id}"""
         self.count = f"""
-        SELECT max(id), total(expired = {LIVE}) FROM (
-            SELECT id, expired FROM {name} INDEXED BY {name}_by_tenant WHERE tenant = ?1 AND id > ?2
+        SELECT max(id), entity_type, sum(expired = {LIVE}) FROM (
+            SELECT id, entity_type, expired FROM {name} INDEXED BY {name}_by_tenant WHERE tenant = ?1 AND id > ?2
             ORDER BY id LIMIT {_ROWS_PER_COUNT}
-        )"""  # noqa: S608 - names are constants
+        ) GROUP BY entity_type"""  # noqa: S608 - names are constants
 
 
 _TABLES = _TUPLES, _ATTRIBUTES = _Statements(TUPLES), _Statements(ATTRIBUTES)
@@ -103,24 +107,26 @@ class SqliteVersionReader:
             await asyncio.sleep(0.001)
         return update
 
-    async def count(self, tenant: str, limit: int) -> int:
+    async def count(self, tenant: str, limit: int, types: TypeRange = ALL_TYPES) -> Mapping[str, int]:
         """See ``VersionReader.count_versions``."""
-        count = 0
+        counts: Counter[str] = Counter()
         for table in _TABLES:
             after = -1
-            while after is not None and count < limit:
-                ((after, live),) = self._reader.rows(table.count, (_or_null(tenant), after))
-                count += int(live)
+            while rows := self._reader.rows(table.count, (_or_null(tenant), after)):
+                counts.update({name: live for _, name, live in rows if live and types.first <= name < types.end})
+                after = max(row[0] for row in rows)
                 await give_way()
-        return min(count, limit)
+        return {name: min(count, limit) for name, count in counts.items()}
 
-    async def scan(self, tenant: str, snapshot: Snapshot, size: int = 2000) -> AsyncGenerator[VersionPage]:
+    async def scan(
+        self, tenant: str, snapshot: Snapshot, size: int = 2000, types: TypeRange = ALL_TYPES
+    ) -> AsyncGenerator[VersionPage]:
         """See ``VersionReader.scan_versions``."""
         number = self._commit_range.number_of(snapshot)
         for table in _TABLES:
-            after: list[object] = [*("" for _ in table.key_places), 0]
+            after: list[object] = [types.first, *("" for _ in table.key_places[1:]), 0]
             while True:
-                rows = self._reader.rows(table.page, (_or_null(tenant), number, *after))
+                rows = self._reader.rows(table.page, (_or_null(tenant), number, types.end, *after))
                 await self._ensure_complete(tenant, snapshot)
                 for page in VersionPage.split(_versions_in(table, [row for row in rows if row[-3] <= number]), size):
                     yield page

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 
 import pytest
 
@@ -10,7 +11,15 @@ from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.storage.base import Changeset, Storage
-from ringward.storage.versions import CHANGES_PER_PAGE, MAX_CHANGED_ROWS, MAX_ENTITY_ROWS, Gap, TenantUpdate, Versions
+from ringward.storage.versions import (
+    CHANGES_PER_PAGE,
+    MAX_CHANGED_ROWS,
+    MAX_ENTITY_ROWS,
+    Gap,
+    TenantUpdate,
+    TypeRange,
+    Versions,
+)
 from tests.conformance.factories import DURABLE_KINDS, StoreFactory
 from tests.support.store_examples import EVERY_TUPLE, attributes, tuples
 from tests.support.store_reads import DOC, scanned, update_since, viewers, xid
@@ -92,7 +101,7 @@ async def test_unstorable_name_finds_nothing_and_does_not_fail_others(store: Sto
     tenants = (await store.read_head(None, {name: start, "t1": start})).tenants
     assert tenants[name] == TenantUpdate("", 0, Versions())
     assert tenants["t1"].changes == Versions(((*ANN, xid(written), 0),))
-    assert await store.count_versions(name, 10) == 0
+    assert await store.count_versions(name, 10) == {}
     assert await scanned(store, written, name) == ([], [])
     found = await store.read_versions("t1", written, [EntityRef("doc", name), DOC])
     assert found == [Versions([], []), Versions([(*ANN, xid(written), 0)], [])]
@@ -152,7 +161,29 @@ async def test_count_has_live_rows_up_to_the_limit(store: Storage) -> None:
     await write_to(store, "t1", [Changeset([ANN, *viewers(5100)], [SMALL])])
     await write_to(store, "t1", [Changeset([], [LARGE], [ANN])])
     await write_to(store, "t2", [Changeset([ANN])])
-    assert [await store.count_versions("t1", limit) for limit in (0, 7, 2**40)] == [0, 7, 5101]
+    assert [await store.count_versions("t1", limit) for limit in (7, 2**40)] == [{"doc": 7}, {"doc": 5101}]
+
+
+async def test_counts_and_scans_are_divided_by_entity_type(store: Storage) -> None:
+    types = ["Doc", "a", "doc", "doc_a", "docs", "only_attributes", "only_expired", "zz"]
+    rows = [ANN._replace(entity_type=name) for name in types if name != "only_attributes"]
+    sizes = [SMALL._replace(entity_type=name) for name in ("doc", "only_attributes")]
+    await write_to(store, "t1", [Changeset([*rows, *viewers(600)], sizes)])
+    at = await write_to(store, "t1", [Changeset(tuples_deleted=[ANN._replace(entity_type="only_expired")])])
+
+    async def scanned_types(ranges):
+        pages = [page for some in ranges async for page in store.scan_versions("t1", at, 200, some)]
+        return Counter(name for page in pages for name in page.texts(0))
+
+    versions = Counter(types) + Counter(doc=601)
+    assert await store.count_versions("t1", 1000) == versions - Counter(["only_expired"])
+    for name in (*types, "do"):
+        own = {name: versions[name]} if name in types else {}
+        assert await store.count_versions("t1", 1000, TypeRange.only(name)) == ({} if name == "only_expired" else own)
+        assert await scanned_types([TypeRange.only(name)]) == own
+        assert await scanned_types(TypeRange.all_but({name, "docs"})) == {
+            other: count for other, count in versions.items() if other not in (name, "docs")
+        }
 
 
 async def test_read_returns_the_visible_versions_to_each_caller(store: Storage) -> None:

@@ -181,12 +181,12 @@ class SlowStorage(SqliteStorage):
 
     def __init__(self, *arguments, **options):
         super().__init__(*arguments, **options)
-        self.count_versions = self._count_too_many
+        self._count, self.count_versions = self.count_versions, self._count_too_many
         self._read_versions, self.read_versions = self.read_versions, self._read_slowly
 
-    async def _count_too_many(self, _tenant, limit):
-        """No tenant fits into the index."""
-        return limit
+    async def _count_too_many(self, tenant, _limit, *types):
+        """No type fits into the index."""
+        return dict.fromkeys(await self._count(tenant, 1, *types), 2**40)
 
     async def _read_slowly(self, *arguments):
         self.reading.set()

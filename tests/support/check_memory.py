@@ -7,9 +7,13 @@ from ringward.storage.versions import VersionPage, Versions
 
 
 class DictMemory:
-    """is_packed: the attributes and every other tuple are packed, and the rest are changes."""
+    """is_packed: the attributes and every other tuple are packed, and the rest are changes.
 
-    def __init__(self, tuples=(), attributes=(), *, is_packed=False):
+    missing: the entity types that it answers "unknown" for.
+    """
+
+    def __init__(self, tuples=(), attributes=(), *, is_packed=False, missing=()):
+        self.missing = missing
         self.kept = {}
         self._index = TenantIndex(0)
         rows = Versions([(*row, 1, 0) for row in dict.fromkeys(tuples)], [(*row, 1, 0) for row in attributes])
@@ -21,10 +25,10 @@ class DictMemory:
         self._index.apply(rows)
 
     def records(self):
-        return self._index.record
+        return lambda entity: None if entity.partition(":")[0] in self.missing else self._index.record(entity)
 
     def holders(self):
-        return self._index.holders
+        return lambda kind, *others: None if kind in self.missing else self._index.holders(kind, *others)
 
     def find(self, subject, entity, name):
         return self.kept.get((subject, entity, name))

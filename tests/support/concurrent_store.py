@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections import Counter
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from types import SimpleNamespace
@@ -17,7 +18,7 @@ from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import SchemaRecord
-from ringward.storage.versions import StoreHead, StoreUpdate, TenantUpdate, VersionPage, Versions
+from ringward.storage.versions import ALL_TYPES, StoreHead, StoreUpdate, TenantUpdate, VersionPage, Versions
 from tests.support.memory_reader import MemoryReader
 
 Item = RelationTuple | Attribute
@@ -146,12 +147,16 @@ class ConcurrentStore:
     async def has_times(self, _tenant, _snapshot):
         return False
 
-    async def count_versions(self, _tenant, limit):
+    async def count_versions(self, _tenant, limit, types=ALL_TYPES):
+        """Sometimes overlooks a type, as if it had been written just afterwards."""
         await self._pause()
-        return min(limit, sum(row.expired is None for row in self._rows))
+        counts = Counter(row.item[0] for row in self._rows if row.expired is None)
+        found = (name for name in counts if types.first <= name < types.end and self._chance.random() < 0.9)
+        return {name: min(limit, counts[name]) for name in found}
 
-    async def scan_versions(self, _tenant, snapshot, size=2000):
-        for entity in sorted({row.item[:2] for row in self._rows}):
+    async def scan_versions(self, _tenant, snapshot, size=2000, types=ALL_TYPES):
+        self._ensure_readable(snapshot)
+        for entity in sorted({row.item[:2] for row in self._rows if types.first <= row.item[0] < types.end}):
             await self._pause()
             self._ensure_readable(snapshot)
             rows = [row for row in self._kept() if row.item[:2] == entity and snapshot.sees(row.created)]

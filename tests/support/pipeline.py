@@ -58,8 +58,8 @@ class RecordingStore:
 
         return recorded
 
-    async def scan_versions(self, *arguments):
-        for page in [page async for page in self._store.scan_versions(*arguments)]:
+    async def scan_versions(self, *arguments, **options):
+        for page in [page async for page in self._store.scan_versions(*arguments, **options)]:
             await self._record("scan_versions")
             yield page
 
@@ -94,12 +94,12 @@ class Pipeline:
         return self.stack.evaluator.rounds.count
 
     async def load(self, name="t1"):
-        """Use a tenant and finish the background work; returns its index, or None."""
+        """Use a tenant and finish the background work; returns it if it is complete, else None."""
         tenant = (await self.resolve(name)).tenant
         self.indexes.find(tenant)
         async with kept_running(self.indexes.run):
             await self.indexes.settled()
-        return self.indexes.find(tenant)
+        return self.indexes.find(tenant) if self.indexes.is_complete(tenant) else None
 
     async def resolve(self, name="t1", snap_token=""):
         """The state of a token whatever has happened since, or the head."""

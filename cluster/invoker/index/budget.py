@@ -1,18 +1,33 @@
-"""Holds the indexes of a node within its memory budget. A tenant in use is never evicted for another one."""
+"""Holds the indexes of a node within its memory budget.
+
+A tenant in use is never evicted for another one. If it grows and no idle one can make room, it loses its largest type.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from ringward.cluster.invoker.index.hot_entities import HotEntities
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 
-_COMPLETE_SHARE = 0.9  # of the budget; the rest is left for hot entities of other tenants
+_INDEX_SHARE = 0.9  # of the budget; hot entities have the rest, except while changes or packing need it
 _SPARE_SHARE = 0.8  # of that; a fuller index takes no tenant that is placed elsewhere
+_HEADROOM = 1.1  # of the budget that operators are told to set
+
+
+class _Size(NamedTuple):
+    """The memory of a tenant: all of it, and that of its indexes without journals and packing."""
+
+    used_bytes: int = 0
+    index_bytes: int = 0
 
 
 class IndexBudget:
-    """The loaded tenants by id, and the hot entities of the others. on_drop: frees the index of a dropped tenant."""
+    """The loaded tenants by id, and the hot entities of types that are not loaded. used_bytes: of those tenants.
+
+    evictions: how often a tenant was dropped, or ceased to be complete, for lack of room.
+    """
 
     def __init__(
         self,
@@ -20,17 +35,14 @@ class IndexBudget:
         *,
         is_placed_here: Callable[[str], bool],
         is_idle: Callable[[LoadedTenant], bool],
-        on_drop: Callable[[LoadedTenant], None],
     ) -> None:
         self.tenants: dict[str, LoadedTenant] = {}
         self.hot = HotEntities()
-        self.complete_bytes = self.evictions = 0
-        self._max_bytes = max_bytes
-        self._max_complete_bytes = int(max_bytes * _COMPLETE_SHARE)
-        self._sizes: dict[LoadedTenant, int] = {}
-        self._is_placed_here = is_placed_here
+        self.max_bytes = max_bytes
+        self.is_placed_here = is_placed_here
+        self.used_bytes = self.evictions = self._index_bytes = 0
+        self._sizes: dict[LoadedTenant, _Size] = {}
         self._is_idle = is_idle
-        self._on_drop = on_drop
 
     def __contains__(self, loaded: LoadedTenant) -> bool:
         return loaded in self._sizes
@@ -38,42 +50,52 @@ class IndexBudget:
     @property
     def has_spare_room(self) -> bool:
         """Whether tenants that are placed elsewhere may be loaded."""
-        return self.complete_bytes < self._max_complete_bytes * _SPARE_SHARE
+        return self.used_bytes < self.max_bytes * _INDEX_SHARE * _SPARE_SHARE
 
     def needed_for(self, size_bytes: float) -> float:
         """Return the budget that has room for so much beside the tenants in use."""
-        return (self.complete_bytes - sum(self._sizes[one] for one in self._evictable()) + size_bytes) / _COMPLETE_SHARE
+        idle_bytes = sum(self._sizes[one].used_bytes for one in self._evictable())
+        return (self.used_bytes - idle_bytes + size_bytes) / _INDEX_SHARE * _HEADROOM
 
-    def room_bytes(self, loaded: LoadedTenant) -> int:
-        """Return by how much a tenant can grow, if idle ones are evicted."""
-        idle = sum(self._sizes[one] for one in self._evictable() if one is not loaded)
-        return self._max_complete_bytes - self.complete_bytes + idle
+    def room_bytes(self, name: str, wanted_bytes: int, *, is_lasting: bool = False) -> int:
+        """Return by how much a tenant can grow. Idle ones count only if less than ``wanted_bytes`` is free.
+
+        is_lasting: its index grows, which must leave the share of the hot entities.
+        """
+        free_bytes = self.max_bytes - self.used_bytes
+        if is_lasting:
+            free_bytes = min(free_bytes, self._free_index_bytes)
+        if free_bytes >= wanted_bytes:
+            return free_bytes
+        return free_bytes + sum(self._sizes[one].index_bytes for one in self._evictable_for(name))
 
     def add(self, loaded: LoadedTenant) -> None:
         """Add a tenant that is still empty."""
-        self.tenants[loaded.head.name], self._sizes[loaded] = loaded, 0
+        self.tenants[loaded.head.name], self._sizes[loaded] = loaded, _Size()
 
     def update(self, loaded: LoadedTenant) -> bool:
-        """Count the present size of a tenant, and drop it if there is no room. Returns whether it is still held."""
-        if loaded in self._sizes:
-            self.complete_bytes += (size := loaded.size_bytes) - self._sizes[loaded]
-            self._sizes[loaded] = size
-            if not self.make_room(0, loaded.head.name):
-                self.evictions += 1
+        """Count the present size of a tenant, and drop types of it until it fits. Returns whether it is still held."""
+        while loaded in self._sizes:
+            self._count(loaded, _Size(loaded.size_bytes, sum([part.index.size_bytes for part in loaded.parts])))
+            if self.make_room(0, loaded.head.name):
+                break
+            self.evictions += not loaded.missing
+            if (largest := loaded.largest_type) is None:
                 self.drop(loaded)
-            self.shrink_hot()
+            else:
+                loaded.drop_type(largest)
+        self.shrink_hot()
         return loaded in self._sizes
 
     def make_room(self, size_bytes: int, name: str) -> bool:
         """Evict idle tenants, least recently used first, if that makes enough room for one that is placed here."""
-        missing = self.complete_bytes + size_bytes - self._max_complete_bytes
-        if missing <= 0:
+        if (excess_bytes := self._excess_bytes(size_bytes)) <= 0:
             return True
-        idle = [one for one in self._evictable() if one.head.name != name] if self._is_placed_here(name) else []
-        if sum(self._sizes[one] for one in idle) < missing:
+        idle = self._evictable_for(name)
+        if sum(self._sizes[one].index_bytes for one in idle) < excess_bytes:
             return False
         for loaded in sorted(idle, key=lambda one: one.head.used_at):
-            if self.complete_bytes + size_bytes > self._max_complete_bytes:
+            if self._excess_bytes(size_bytes) > 0:
                 self.evictions += 1
                 self.drop(loaded)
         return True
@@ -81,12 +103,28 @@ class IndexBudget:
     def drop(self, loaded: LoadedTenant) -> None:
         """Remove a tenant, if it is held."""
         if loaded in self._sizes:
-            self.complete_bytes -= self._sizes.pop(loaded)
-            self._on_drop(self.tenants.pop(loaded.head.name))
+            self._count(loaded, _Size())
+            del self._sizes[loaded], self.tenants[loaded.head.name]
+            loaded.free()
 
     def shrink_hot(self) -> None:
         """Evict the hot entities that exceed the budget."""
-        self.hot.shrink(self._max_bytes - self.complete_bytes)
+        self.hot.shrink(self.max_bytes - self.used_bytes)
+
+    @property
+    def _free_index_bytes(self) -> int:
+        return int(self.max_bytes * _INDEX_SHARE) - self._index_bytes
+
+    def _excess_bytes(self, more_bytes: int) -> int:
+        return max(self.used_bytes + more_bytes - self.max_bytes, -self._free_index_bytes)
+
+    def _count(self, loaded: LoadedTenant, size: _Size) -> None:
+        before, self._sizes[loaded] = self._sizes[loaded], size
+        self.used_bytes += size.used_bytes - before.used_bytes
+        self._index_bytes += size.index_bytes - before.index_bytes
+
+    def _evictable_for(self, name: str) -> list[LoadedTenant]:
+        return [one for one in self._evictable() if one.head.name != name] if self.is_placed_here(name) else []
 
     def _evictable(self) -> list[LoadedTenant]:
-        return [one for one in self._sizes if self._is_idle(one) or not self._is_placed_here(one.head.name)]
+        return [one for one in self._sizes if self._is_idle(one) or not self.is_placed_here(one.head.name)]

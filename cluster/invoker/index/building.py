@@ -21,27 +21,30 @@ if TYPE_CHECKING:  # NumPy is loaded with the first large tenant
 T = TypeVar("T")
 
 _MIN_BATCH_BYTES, _MAX_BATCH_BYTES = 2**19, 2**24
+_BATCHES = 64  # a batch takes this share of the memory so far
 _BATCH_COPIES = 5  # the memory for parsing a batch while the next one is read
 
 
 async def pack_scan(
-    pages: AsyncIterator[VersionPage], *, expected_rows: int, reserve: Callable[[int, int], bool]
+    pages: AsyncIterator[VersionPage], *, expected_rows: int, reserve: Callable[[int, float], bool]
 ) -> PackedIndex | None:
     """Pack the pages of a scan, which goes on while they are parsed. Raises as the scan and ``on_thread``.
 
-    reserve: gets the memory that is needed and the live rows so far. If it returns False, the result is None.
+    reserve: gets the memory that is needed so far, and that of a live row. If it returns False, the result is None.
     """
     packer = await on_thread(partial(_new_packer, expected_rows))
     batch = await _next_batch(pages, _MIN_BATCH_BYTES)
     while batch:
-        batch_bytes = min(max(packer.peak_bytes // 64, _MIN_BATCH_BYTES), _MAX_BATCH_BYTES)
+        batch_bytes = min(max(packer.peak_bytes // _BATCHES, _MIN_BATCH_BYTES), _MAX_BATCH_BYTES)
         parsing = on_thread(partial(packer.add_pages, batch))
         try:
             batch = await _next_batch(pages, batch_bytes)
             await parsing
         finally:
             parsing.cancel()
-        if not reserve(packer.peak_bytes + _BATCH_COPIES * sum(page.size_bytes for page in batch), packer.live_rows):
+        size_bytes = packer.peak_bytes + _BATCH_COPIES * sum(page.size_bytes for page in batch)
+        row_bytes = packer.peak_bytes * (1 + _BATCH_COPIES / _BATCHES) / max(1, packer.live_rows)
+        if not reserve(size_bytes, row_bytes):
             return None
     return await on_thread(lambda: PackedIndex(packer.finish()))
 

@@ -34,6 +34,7 @@ MIN_GAP_ROWS = 200_000
 
 _MAX_READ_ROWS = 5_000_000  # half of what a statement reads within its usual time limit
 _MAX_LOGGED_BYTES = 2**23
+_USUAL_ROW_BYTES = 150  # in a page
 _ATTEMPTS, _RETRY_S = 20, 0.5
 _PAGES_PER_TURN = 20  # noted in under two milliseconds
 
@@ -83,7 +84,8 @@ class GapReader:
         """None if the gap is too large or cannot be read. An index is not given up for an outage or a busy moment."""
         rows, size_bytes, attempts = invalidation_log.MAX_GAP_ROWS, _MAX_LOGGED_BYTES, _ATTEMPTS
         if loaded is not None:
-            rows, size_bytes = min(max(loaded.rows, MIN_GAP_ROWS), _MAX_READ_ROWS), self._budget.room_bytes(loaded)
+            rows = min(max(loaded.rows, MIN_GAP_ROWS), _MAX_READ_ROWS)
+            size_bytes = self._budget.room_bytes(tenant.name, rows * _USUAL_ROW_BYTES)
         while not tenant.log.is_closed:
             try:
                 return await self._store.read_changes(tenant.name, unread.gap, max_rows=rows, max_bytes=size_bytes)

@@ -1,4 +1,4 @@
-"""Keeps recently used entities of tenants that are not loaded completely."""
+"""Keeps recently used entities of the types that are not loaded."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps the changes of a tenant that its index has not applied yet, and those that the next merge needs.
+"""Keeps the changes of a part that its index has not applied yet, and those that the next merge needs.
 
 While changes are pending, the index still answers for the entities and subjects that they don't touch. A table records
 for each key, at two places chosen by its hash, a *stamp*: the number of the last page that touched it. So nothing has
@@ -23,9 +23,9 @@ _MIN_STAMPS = 64
 class Journal:
     """Pages of row versions in order of arrival. keeps_applied: applied pages stay until the next ``rebase``."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, keeps_applied: bool = False) -> None:
         self.pending: deque[VersionPage] = deque()
-        self.keeps_applied = False
+        self.keeps_applied = keeps_applied
         self.page_bytes = 0
         self._kept: list[VersionPage] = []
         self._applied = 0  # pages are numbered from 1
@@ -42,7 +42,7 @@ class Journal:
         return [*self._kept, *self.pending]
 
     def make_room(self, rows: int) -> None:
-        """Size the table for a tenant. Call it before the first ``add``, and never between ``pages`` and ``rebase``."""
+        """Size the table for a part. Call it before the first ``add``, and never between ``pages`` and ``rebase``."""
         stamps = max(_MIN_STAMPS, rows // _ROWS_PER_STAMP)
         if not self.pending and stamps > 2 * len(self._stamps):
             self._stamps = memoryview(zeroed(8 * stamps)).cast("Q")
@@ -77,8 +77,3 @@ class Journal:
         self._applied += packed - len(self._kept)
         self.pending, self._kept = deque(self.pages[packed:]), []
         self.page_bytes = sum(page.size_bytes for page in self.pending)
-
-    def forget_applied(self) -> None:
-        """Stop keeping applied pages."""
-        self.keeps_applied = False
-        self.rebase(len(self._kept))

@@ -3,7 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable, Iterator
+from functools import partial
+
+from ringward.cluster.invoker.index import building
+from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.tenant_index import TenantIndex
+from ringward.model.turns import give_way
 
 
 class Lane:
@@ -34,3 +40,26 @@ class Lane:
         while True:
             await (await self.jobs.get())()
             self.jobs.task_done()
+
+
+class Chores(Lane):
+    """The lane for work that can wait."""
+
+    def add_steps(self, key: Hashable, steps: Iterator[None]) -> None:
+        """Queue work that pauses after each step."""
+        self.add(key, partial(_in_turns, steps))
+
+    def free(self, index: TenantIndex | PackedIndex) -> None:
+        """Queue the freeing of an index that no request can reach after its next await."""
+
+        async def free() -> None:
+            await _in_turns(index.clear())
+            if isinstance(index, PackedIndex):  # returning a gigabyte to the system takes a tenth of a second
+                await building.on_thread(partial(delattr, index, "rows"))
+
+        self.add(index, free)
+
+
+async def _in_turns(steps: Iterator[None]) -> None:
+    for _ in steps:
+        await give_way()

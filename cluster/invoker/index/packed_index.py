@@ -1,4 +1,4 @@
-"""Holds a large tenant as packed rows, and a ``TenantIndex`` of the changes since they were packed.
+"""Holds one entity type of a large tenant as packed rows, and a ``TenantIndex`` of the changes since they were packed.
 
 Each row version is in exactly one of the two, and a read joins both. A decoded record is cached at its second read, in
 the one place that its hash selects.
@@ -29,16 +29,17 @@ _Decoded = list[Any]
 
 
 class PackedIndex:
-    """Has the interface of ``TenantIndex``."""
+    """Has the interface of ``TenantIndex``. fixed_bytes: its memory without changes."""
 
     def __init__(self, arrays: PackedArrays) -> None:
         self.rows = PackedRows(arrays)
         self.changes = TenantIndex(len(arrays.created) // 10)
         self.packed_bytes = arrays.size_bytes
+        self.packed_rows = len(arrays.created)
         self._relationships = arrays.relationships
         self._attributes = len(arrays.created) - arrays.relationships
         self._room_bytes = self.packed_bytes // _DECODED_SHARE + _USUAL_RECORD_BYTES
-        self._fixed_bytes = self.packed_bytes + self._room_bytes
+        self.fixed_bytes = self.packed_bytes + self._room_bytes
         self._decoded: list[_Decoded | None] = [None] * (self._room_bytes // _USUAL_RECORD_BYTES)
         self._missed = array("q", [0]) * len(self._decoded)
         untrack(self._decoded)
@@ -46,7 +47,7 @@ class PackedIndex:
     @property
     def size_bytes(self) -> int:
         """An estimate, with a full cache."""
-        return self._fixed_bytes + self.changed_bytes
+        return self.fixed_bytes + self.changed_bytes
 
     @property
     def changed_bytes(self) -> int:

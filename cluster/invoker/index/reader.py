@@ -1,5 +1,6 @@
-"""Reads facts for one request: from the tenant index if it has them, else from the store.
+"""Reads facts for one request: from the part of the tenant index that has their entity type, else from the store.
 
+Only a part answers "absent". For a type that no part has, the answer is None, "unknown".
 The index moves on while a request awaits. So the reader decides again after each await what the index can answer at the
 request's snapshot.
 """
@@ -9,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from functools import partial
 
-from ringward.cluster.invoker.head_tracker import TenantHead
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.journal import AS_SUBJECT, Journal
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import IndexedListing, Smallest
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.engine.records import EntityKey, Peek, PeekHolders, Record, facts_from_record
@@ -45,14 +46,8 @@ class IndexReader:
             return _not_in_memory
         loaded = self._indexes.find(at.tenant)
         if loaded is None:
-            return self._hot_records(at.tenant)
-        peek: Peek = loaded.index.record
-        if at.step != at.tenant.log.step:
-            peek = partial(loaded.index.record_at, at.snapshot) if self._has_versions(loaded) else _not_in_memory
-        if type(loaded.index) is PackedIndex:  # its records are decoded, with new keys
-            at.owns_keys = True
-        journal = loaded.journal
-        return partial(_untouched_record, journal, peek, self._hot_records(at.tenant)) if journal.pending else peek
+            return self._hot_records()
+        return partial(self._record, loaded, {}) if loaded.records.excluded else self._records_in(loaded.shared)
 
     def holders(self) -> PeekHolders | None:
         """See ``CheckMemory``."""
@@ -63,12 +58,7 @@ class IndexReader:
         loaded = self._indexes.find(at.tenant)
         if loaded is None:
             return None if at.step is None else _not_in_memory
-        holders: PeekHolders = loaded.index.holders
-        if at.step != at.tenant.log.step:
-            if not self._has_versions(loaded):
-                return None
-            holders = partial(loaded.index.holders_since, at.snapshot)
-        return partial(_untouched_holders, loaded.journal, holders) if loaded.journal.pending else holders
+        return partial(self._holders, loaded) if loaded.records.excluded else self._holders_in(loaded.shared)
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """See ``GraphReader``."""
@@ -121,34 +111,71 @@ class IndexReader:
 
     async def _list(self, listing: IndexedListing, beyond: str, about: int) -> IdRange | None:
         """Merge the runs of a listing, keeping about the smallest keys; None if the index can't answer."""
-        loaded = self._current()
-        if loaded is None or (loaded.journal.pending and any(map(loaded.journal.touches, _keys_read_by(listing)))):
+        part = self._current(listing.entity_type)
+        if part is None or (part.journal.pending and any(map(part.journal.touches, _keys_read_by(listing)))):
             return None
         prefix = f"{listing.subject_type if isinstance(listing, SubjectsHeld) else listing.entity_type}:"
-        index, about = loaded.index, max(1, about)
+        index, about = part.index, max(1, about)
         smallest: Smallest[str] = Smallest(about + 1)
         for run in index.runs(listing, prefix + beyond, about + 1):
             if run:
                 smallest.add(run)
             if self._is_turn_over(3 + len(run) // 4):
                 await give_way()
-                if self._current() is not loaded or loaded.index is not index:
+                if self._current(listing.entity_type) is not part or part.index is not index:
                     return None
         ids = [key[len(prefix) :] for key in smallest.sorted()]
         return IdRange(ids[:about], ids[about - 1]) if len(ids) > about else IdRange(ids, None)
 
-    def _hot_records(self, tenant: TenantHead) -> Peek:
-        self._at.owns_keys = True
-        return _not_in_memory if self._at.step is None else partial(self._indexes.hot.record, tenant.log, self._at.step)
+    def _record(self, loaded: LoadedTenant, peeks: dict[str, Peek], entity: EntityKey) -> Record | None:
+        if (peek := peeks.get(entity_type := entity.partition(":")[0])) is None:
+            peek = peeks[entity_type] = self._records_in(loaded.part_of(entity_type))
+        return peek(entity)
 
-    def _has_versions(self, loaded: LoadedTenant) -> bool:
-        """An index that was loaded while the request waited may lack the rows of an erased subject."""
+    def _records_in(self, part: Part | None) -> Peek:
+        at = self._at
+        if part is None or at.tenant is None:
+            return self._hot_records()
+        peek: Peek = part.index.record
+        if at.step != at.tenant.log.step:
+            peek = partial(part.index.record_at, at.snapshot) if self._has_versions(part) else _not_in_memory
+        if type(part.index) is PackedIndex:  # its records are decoded, with new keys
+            at.owns_keys = True
+        return partial(_untouched_record, part.journal, peek, self._hot_records()) if part.journal.pending else peek
+
+    def _hot_records(self) -> Peek:
+        at = self._at
+        at.owns_keys = True
+        if at.tenant is None or at.step is None:
+            return _not_in_memory
+        return partial(self._indexes.hot.record, at.tenant.log, at.step)
+
+    def _holders(
+        self, loaded: LoadedTenant, entity_type: str, slot: str, subject: EntityKey, limit: int
+    ) -> Sequence[EntityKey] | None:
+        holders = self._holders_in(loaded.part_of(entity_type))
+        return None if holders is None else holders(entity_type, slot, subject, limit)
+
+    def _holders_in(self, part: Part | None) -> PeekHolders | None:
+        at = self._at
+        if part is None or at.tenant is None:
+            return None
+        holders: PeekHolders = part.index.holders
+        if at.step != at.tenant.log.step:
+            if not self._has_versions(part):
+                return None
+            holders = partial(part.index.holders_since, at.snapshot)
+        return partial(_untouched_holders, part.journal, holders) if part.journal.pending else holders
+
+    def _has_versions(self, part: Part) -> bool:
+        """A part that was loaded or merged while the request waited may lack collected rows, or those of an erasure."""
         snapshot, tenant = self._at.snapshot, self._at.tenant
-        return bool(tenant and loaded.horizon and snapshot.covers(loaded.horizon) and snapshot.sees(tenant.deleted_by))
+        return bool(tenant and part.horizon and snapshot.covers(part.horizon) and snapshot.sees(tenant.deleted_by))
 
-    def _current(self) -> LoadedTenant | None:
+    def _current(self, entity_type: str) -> Part | None:
         tenant = self._at.tenant
-        return self._indexes.find(tenant) if tenant and self._at.step == tenant.log.step else None
+        loaded = self._indexes.find(tenant) if tenant and self._at.step == tenant.log.step else None
+        return None if loaded is None else loaded.part_of(entity_type)
 
     def _is_turn_over(self, work: int) -> bool:
         turns, self._work = divmod(self._work + work, _WORK_PER_TURN)

@@ -1,4 +1,4 @@
-"""All relationships and attributes of one tenant in memory: by entity, and by subject for lookups and wide checks.
+"""Relationships and attributes of one tenant as Python objects: by entity, and by subject for lookups and wide checks.
 
 Loading and following the store are the same operation: apply row versions. Large tables are split into shards, since a
 dict of a million entries blocks the event loop for 50 ms when it grows.
@@ -10,9 +10,9 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import groupby
-from operator import itemgetter
+from operator import itemgetter, sub
 from sys import intern
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from ringward.cluster.invoker.index.former_holders import FormerHolders
 from ringward.cluster.invoker.index.versioned_records import RecordEditor, WideSlot, record_at, record_bytes, untrack
@@ -36,9 +36,11 @@ _FREED_PER_STEP = 1_000
 _ENTRY_BYTES = 90  # a string without its characters, and its place in a dict
 _LIST_BYTES = 150  # a short list, and the copy of the subject's key in it
 _TABLE_BYTES = 400
+_NO_TYPES: frozenset[str] = frozenset()
 _HAS_VALUE, _IS_TRUE = "", "true"  # stand for subjects in the reverse index of attributes
-_ENTITY = itemgetter(0, 1)
+_TYPE, _ID = itemgetter(0), itemgetter(1)
 
+_ApplyRow = Callable[[RecordEditor, EntityKey, Any], None]
 _Holders = dict[str, EntityKey | list[str]]
 """By subject: the one entity that holds it, or a list of the subject, whose key records share, and sorted entities."""
 
@@ -63,14 +65,34 @@ class Smallest(Generic[T]):
         return sorted(self._items)[: self._limit]
 
 
+class TypeSize(NamedTuple):
+    """The share of one entity type in an index."""
+
+    size_bytes: int = 0
+    relationships: int = 0
+    attributes: int = 0
+    expired_rows: int = 0
+
+    @property
+    def rows(self) -> int:
+        """How many are live."""
+        return self.relationships + self.attributes
+
+
+_NO_SIZE = TypeSize()
+
+
 class TenantIndex:
     """The rows of a tenant. expected_rows: about how many live ones there will be.
 
-    size_bytes: an estimate. dropped: the newest transaction whose expired rows were not kept for lack of room.
+    dropped: the newest transaction whose expired rows were not kept for lack of room. excluded: the entity types whose
+    rows it ignores, and which it must not be asked about. types: the others that it has had rows of.
     """
 
-    def __init__(self, expected_rows: int) -> None:
-        self.size_bytes = 0
+    def __init__(self, expected_rows: int, *, excluded: Iterable[str] = ()) -> None:
+        self.excluded = frozenset(excluded) or _NO_TYPES
+        self.types: dict[str, TypeSize] = {}
+        self._bytes = self._former_bytes = 0
         self.relationships = self.attributes = 0
         self.dropped = 0
         self._expected_rows = expected_rows
@@ -81,6 +103,16 @@ class TenantIndex:
         self._records: list[dict[EntityKey, Record]] = [{} for _ in range(self._shards)]
         self._holders: dict[tuple[str, str, int], _Holders] = {}  # by entity type, slot and shard
         self._former = [FormerHolders() for _ in range(self._shards)]
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate."""
+        return self._bytes + self._former_bytes
+
+    @property
+    def is_full_of_expired(self) -> bool:
+        """Whether it keeps no further expired rows."""
+        return self._expired_rows >= max(MIN_EXPIRED_ROWS, self._expected_rows, self.relationships)
 
     def record(self, entity: EntityKey) -> Record:
         """The record of an entity after all versions applied so far."""
@@ -124,39 +156,62 @@ class TenantIndex:
         self._apply(versions.tuples, self._apply_tuple)
         self._apply(versions.attributes, self._apply_attribute)
 
+    def exclude(self, entity_type: str) -> Iterator[None]:
+        """Ignore a type from now on, and stop counting it. Returns the steps that free its memory."""
+        self.excluded |= {entity_type}
+        totals = map(sub, self._totals(), self.types.pop(entity_type, _NO_SIZE))
+        self._bytes, self.relationships, self.attributes, self._expired_rows = totals
+        return self._free(entity_type)
+
     def clear(self) -> Iterator[None]:
         """Free the memory, in steps of about a millisecond."""
-        tables: list[dict[str, Any]] = [*self._holders.values(), *self._records, *self._former]
-        for table in tables:
-            while table:
-                for _ in range(min(len(table), _FREED_PER_STEP)):
-                    table.popitem()
-                yield
+        return _empty([*self._holders.values(), *self._records, *self._former])
+
+    def _free(self, entity_type: str) -> Iterator[None]:
+        yield from _empty([self._holders.pop(place) for place in list(self._holders) if place[0] == entity_type])
+        for number, shard in enumerate(self._records):
+            keys, prefix = list(shard), f"{entity_type}:"
+            while keys:
+                if (key := keys.pop()).startswith(prefix):
+                    shard.pop(key, None)
+                if not len(keys) % _FREED_PER_STEP:
+                    yield
+            self._records[number] = dict(shard)  # a dict doesn't shrink by itself
+            untrack(self._records[number])
+
+    def _totals(self) -> tuple[int, int, int, int]:
+        return self._bytes, self.relationships, self.attributes, self._expired_rows
 
     def _run_of_holders(self, entity_type: str, slot: str, subject: str) -> tuple[Sequence[EntityKey], int]:
         table = self._holders.get((entity_type, slot, hash(subject) % self._shards))
         holders = table.get(subject, ()) if table else ()
         return ((holders,), 0) if isinstance(holders, str) else (holders, 1)
 
-    def _apply(self, rows: Iterable[Any], apply_row: Callable[[RecordEditor, EntityKey, Any], None]) -> None:
-        for (entity_type, entity_id), of_entity in groupby(rows, _ENTITY):
-            entity = f"{entity_type}:{entity_id}"
-            shard = self._records[hash(entity) % self._shards]
-            if (before := shard.get(entity)) is not None:
-                self.size_bytes -= _ENTRY_BYTES + len(entity) + record_bytes(before)
-            editor = RecordEditor(before)
-            self._expired_rows -= len(editor.expired)
-            for row in of_entity:
-                if row[-2] != row[-1]:  # no snapshot sees a row that one transaction created and expired
-                    apply_row(editor, entity, row)
-            record = editor.pack()
-            self._expired_rows += len(editor.expired)
-            if len(record) > 1 or editor.expired:
-                shard[entity] = record
-                untrack(shard)
-                self.size_bytes += _ENTRY_BYTES + len(entity) + record_bytes(record)
-            else:
-                shard.pop(entity, None)
+    def _apply(self, rows: Iterable[Any], apply_row: _ApplyRow) -> None:
+        for entity_type, of_type in groupby(rows, _TYPE):
+            if entity_type not in self.excluded:
+                others = [*map(sub, self._totals(), self.types.get(entity_type, _NO_SIZE))]
+                for entity_id, of_entity in groupby(of_type, _ID):
+                    self._edit(f"{entity_type}:{entity_id}", of_entity, apply_row)
+                self.types[intern(entity_type)] = TypeSize._make(map(sub, self._totals(), others))
+
+    def _edit(self, entity: EntityKey, rows: Iterable[Any], apply_row: _ApplyRow) -> None:
+        shard = self._records[hash(entity) % self._shards]
+        if (before := shard.get(entity)) is not None:
+            self._bytes -= _ENTRY_BYTES + len(entity) + record_bytes(before)
+        editor = RecordEditor(before)
+        self._expired_rows -= len(editor.expired)
+        for row in rows:
+            if row[-2] != row[-1]:  # no snapshot sees a row that one transaction created and expired
+                apply_row(editor, entity, row)
+        record = editor.pack()
+        self._expired_rows += len(editor.expired)
+        if len(record) > 1 or editor.expired:
+            shard[entity] = record
+            untrack(shard)
+            self._bytes += _ENTRY_BYTES + len(entity) + record_bytes(record)
+        else:
+            shard.pop(entity, None)
 
     def _apply_tuple(self, editor: RecordEditor, entity: EntityKey, row: TupleVersion) -> None:
         entity_type, _, relation, subject_type, subject_id, subject_relation, created, expired = row
@@ -170,7 +225,7 @@ class TenantIndex:
             self._keep_expired(editor, slot, subject, created, expired)
             rows = max(MIN_EXPIRED_ROWS, max(self._expected_rows, self.relationships) // _LIVE_ROWS_PER_FORMER)
             former, key = self._former[hash(subject) % self._shards], holders_key(entity_type, slot, subject)
-            self.size_bytes += former.add(key, entity, expired, max_rows=rows // self._shards)
+            self._former_bytes += former.add(key, entity, expired, max_rows=rows // self._shards)
             return
         if subject not in held:
             subject = self._link(entity_type, slot, subject, entity)
@@ -199,7 +254,7 @@ class TenantIndex:
 
     def _keep_expired(self, editor: RecordEditor, slot: str, item: object, created: int, expired: int) -> None:
         editor.changed = max(editor.changed, created, expired)
-        if self._expired_rows < max(MIN_EXPIRED_ROWS, self._expected_rows, self.relationships):
+        if not self.is_full_of_expired:
             editor.expired.append((slot, item, created, expired))
         else:
             self.dropped = max(self.dropped, expired)
@@ -210,19 +265,19 @@ class TenantIndex:
         table = self._holders.get(place)
         if table is None:
             table = self._holders[place] = {}
-            self.size_bytes += _TABLE_BYTES
+            self._bytes += _TABLE_BYTES
         holders = table.get(subject)
         if holders is None:
             table[subject] = entity
-            self.size_bytes += _ENTRY_BYTES + len(subject)
+            self._bytes += _ENTRY_BYTES + len(subject)
             return subject
         if isinstance(holders, str):
             holders = table[subject] = [subject, holders]
             untrack(holders)
             untrack(table)
-            self.size_bytes += _LIST_BYTES + len(subject)
+            self._bytes += _LIST_BYTES + len(subject)
         insort(holders, entity, 1)
-        self.size_bytes += 10
+        self._bytes += 10
         return holders[0]
 
     def _unlink(self, entity_type: str, slot: str, subject: str, entity: EntityKey) -> None:
@@ -230,13 +285,21 @@ class TenantIndex:
         holders = table[subject]
         if isinstance(holders, str):
             del table[subject]
-            self.size_bytes -= _ENTRY_BYTES + len(subject)
+            self._bytes -= _ENTRY_BYTES + len(subject)
             return
         del holders[bisect_left(holders, entity, 1)]
-        self.size_bytes -= 10
+        self._bytes -= 10
         if len(holders) == 2:
             table[subject] = holders[1]
-            self.size_bytes -= _LIST_BYTES + len(subject)
+            self._bytes -= _LIST_BYTES + len(subject)
+
+
+def _empty(tables: Sequence[dict[str, Any]]) -> Iterator[None]:
+    for table in tables:
+        while table:
+            for _ in range(min(len(table), _FREED_PER_STEP)):
+                table.popitem()
+            yield
 
 
 @lru_cache(4_096)

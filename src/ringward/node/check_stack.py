@@ -60,7 +60,7 @@ class CheckStack:
         resolver = SnapshotResolver(
             heads,
             catalog,
-            is_in_memory=indexes.find,
+            is_in_memory=indexes.is_complete,
             advances_tokens=settings.advances_tokens,
             has_peers=settings.cluster is not None,
         )

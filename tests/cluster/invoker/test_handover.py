@@ -94,7 +94,7 @@ async def test_without_a_holder_the_owner_answers(nodes, owner, third):
 
 @pytest.mark.parametrize("owner", [ME, PEER])
 async def test_without_an_index_nobody_is_polled(nodes, owner):
-    nodes.local.indexes.max_bytes = nodes.peer.indexes.max_bytes = 0
+    nodes.local.indexes._budget.max_bytes = nodes.peer.indexes._budget.max_bytes = 0
     await start_loading(nodes, owner)
     assert (await nodes.answerer(owner), nodes.fetches) == (owner, 0)
 

@@ -1,8 +1,8 @@
 """Runs random concurrent histories through the real pipeline, and compares every answer with the naive evaluator.
 
 Writes, bulk writes, schema writes, garbage collection, tenant deletion and failover overlap at random points with
-checks and lookups, at head and at old tokens. Nodes have different memory budgets, load, pack, merge and evict their
-index, join and leave the ring, and place questions by different rules, as during an upgrade.
+checks and lookups, at head and at old tokens. Nodes have different memory budgets, load, pack, merge and drop
+entity types, join and leave the ring, and place questions by different rules, as during an upgrade.
 """
 
 from __future__ import annotations
@@ -31,7 +31,9 @@ from ringward.cluster.invoker.index import (
     gaps,
     indexes,
     loaded_tenant,
+    loader,
     packer,
+    part,
     reader,
     tenant_index,
     versioned_records,
@@ -102,7 +104,9 @@ def thresholds_for_small_data() -> Iterator[None]:
         patch.setattr("ringward.engine.overlay._TURN_S", inf)  # time must not decide the course of a history
         patch.setattr("ringward.cluster.invoker.invoker.CHEAP_STEPS", 3)
         patch.setattr(engine, "MIN_CACHED_COST", 1)
-        patch.setattr(loaded_tenant, "ROWS_PER_TURN", 3)
+        patch.setattr(part, "ROWS_PER_TURN", 3)
+        patch.setattr(loader, "_NO_ROOM_PAUSE", 0)
+        patch.setattr(loader, "_GAP_WAIT_S", PATIENCE_S)
         patch.setattr(indexes, "MIN_RESUMED_ROWS", 0)
         patch.setattr(gaps, "_RETRY_S", 0)
         patch.setattr(gaps, "_ATTEMPTS", 2)
@@ -187,8 +191,10 @@ class History:
     async def run(self) -> None:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr("ringward.cluster.invoker.evaluator.GAP_WAIT_S", self.chance.choice((0, PATIENCE_S)))
+            patch.setattr(loader, "NO_ROOM_S", self.chance.choice((5, 60)))
             if self.chance.random() < 0.5:
                 force_packing(patch, rows=self.chance.choice((0, 0, 9)))
+                patch.setattr(loaded_tenant, "SHARED_SHARE", self.chance.choice((0.1, 0.5)))
             await self._run()
 
     async def _run(self) -> None:
@@ -201,6 +207,7 @@ class History:
                     group.create_task(self._keep_writing())
                 for _ in range(5):
                     group.create_task(self._keep_asking())
+                group.create_task(self._keep_dropping())
             for node in self.nodes:  # all is quiet: now head is the same for everybody
                 for question in self.case.questions:
                     await self._ask(node, question)
@@ -290,6 +297,16 @@ class History:
             if self.chance.random() < 0.7:
                 node.ring = _ring_of(frozenset(other.me for other in [*present, node]))
 
+    async def _keep_dropping(self) -> None:
+        """Nodes lose random types, whether held or being loaded or merged, and load them again at a later call."""
+        for _ in range(self.chance.choice((0, 10, 30))):
+            for _ in range(5):
+                await self._pause()
+            for _, loaded in self.chance.choice(self.nodes).stack.indexes.loaded:
+                if types := sorted({*loaded.records.types, *loaded.packed}):
+                    loaded.drop_type(self.chance.choice(types))
+                    self.seen["dropped types"] += 1
+
     # --- asking ---
 
     async def _keep_asking(self) -> None:
@@ -348,6 +365,8 @@ class History:
         if self.chance.random() < 0.8:  # as in a batch
             await invoker.refresh(["t1"], EXACT)
             await self._pause()
+        for _, loaded in node.stack.indexes.loaded:
+            self.seen["some types held"] += bool(loaded.missing and loaded.relationships)
         answered = invoker.submit(request, arrived)
         if isinstance(answered, Pending):
             self.seen["forwarded"] += answered.peer is not None
@@ -481,6 +500,8 @@ def test_answers_are_exact_while_grants_change(runner: asyncio.Runner, seeds: in
         "loads",
         "merges",
         "evictions",
+        "dropped types",
+        "some types held",
         "hits",
         "forwarded",
         "from memory",

@@ -103,10 +103,12 @@ def test_the_reported_failure_does_not_depend_on_read_batching(runner: asyncio.R
 
 
 @settings(max_examples=150, deadline=None)
-@given(case=cases())
-def test_search_and_walk_agree_at_every_depth_whatever_is_cached(runner: asyncio.Runner, case: Case) -> None:
+@given(case=cases(), missing=st.just(()) | st.sets(st.sampled_from(TYPES)))
+def test_search_and_walk_agree_at_every_depth_whatever_is_in_memory(
+    runner: asyncio.Runner, case: Case, missing
+) -> None:
     plan = Plan(_compiled(case.schema))
-    memory = DictMemory(case.tuples, case.attributes, is_packed=len(case.tuples) % 2 == 1)
+    memory = DictMemory(case.tuples, case.attributes, is_packed=len(case.tuples) % 2 == 1, missing=missing)
     reader, snapshot = MemoryReader(case.tuples, case.attributes), Snapshot.at_commit(1)
 
     walks = []

@@ -324,7 +324,7 @@ async def test_head_updates_come_through_a_pooler_and_from_tables_in_partitions(
             await chain(store)
             snapshot = await head_of(store)
             rows = (await scanned(store, snapshot)).tuples
-            assert len(rows) == await store.count_versions("t1", 100) == 20
+            assert len(rows) == sum((await store.count_versions("t1", 100)).values()) == 20
             assert await store.read_versions("t1", snapshot, [DOC]) == [(rows[2:4], [])]
         finally:
             await store.close()

@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 
 from ringward.api.headers import CallStaleness
 from ringward.cluster.invoker.index.indexes import IDLE_S
-from ringward.cluster.invoker.index.loaded_tenant import ROWS_PER_TURN
+from ringward.cluster.invoker.index.part import ROWS_PER_TURN
 from ringward.cluster.task_group import kept_running
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import Unavailable
@@ -25,14 +25,14 @@ async def room_for_two(storage):
     for tenant in "abc":
         await storage.schemas.write(tenant, SCHEMA)
         await write(storage, *viewers(100), tenant=tenant)
-    pipeline = Pipeline(storage, index_bytes=3 * (await Pipeline(storage).load("a")).index.size_bytes)
+    pipeline = Pipeline(storage, index_bytes=3 * (await Pipeline(storage).load("a")).records.size_bytes)
     assert await pipeline.load("a")
     assert await pipeline.load("b")
     return pipeline
 
 
 def loaded(pipeline):
-    return [name for name in "abc" if (tenant := pipeline.heads.known(name)) and pipeline.indexes.find(tenant)]
+    return [name for name in "abc" if (tenant := pipeline.heads.known(name)) and pipeline.indexes.is_complete(tenant)]
 
 
 async def test_the_first_check_starts_loading_and_writes_meanwhile_are_applied(storage, pipeline):
@@ -46,7 +46,7 @@ async def test_the_first_check_starts_loading_and_writes_meanwhile_are_applied(s
             assert indexes.tenants == {"loading": 1, "complete": 0, "partial": 0}
         await indexes.settled()
     assert indexes.tenants == {"loading": 0, "complete": 1, "partial": 0}
-    assert (await pipeline.load()).index.record("group:g")["member@user"] == ("user:bob",)
+    assert (await pipeline.load()).records.record("group:g")["member@user"] == ("user:bob",)
     assert (indexes.loads, indexes.relationships) == (1, 2)
 
 
@@ -55,7 +55,7 @@ async def test_pending_changes_are_applied_in_order(storage, pipeline, monkeypat
     await pipeline.load()
     await write(storage, *viewers(ROWS_PER_TURN), "doc:1#viewer@user:bob")
     assert await pipeline.can("bob") == [True]
-    assert pipeline.indexes.find(pipeline.heads.known("t1")).journal.pending
+    assert pipeline.indexes.find(pipeline.heads.known("t1")).shared.journal.pending
     await write(storage, deleted=["doc:1#viewer@user:bob"])
     assert await pipeline.load()
     assert await pipeline.can("bob") == [False]
@@ -108,7 +108,7 @@ async def test_the_tenant_idle_for_longest_is_evicted(room_for_two):
     assert (loaded(room_for_two), room_for_two.indexes.evictions) == (["a", "c"], 1)
 
 
-async def test_a_tenant_that_outgrows_the_budget_is_dropped(storage, room_for_two):
+async def test_a_tenant_that_outgrows_the_budget_does_not_evict_one_in_use(storage, room_for_two):
     await write(storage, *viewers(100, "new"), tenant="a")
     assert await room_for_two.can(99, member="doc:new99#view", tenant="a") == [True]
     assert (loaded(room_for_two), room_for_two.indexes.evictions) == (["b"], 1)
@@ -118,7 +118,7 @@ async def test_a_tenant_that_is_too_large_keeps_hot_entities_within_the_budget(s
     await write(storage, *viewers(100))
     pipeline = Pipeline(storage, index_bytes=10_000)
     assert await pipeline.load() is None
-    assert "scan_versions" not in pipeline.store.calls
+    assert pipeline.indexes.relationships == 1
     for number in range(40):
         assert await pipeline.can(number, member=f"doc:d{number}#view") == [True]
         assert 0 < pipeline.indexes.size_bytes <= 10_000

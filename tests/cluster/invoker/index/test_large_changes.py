@@ -34,10 +34,10 @@ def small_limits(monkeypatch):
 async def test_a_tenant_that_grows_is_packed_and_then_merged_without_the_store(storage, pipeline):
     await pipeline.load()
     token = await write(storage, *viewers(60))
-    assert isinstance((await pipeline.load()).index, PackedIndex)
+    assert isinstance((await pipeline.load()).part_of("doc").index, PackedIndex)
     pipeline.store.calls.clear()
     await write(storage, *viewers(140, "new"), deleted=[MEMBERSHIP])
-    assert (await pipeline.load()).index.changes.size_bytes == 0
+    assert (await pipeline.load()).part_of("doc").index.changes.size_bytes == 0
     assert await pipeline.can("ann") + await pipeline.can("ann", snap_token=token) == [False, True]
     assert await pipeline.can(139, 1, member="doc:new139#view") == [True, False]
     assert (pipeline.indexes.loads, pipeline.indexes.merges, pipeline.indexes.relationships) == (1, 2, 201)
@@ -146,7 +146,7 @@ async def test_a_change_that_is_larger_than_its_tenant_is_loaded_instead(storage
     await write(storage, *viewers(200))
     pipeline.skipped_s += IDLE_S
     assert await pipeline.load() is None
-    assert ((await pipeline.load()).index.relationships, pipeline.indexes.loads) == (202, 2)
+    assert ((await pipeline.load()).relationships, pipeline.indexes.loads) == (202, 2)
 
 
 async def test_only_what_pending_changes_touch_is_read_from_the_store(storage, pipeline):
@@ -168,7 +168,7 @@ async def test_a_load_survives_a_large_change(storage, pipeline):
             await write(storage, deleted=[MEMBERSHIP, *viewers(200)])
             assert await pipeline.can("ann") == [False]
         await pipeline.indexes.settled()
-    assert "member@user" not in (await pipeline.load()).index.record("group:g")
+    assert "member@user" not in (await pipeline.load()).records.record("group:g")
     assert (pipeline.indexes.loads, pipeline.indexes.relationships) == (1, 101)
 
 
@@ -192,7 +192,7 @@ async def test_a_failed_merge_leaves_the_index_in_use(storage, pipeline, monkeyp
     await write(storage, *viewers(140, "new"), deleted=[MEMBERSHIP])
     with monkeypatch.context() as patch, capture_logs() as logs:
         patch.setattr(packer.Packer, "finish", lambda _: bytearray(2**60))
-        assert not (await pipeline.load()).journal.pending
+        assert not (await pipeline.load()).part_of("doc").journal.pending
     assert [entry["reason"] for entry in logs] == ["packing failed: MemoryError()"]
     pipeline.skipped_s += IDLE_S
     await write(storage, "group:g#member@user:bob")
@@ -215,7 +215,7 @@ async def test_a_merge_parses_long_ids_in_small_batches(storage, pipeline, monke
 
     monkeypatch.setattr(packer.Packer, "add_pages", add_and_note)
     await write(storage, deleted=members)
-    assert (await pipeline.load()).index.relationships == 2
+    assert (await pipeline.load()).relationships == 2
     assert max(sizes) < 10**6 < sum(sizes)
 
 
@@ -230,10 +230,10 @@ async def test_entities_that_were_read_during_a_load_are_freed_after_it(storage,
 async def test_packing_needs_room_for_its_peak(storage, monkeypatch):
     monkeypatch.setattr(journal, "_MIN_STAMPS", 1)
     await write(storage, *viewers(300, "x" * 100))
-    pipeline = Pipeline(storage, index_bytes=(await Pipeline(storage).load()).size_bytes * 5 // 4)
+    pipeline = Pipeline(storage, index_bytes=(await Pipeline(storage).load()).size_bytes * 9 // 8)
     with capture_logs() as logs:
         assert await pipeline.load() is None
-    assert ([entry["rows"] for entry in logs], pipeline.indexes.size_bytes) == ([302], 0)
+    assert ([entry["rows"] for entry in logs], pipeline.indexes.relationships) == ([302], 1)
 
 
 @pytest.mark.parametrize(

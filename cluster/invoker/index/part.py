@@ -1,0 +1,81 @@
+"""One part of a tenant in memory: an index of some entity types, and the changes that it has not applied yet."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from ringward.cluster.invoker.index.journal import Journal
+from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.tenant_index import TenantIndex
+from ringward.model.snapshot import Snapshot
+from ringward.storage.versions import VersionPage, Versions
+
+ROWS_PER_TURN = 100  # applied in about a millisecond
+
+MIN_MERGED_BYTES = 2**20
+MERGED_SHARE = 1 / 4
+"""Changes are merged once they take this share of the memory of the packed rows, and at least MIN_MERGED_BYTES."""
+
+
+@dataclass(slots=True, eq=False)
+class Part:
+    """An index and its state. counted_rows: how many it had before it was loaded.
+
+    horizon: versions that expired behind it may be missing. It is None while the part is loading, and answers nothing.
+    build_bytes: the memory for a new packed index; None unless one is being built.
+    """
+
+    index: TenantIndex | PackedIndex
+    counted_rows: int
+    journal: Journal = field(default_factory=Journal)
+    horizon: Snapshot | None = None
+    build_bytes: int | None = None
+    next_packing_at: float = 0.0
+
+    @property
+    def size_bytes(self) -> int:
+        """About how much memory is used or reserved."""
+        return self.index.size_bytes + self.journal.size_bytes + (self.build_bytes or 0)
+
+    @property
+    def rows(self) -> int:
+        """About how many live rows it has."""
+        return self.counted_rows if self.horizon is None else self.index.relationships + self.index.attributes
+
+    @property
+    def needs_merge(self) -> bool:
+        """Whether it is packed, and has enough changes for a merge."""
+        index = self.index
+        if not isinstance(index, PackedIndex) or self.build_bytes is not None:
+            return False
+        return index.changed_bytes + self.journal.page_bytes > merged_bytes(index)
+
+    @property
+    def can_catch_up(self) -> bool:
+        """Whether there is a page to apply. Records that a running merge would soon free are limited."""
+        index = self.index
+        is_full = isinstance(index, PackedIndex) and index.changed_bytes > merged_bytes(index)
+        return bool(self.journal.pending and self.horizon) and not (is_full and self.build_bytes is not None)
+
+    def follow(self, changes: Versions) -> None:
+        """Take the changes of a head read. A few are applied at once, if none are before them."""
+        journal = self.journal
+        is_current = self.horizon is not None and not journal.pending
+        is_applied = is_current and len(changes.tuples) + len(changes.attributes) <= ROWS_PER_TURN
+        if is_applied:
+            self.index.apply(changes)
+        for page in VersionPage.split(changes, ROWS_PER_TURN) if journal.keeps_applied or not is_applied else ():
+            self.add(page)
+            if is_applied:
+                journal.take()
+
+    def add(self, page: VersionPage) -> None:
+        """Take a page of changes, which is applied later."""
+        if self.build_bytes is None:
+            self.journal.make_room(self.rows)
+        self.journal.add(page)
+
+
+def merged_bytes(index: PackedIndex) -> float:
+    """Return how much memory the changes of a packed index may take before they are merged."""
+    return max(MIN_MERGED_BYTES, MERGED_SHARE * index.packed_bytes)
