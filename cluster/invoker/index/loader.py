@@ -36,6 +36,7 @@ NO_ROOM_S = 60.0
 
 _NO_ROOM_PAUSE = 100  # times the duration of that attempt, so that attempts take 1 % of the time
 _RETRY_S = 1.0
+_REPACK_PAUSE_S = 60.0  # after a merge has failed, or found no room
 _GAP_WAIT_S = 10.0
 _MAX_NAMED_TYPES = 20  # in a warning
 _MAX_COUNTED_ROWS, _MAX_REPORTED_ROWS = 10_000_000, 100_000_000  # seconds of work for the database
@@ -272,7 +273,7 @@ class Loader:
         except AuthzError as error:
             log.warning("the changes of a tenant could not be merged", tenant=loaded.head.name, reason=str(error))
         self.merges += is_done
-        changed.next_packing_at = 0.0 if is_done else self._heads.now() + NO_ROOM_S
+        changed.next_packing_at = 0.0 if is_done else self._heads.now() + _REPACK_PAUSE_S
         self._on_change(loaded)
 
     def _reserve(self, loaded: LoadedTenant, packed: Part, size_bytes: int) -> bool:

@@ -38,7 +38,7 @@ def form(request, monkeypatch):
 
 
 @pytest.fixture
-async def without_docs(storage, form):
+async def without_docs(storage, form):  # noqa: ARG001 - in both forms
     await write(storage, *docs(2000), *members(20))
     pipeline = Pipeline(storage, index_bytes=60_000)
     with capture_logs() as pipeline.logs:
@@ -85,7 +85,8 @@ async def test_a_missing_type_is_loaded_once_it_fits(storage, without_docs):
     assert (without_docs.indexes.needed_bytes, await without_docs.can("ann", member="doc:d9#view")) == (0, [True])
 
 
-async def test_a_growing_tenant_loses_its_largest_type_once(storage, form):
+@pytest.mark.usefixtures("form")
+async def test_a_growing_tenant_loses_its_largest_type_once(storage):
     await write(storage, *members(20))
     pipeline = Pipeline(storage, index_bytes=100_000)
     assert await pipeline.load()
