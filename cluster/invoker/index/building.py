@@ -21,6 +21,7 @@ if TYPE_CHECKING:  # NumPy is loaded with the first large tenant
 T = TypeVar("T")
 
 _MIN_BATCH_BYTES, _MAX_BATCH_BYTES = 2**19, 2**24
+_SORTING_BYTES = 12  # for each row of a merge, beside the new arrays; 10 were measured with UUIDs
 _BATCHES = 64  # a batch takes this share of the memory so far
 _BATCH_COPIES = 5  # the memory for parsing a batch while the next one is read
 
@@ -51,7 +52,7 @@ async def pack_scan(
 
 def merge_bytes(index: PackedIndex, page_bytes: int) -> int:
     """Return about how much further memory a merge takes."""
-    return 3 * index.packed_bytes // 2 + page_bytes
+    return index.packed_bytes + _SORTING_BYTES * index.packed_rows + page_bytes
 
 
 def merged(index: PackedIndex, pages: Sequence[VersionPage], *, horizon: int) -> asyncio.Future[PackedIndex]:
