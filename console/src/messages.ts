@@ -192,6 +192,17 @@ export interface NodeLoad {
   cache_hits: string;
   tenants: { tenant_id: string; relationships: string; size_bytes: string; loading: boolean }[];
   tenant_count: number;
+  partial_tenants: PartialTenant[];
+  partial_tenant_count: number;
+  index_needed_bytes: string;
+  index_limit_bytes: string;
+}
+
+export interface PartialTenant {
+  tenant_id: string;
+  types: { name: string; state: string; rows: string; size_bytes: string }[];
+  type_count: number;
+  missing_bytes: string;
 }
 
 export interface ClusterNode {

@@ -125,6 +125,22 @@ _INDEX = PanelRow(
             Unit.PER_SECOND,
             width=6,
         ),
+        Panel(
+            "Needed index budget",
+            "0: the tenants in use are held completely.",
+            "Above 0 for long: raise service.permission.index.max_size to this value.",
+            (Query("ringward_index_needed_bytes{<nodes>}", "{{instance}}"),),
+            Unit.BYTES,
+            width=12,
+        ),
+        Panel(
+            "Entity types of partly held tenants",
+            "0: no tenant lacks an entity type.",
+            "A missing type is read from the database; ringward cluster status names its tenant.",
+            (Query("max by (entity_type, state) (ringward_index_type_bytes{<nodes>})", "{{entity_type}} {{state}}"),),
+            Unit.BYTES,
+            width=12,
+        ),
     ),
 )
 

@@ -124,3 +124,21 @@ async def test_a_cluster_of_three(database, page):
         await expect(rows(page).filter(has_text="west-c")).to_contain_text("it left the cluster, but is still listed")
         await page.get_by_role("link", name="Decisions").click()
         await expect(page.get_by_text("decisions.enabled switches it on")).to_be_visible()
+
+
+async def test_cluster_lists_held_and_missing_types(page):
+    settings = NodeSettings(
+        host="127.0.0.1", grpc_port=0, grace_s=0.1, http=RestSettings(port=0, console=True), index_bytes=10_000
+    )
+    async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
+        client = Client(channel)
+        await client.write_schema(
+            "entity user {} entity team { relation lead @user } entity doc { relation viewer @user }"
+        )
+        await client.write("team:a#lead@user:ann", *(f"doc:{number}#viewer@user:ann" for number in range(99)))
+        await client.can("doc:1#viewer@user:ann")
+        await page.goto(f"{node.console_url}#/cluster")
+        partial = card(page, "Partly held tenants")
+        await expect(partial.locator("[data-label='Held types']")).to_contain_text("team")
+        await expect(partial.locator("[data-label='Missing types']")).to_contain_text("doc")
+        await expect(partial.locator("[data-label='Needed budget']")).to_contain_text("B")

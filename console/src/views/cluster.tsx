@@ -2,7 +2,7 @@
 import { call } from "../api";
 import { bytesText, countText, durationText, numberText, percentText } from "../format";
 import { pause, useFeed } from "../loading";
-import type { ClusterNode, ClusterState } from "../messages";
+import type { ClusterNode, ClusterState, PartialTenant } from "../messages";
 import { Card, Muted, Table } from "../parts/layout";
 import { Await, Notice } from "../parts/states";
 import { type Activity, activities, quantile, total } from "./rates";
@@ -110,6 +110,7 @@ function Overview({ now, earlier }: { now: ClusterState; earlier?: ClusterState 
       <Card title="Your tenants in memory">
         <Tenants nodes={nodes} />
       </Card>
+      <PartialTenants nodes={nodes} />
     </>
   );
 }
@@ -154,8 +155,9 @@ function Tenants({ nodes }: { nodes: ClusterNode[] }) {
   const count = nodes.reduce((sum, { load }) => sum + (load?.tenant_count ?? 0), 0);
   const largest = held.sort((a, b) => Number(b.size_bytes) - Number(a.size_bytes)).slice(0, 100);
   if (!count) {
+    const some = nodes.some(({ load }) => load?.partial_tenant_count);
     return (
-      <Notice title="None of your tenants is in memory">
+      <Notice title={`None of your tenants is ${some ? "completely " : ""}in memory`}>
         <p>
           A tenant is loaded after its first check, if it fits into <code>service.permission.index.max_size</code>.
         </p>
@@ -182,6 +184,52 @@ function Tenants({ nodes }: { nodes: ClusterNode[] }) {
       )}
     </>
   );
+}
+
+function PartialTenants({ nodes }: { nodes: ClusterNode[] }) {
+  const all = nodes.flatMap(
+    ({ address, load }) => load?.partial_tenants.map((tenant) => ({ address, load, tenant })) ?? [],
+  );
+  const count = nodes.reduce((sum, { load }) => sum + (load?.partial_tenant_count ?? 0), 0);
+  const listed = all.sort((a, b) => Number(b.tenant.missing_bytes) - Number(a.tenant.missing_bytes)).slice(0, 100);
+  if (!count) return null;
+  return (
+    <Card
+      title="Partly held tenants"
+      actions={
+        <Muted>
+          To hold all types, raise <code>service.permission.index.max_size</code>
+        </Muted>
+      }
+    >
+      <Table
+        columns={["Tenant", "Node", "Held types", "Missing types", "Node's budget", "Needed budget"]}
+        rows={listed.map(({ address, load, tenant }) => [
+          `${tenant.tenant_id} ${address}`,
+          <code>{tenant.tenant_id}</code>,
+          <code>{address}</code>,
+          typesText(tenant, true),
+          typesText(tenant, false),
+          bytesText(Number(load.index_limit_bytes)),
+          Number(load.index_needed_bytes) ? bytesText(Number(load.index_needed_bytes)) : "–",
+        ])}
+      />
+      {count > listed.length && (
+        <Muted>
+          These are the {listed.length} of {numberText(count)} that lack the most.
+        </Muted>
+      )}
+    </Card>
+  );
+}
+
+/** The held types, or the others. A list that may be incomplete ends in an ellipsis. */
+function typesText({ types, type_count }: PartialTenant, held: boolean): string {
+  const names = types
+    .filter(({ state }) => (state === "held") === held)
+    .map(({ name, size_bytes }) => `${name} (${bytesText(Number(size_bytes))})`);
+  if (type_count > types.length && (held || names.length === types.length)) names.push("…");
+  return names.join(", ") || "–";
 }
 
 const statusOf = ({ state, load }: ClusterNode) => (state === "serving" && load ? load.health : state);

@@ -41,7 +41,7 @@ class ClusterNode(_message.Message):
     def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., release: _Optional[str] = ..., share: _Optional[float] = ..., state: _Optional[str] = ..., problem: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping[str, object]]] = ...) -> None: ...
 
 class NodeLoad(_message.Message):
-    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count")
+    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes")
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     UPTIME_S_FIELD_NUMBER: _ClassVar[int]
     BOUNDS_S_FIELD_NUMBER: _ClassVar[int]
@@ -50,6 +50,10 @@ class NodeLoad(_message.Message):
     CACHE_HITS_FIELD_NUMBER: _ClassVar[int]
     TENANTS_FIELD_NUMBER: _ClassVar[int]
     TENANT_COUNT_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_TENANTS_FIELD_NUMBER: _ClassVar[int]
+    PARTIAL_TENANT_COUNT_FIELD_NUMBER: _ClassVar[int]
+    INDEX_NEEDED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    INDEX_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
     health: str
     uptime_s: float
     bounds_s: _containers.RepeatedScalarFieldContainer[float]
@@ -58,7 +62,11 @@ class NodeLoad(_message.Message):
     cache_hits: int
     tenants: _containers.RepeatedCompositeFieldContainer[TenantInMemory]
     tenant_count: int
-    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ...) -> None: ...
+    partial_tenants: _containers.RepeatedCompositeFieldContainer[PartialTenant]
+    partial_tenant_count: int
+    index_needed_bytes: int
+    index_limit_bytes: int
+    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ...) -> None: ...
 
 class TenantInMemory(_message.Message):
     __slots__ = ("tenant_id", "relationships", "size_bytes", "loading")
@@ -71,6 +79,30 @@ class TenantInMemory(_message.Message):
     size_bytes: int
     loading: bool
     def __init__(self, tenant_id: _Optional[str] = ..., relationships: _Optional[int] = ..., size_bytes: _Optional[int] = ..., loading: _Optional[bool] = ...) -> None: ...
+
+class PartialTenant(_message.Message):
+    __slots__ = ("tenant_id", "types", "type_count", "missing_bytes")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    TYPES_FIELD_NUMBER: _ClassVar[int]
+    TYPE_COUNT_FIELD_NUMBER: _ClassVar[int]
+    MISSING_BYTES_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    types: _containers.RepeatedCompositeFieldContainer[EntityTypeInIndex]
+    type_count: int
+    missing_bytes: int
+    def __init__(self, tenant_id: _Optional[str] = ..., types: _Optional[_Iterable[_Union[EntityTypeInIndex, _Mapping[str, object]]]] = ..., type_count: _Optional[int] = ..., missing_bytes: _Optional[int] = ...) -> None: ...
+
+class EntityTypeInIndex(_message.Message):
+    __slots__ = ("name", "state", "rows", "size_bytes")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    state: str
+    rows: int
+    size_bytes: int
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., rows: _Optional[int] = ..., size_bytes: _Optional[int] = ...) -> None: ...
 
 class ValidateSchemaRequest(_message.Message):
     __slots__ = ("tenant_id", "schema", "find_orphans")

@@ -145,9 +145,11 @@ def owner(
 def status(output: str, **given: Any) -> None:
     """Show for each node what it has cached, how often that helps, and how it stands with its peers.
 
+    Tenants that do not fit in a node's index are listed with their held and missing entity types.
+
     Exit code: 0 on success, 1 on error.
     """
-    found = _asked(given, lambda node: node.describe(with_others=True))
+    found = _asked(given, lambda node: node.describe(with_others=True, tenants=("*",)))
     if output == "json":
         say_json(status_json(found))
         return

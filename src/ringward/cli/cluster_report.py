@@ -10,6 +10,7 @@ from dataclasses import asdict
 
 from ringward.cli.terminal import TextTable
 from ringward.cluster.peers.admin import KeyOwners, MemberShare, NodeReport, UnreachableNode
+from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad, PartialTenant
 
 Found = Sequence[NodeReport | UnreachableNode]
 
@@ -114,7 +115,7 @@ def owners_json(ownership: KeyOwners) -> object:
 
 
 def status_tables(found: Found) -> Sequence[TextTable]:
-    """Three tables: what each node has cached and done, its connections to peers, and nodes that did not answer."""
+    """Four tables: each node's cache and counts, its peers, its partly held tenants, and nodes that did not answer."""
     works = [_work(one) for one in found]
     poor = frozenset(number for number, one in enumerate(found) if isinstance(one, UnreachableNode))
     peers = [(one.address, peer) for one in _descriptions(found) for peer in one.peers]
@@ -129,7 +130,32 @@ def status_tables(found: Found) -> Sequence[TextTable]:
     troubled = frozenset(number for number, (_, peer) in enumerate(peers) if peer.trouble)
     asking = TextTable(_PEER_HEADING, rows, numbers=frozenset(range(3, 7)), poor=troubled)
     working = TextTable(_WORK_HEADING, works, numbers=frozenset(range(2, len(_WORK_HEADING))), poor=poor)
-    return working, asking, silences_table(found)
+    return working, asking, _partial_table(found), silences_table(found)
+
+
+def _partial_table(found: Found) -> TextTable:
+    """One row for each tenant of which a node holds only some entity types."""
+    rows = []
+    for one in _descriptions(found):
+        if (load := one.load) is None:
+            continue
+        budgets = _mib(load.index_limit_bytes), _mib(load.index_needed_bytes) if load.index_needed_bytes else _NOTHING
+        rows += [(one.address, each.tenant_id, *_type_names(each), *budgets) for each in load.partial_tenants]
+        if unlisted := load.partial_tenant_count - len(load.partial_tenants):
+            rows.append((one.address, f"({unlisted} more)", _NOTHING, _NOTHING, *budgets))
+    heading = ("NODE", "TENANT", "HELD TYPES", "MISSING TYPES", "BUDGET MIB", "NEEDED MIB")
+    return TextTable(heading, rows, numbers=frozenset({4, 5}))
+
+
+def _type_names(tenant: PartialTenant) -> tuple[str, str]:
+    """The held types and the others. A list that may be incomplete ends in dots."""
+    held = [each.name for each in tenant.types if each.state == "held"]
+    missing = [each.name for each in tenant.types if each.state != "held"]
+    if tenant.type_count > len(tenant.types):
+        if not held:
+            missing.append("...")
+        held.append("...")
+    return ",".join(held) or _NOTHING, ",".join(missing) or _NOTHING
 
 
 _WORK_HEADING = (
@@ -157,6 +183,27 @@ def _status_json(one: NodeReport) -> Mapping[str, object]:
         "requests": {**asdict(routing), "answered_for_peers": one.counts.answered_for_peers},
         "events": asdict(roll),
         "peers": [{**asdict(peer), "breaker": peer.breaker.value} for peer in one.peers],
+        "index": None if one.load is None else _index_json(one.load),
+    }
+
+
+def _index_json(load: NodeLoad) -> Mapping[str, object]:
+    return {
+        "limit_bytes": load.index_limit_bytes,
+        "needed_bytes": load.index_needed_bytes,
+        "partial_tenant_count": load.partial_tenant_count,
+        "partial_tenants": [
+            {
+                "tenant_id": tenant.tenant_id,
+                "missing_bytes": tenant.missing_bytes,
+                "type_count": tenant.type_count,
+                "types": [
+                    {"name": each.name, "state": each.state, "rows": each.rows, "size_bytes": each.size_bytes}
+                    for each in tenant.types
+                ],
+            }
+            for tenant in load.partial_tenants
+        ],
     }
 
 
@@ -171,7 +218,7 @@ def _work(one: NodeReport | UnreachableNode) -> tuple[str, ...]:
         one.info.state.value,
         str(len(one.places)),
         str(cache.answers),
-        f"{cache.size_bytes / 2**20:.1f}",
+        _mib(cache.size_bytes),
         _NOTHING if ratio is None else _percent(ratio),
         *map(str, (*figures, roll.joined, roll.left, roll.engine_losses)),
     )
@@ -227,6 +274,10 @@ def _weight(places: Sequence[MemberShare]) -> int:
 
 def _share(places: Sequence[MemberShare]) -> float:
     return sum(place.share_ratio for place in places)
+
+
+def _mib(size_bytes: int) -> str:
+    return f"{size_bytes / 2**20:.1f}"
 
 
 def _percent(ratio: float) -> str:

@@ -153,6 +153,7 @@ def ensure_closed(found: Exported) -> None:
         "rpc": re.compile(r"[a-z][\w.]*\.[A-Z]\w+/[A-Z]\w+"),
         "code": re.compile("|".join(code.name for code in grpc.StatusCode)),
         "peer": re.compile(r"127\.0\.0\.1:\d+"),
+        "entity_type": re.compile(r"\(other\)"),
         "zone": re.compile(r"|z1"),
         "version": re.compile(r"|1\.2\.3"),
         "le": re.compile(r"[\d.e+]+|\+Inf"),

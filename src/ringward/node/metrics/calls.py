@@ -6,14 +6,20 @@ and what of it is shared.
 
 from __future__ import annotations
 
+from collections import Counter
+
 from ringward.api.admission import AdmissionControl
 from ringward.api.auth.keys import Keys
 from ringward.api.cluster_limit import ClusterLimit
+from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.node.check_stack import CheckStack
+from ringward.node.load import partial_tenants
 from ringward.telemetry.call_metrics import CallMetrics
-from ringward.telemetry.metrics import Metrics
+from ringward.telemetry.metrics import Labels, Metrics, Numbers
 
 _RPC = ("transport", "rpc")
+_MAX_TYPE_SERIES = 100
+_OTHER_TYPES = "(other)"
 
 
 def declare_calls(metrics: Metrics, calls: CallMetrics) -> None:
@@ -116,6 +122,17 @@ def _declare_index(metrics: Metrics, answering: CheckStack) -> None:
     indexes = answering.indexes
     metrics.gauge("ringward_index_bytes", "Estimated memory of the tenant index.", lambda: indexes.size_bytes)
     metrics.gauge("ringward_index_limit_bytes", "The memory budget of the tenant index.", lambda: indexes.max_bytes)
+    metrics.gauge(
+        "ringward_index_needed_bytes",
+        "Estimated budget that would hold the tenants in use completely; 0 if none lacks an entity type.",
+        lambda: indexes.needed_bytes,
+    )
+    metrics.gauges(
+        "ringward_index_type_bytes",
+        "Estimated memory that the entity types of partly held tenants take, or would need.",
+        ("entity_type", "state"),
+        lambda: _type_bytes(indexes),
+    )
     metrics.gauge("ringward_index_relationships", "Relationships of loaded tenants.", lambda: indexes.relationships)
     metrics.gauges(
         "ringward_index_tenants",
@@ -126,6 +143,19 @@ def _declare_index(metrics: Metrics, answering: CheckStack) -> None:
     metrics.counter("ringward_index_loads_total", "Tenants loaded completely.", lambda: indexes.loads)
     metrics.counter("ringward_index_merges_total", "Merges of changes into packed tenants.", lambda: indexes.merges)
     metrics.counter("ringward_index_evictions_total", "Tenants dropped for lack of memory.", lambda: indexes.evictions)
+
+
+def _type_bytes(indexes: Indexes) -> Numbers:
+    """Sum over tenants, since labels never name one. All but the largest series are added up for each state."""
+    sizes: Counter[Labels] = Counter()
+    for loaded in partial_tenants(indexes).values():
+        for each in loaded.report():
+            sizes[each.name, each.state] += each.size_bytes
+    series: dict[Labels, float] = {(_OTHER_TYPES, state): 0 for state in ("held", "loading", "missing")}
+    for rank, ((name, state), size_bytes) in enumerate(sizes.most_common()):
+        labels = (name if rank < _MAX_TYPE_SERIES else _OTHER_TYPES, state)
+        series[labels] = series.get(labels, 0) + size_bytes
+    return series
 
 
 def _declare_cache(metrics: Metrics, answering: CheckStack) -> None:
