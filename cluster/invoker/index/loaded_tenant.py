@@ -23,7 +23,7 @@ from typing import Literal, NamedTuple
 from ringward.cluster.invoker.head_tracker import TenantHead, UnreadGap
 from ringward.cluster.invoker.index import building, part
 from ringward.cluster.invoker.index.lanes import Chores
-from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.packed_index import DECODED_SHARE, PackedIndex
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
 from ringward.storage.versions import Gap, VersionPage, Versions
@@ -176,9 +176,22 @@ class LoadedTenant:
         if (packed := self.packed.pop(entity_type, None)) is not None:
             if isinstance(index := packed.index, PackedIndex):
                 # It returns only if its merges fit too, or it would be loaded and dropped in turns.
-                peak_bytes = index.fixed_bytes + part.merged_bytes(index) + building.merge_bytes(index, 0)
+                held_bytes = index.packed_bytes * (1 + 1 / DECODED_SHARE)
+                peak_bytes = held_bytes + part.merged_bytes(index) + building.merge_bytes(index, 0)
                 self.missing[entity_type] = MissingType(packed.rows, {PACKED: peak_bytes / max(1, index.packed_rows)})
             self._chores.free(packed.index)
+            self.divide_cache()
+
+    def divide_cache(self) -> None:
+        """Give the packed parts equal shares of the memory for decoded records; call it when one has a new index.
+
+        Shares by size would starve the folders and groups, whose records are the ones that checks read again.
+        """
+        indexes = [each.index for each in self.packed.values() if isinstance(each.index, PackedIndex)]
+        cache_bytes = sum(index.packed_bytes for index in indexes) // DECODED_SHARE
+        for index in indexes:
+            steps = index.resize_cache(cache_bytes // len(indexes))
+            self._chores.add_steps(steps, steps)
 
     def free(self) -> None:
         """Free all parts. A load that is still running finds none of them afterwards."""

@@ -234,6 +234,7 @@ class Loader:
                 packed.index, packed.horizon = index, loaded.head.reading.head.horizon
                 loaded.missing.pop(entity_type, None)
                 loaded.exclude(entity_type)
+                loaded.divide_cache()
         finally:
             packed.build_bytes = None
             if packed.horizon is None:
@@ -253,6 +254,7 @@ class Loader:
                     packed.index, packed.horizon = index, loaded.head.reading.head.horizon
                     journal.rebase(len(changes))
                     self._chores.free(old)
+                    loaded.divide_cache()
         finally:
             packed.build_bytes = None
 

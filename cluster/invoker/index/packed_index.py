@@ -18,7 +18,10 @@ from ringward.model.snapshot import Snapshot
 from ringward.storage.reads import SubjectsHeld, WithAttribute
 from ringward.storage.versions import AttributeVersion, TupleVersion, Versions
 
-_DECODED_SHARE = 8  # the packed rows take so many times the memory of the decoded records
+DECODED_SHARE = 8
+"""The packed rows of a tenant take so many times the memory of its decoded records."""
+
+_CACHE_TOLERANCE = 1.2  # a cache that is this close to its new size keeps its records
 _USUAL_RECORD_BYTES = 900
 _ENTRY_BYTES = 450  # without its rows and the characters of its key
 _EXPIRY_BYTES = 120
@@ -29,7 +32,7 @@ _Decoded = list[Any]
 
 
 class PackedIndex:
-    """Has the interface of ``TenantIndex``. fixed_bytes: its memory without changes."""
+    """Has the interface of ``TenantIndex``."""
 
     def __init__(self, arrays: PackedArrays) -> None:
         self.rows = PackedRows(arrays)
@@ -38,16 +41,12 @@ class PackedIndex:
         self.packed_rows = len(arrays.created)
         self._relationships = arrays.relationships
         self._attributes = len(arrays.created) - arrays.relationships
-        self._room_bytes = self.packed_bytes // _DECODED_SHARE + _USUAL_RECORD_BYTES
-        self.fixed_bytes = self.packed_bytes + self._room_bytes
-        self._decoded: list[_Decoded | None] = [None] * (self._room_bytes // _USUAL_RECORD_BYTES)
-        self._missed = array("q", [0]) * len(self._decoded)
-        untrack(self._decoded)
+        self._make_cache(self.packed_bytes // DECODED_SHARE)
 
     @property
     def size_bytes(self) -> int:
         """An estimate, with a full cache."""
-        return self.fixed_bytes + self.changed_bytes
+        return self.packed_bytes + self._cache_bytes + self.changed_bytes
 
     @property
     def changed_bytes(self) -> int:
@@ -125,9 +124,21 @@ class PackedIndex:
     def clear(self) -> Iterator[None]:
         """Free all but the packed rows, in steps of about a millisecond."""
         yield from self.changes.clear()
-        while self._decoded:
-            del self._decoded[-_FREED_PER_STEP:]
-            yield
+        yield from _emptied(self._decoded)
+
+    def resize_cache(self, size_bytes: int) -> Iterator[None]:
+        """Give the decoded records another size. Returns the steps that free the former ones."""
+        if 1 / _CACHE_TOLERANCE < (size_bytes + _USUAL_RECORD_BYTES) / self._cache_bytes < _CACHE_TOLERANCE:
+            return iter(())
+        former = self._decoded
+        self._make_cache(size_bytes)
+        return _emptied(former)
+
+    def _make_cache(self, size_bytes: int) -> None:
+        self._cache_bytes = self._room_bytes = size_bytes + _USUAL_RECORD_BYTES
+        self._decoded: list[_Decoded | None] = [None] * (self._cache_bytes // _USUAL_RECORD_BYTES)
+        self._missed = array("q", [0]) * len(self._decoded)
+        untrack(self._decoded)
 
     def _remove_tuple(self, row: TupleVersion) -> bool:
         """Evict the row's entity. Returns whether the version was the expiry of a packed row."""
@@ -158,3 +169,9 @@ class PackedIndex:
         if entry := self._decoded[place]:
             self._decoded[place] = None
             self._room_bytes += entry[3]
+
+
+def _emptied(decoded: list[_Decoded | None]) -> Iterator[None]:
+    while decoded:
+        del decoded[-_FREED_PER_STEP:]
+        yield

@@ -128,6 +128,7 @@ class IndexReader:
         return IdRange(ids[:about], ids[about - 1]) if len(ids) > about else IdRange(ids, None)
 
     def _record(self, loaded: LoadedTenant, peeks: dict[str, Peek], entity: EntityKey) -> Record | None:
+        """peeks: by entity type, for those that were asked about since the last await."""
         if (peek := peeks.get(entity_type := entity.partition(":")[0])) is None:
             peek = peeks[entity_type] = self._records_in(loaded.part_of(entity_type))
         return peek(entity)

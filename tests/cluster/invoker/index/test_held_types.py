@@ -167,3 +167,11 @@ async def test_a_request_older_than_an_erasure_does_not_read_a_type_loaded_after
     reader = IndexReader(pipeline.store, pipeline.indexes, at)
     assert reader.records()("group:g") is None
     assert reader.holders()("group", "member@user", "user:ann", 9) is None
+
+
+async def test_a_small_type_gets_as_much_room_for_decoded_records_as_a_large_one(storage, pipeline, monkeypatch):
+    force_packing(monkeypatch, rows=50)
+    await write(storage, *docs(5000), *members(100))
+    indexes = [part.index for part in (await pipeline.load()).packed.values()]
+    assert len(indexes) == 2
+    assert len({index.size_bytes - index.packed_bytes for index in indexes}) == 1

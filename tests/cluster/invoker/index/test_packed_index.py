@@ -115,7 +115,7 @@ def tiny(monkeypatch):
     force_packing(monkeypatch)
     monkeypatch.setattr(versioned_records, "MAX_NARROW", 2)
     monkeypatch.setattr("ringward.cluster.invoker.index.packed_index._USUAL_RECORD_BYTES", 20)
-    monkeypatch.setattr("ringward.cluster.invoker.index.packed_index._DECODED_SHARE", 1)
+    monkeypatch.setattr("ringward.cluster.invoker.index.packed_index.DECODED_SHARE", 1)
 
 
 @pytest.mark.usefixtures("tiny")
