@@ -191,7 +191,7 @@ class LoadedTenant:
         cache_bytes = sum(index.packed_bytes for index in indexes) // DECODED_SHARE
         for index in indexes:
             steps = index.resize_cache(cache_bytes // len(indexes))
-            self._chores.add_steps(steps, steps)
+            self._chores.add_steps(object(), steps)
 
     def free(self) -> None:
         """Free all parts. A load that is still running finds none of them afterwards."""
