@@ -401,7 +401,7 @@ async def test_the_erasing_node_keeps_its_index(database, monkeypatch):
         await client.write_schema(SCHEMA)
         token = await client.write(grant := f"doc:1#viewer@user:{ZOE}")
         assert await client.can(grant)
-        await wait_until(lambda: added and added[0][1].horizon)
+        await wait_until(lambda: added and added[0][1].shared.horizon)
         await erase(client)
         assert [await client.can(grant), await client.can(grant, snap_token=token)] == [False, False]
         ((budget, loaded),) = added
