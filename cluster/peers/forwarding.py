@@ -42,7 +42,7 @@ take longer, as long as its node is heard.
 
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
-Read = FilterRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
+_LookupOrExpansion = FilterRequest | ExpandRequest | EntitiesRequest | SubjectsRequest
 
 
 class Forwarder:
@@ -64,7 +64,7 @@ class Forwarder:
     def read(
         self,
         address: str,
-        request: Read,
+        request: _LookupOrExpansion,
         offer: Offer | None,
         *,
         method: pb.Method,
@@ -83,7 +83,7 @@ class Forwarder:
         )
 
 
-def common_fields(request: CheckRequest | Read) -> dict[str, Any]:
+def common_fields(request: CheckRequest | _LookupOrExpansion) -> dict[str, Any]:
     """The fields that the messages of all requests have. Raises ValueError for a context that fits into none."""
     metadata = {"snap_token": request.snap_token, "schema_version": request.schema_version}
     fields: dict[str, Any] = {"tenant_id": request.tenant, "metadata": metadata}
@@ -111,7 +111,7 @@ class _ForwardedCall(Ask, Generic[T]):
         address: str,
         offer: Offer | None,
         method: pb.Method,
-        request: CheckRequest | Read,
+        request: CheckRequest | _LookupOrExpansion,
         message_of: Callable[[Any], Message],
         parse: Callable[[_ForwardedCall[T], State], T],
     ) -> None:
