@@ -94,10 +94,10 @@ class SchemaCatalog:
         require_size(text, self._max_text_bytes)
         return await self._compile((None, text_digest(text)), text, None)
 
-    async def compile_new(self, text: str) -> CompiledSchema:
+    async def compile_new(self, text: str, *, all_errors: bool = False) -> CompiledSchema:
         """Compile the text of a request without caching it. Raises InvalidSchema, or LimitExceeded if too large."""
         require_size(text, self._max_text_bytes)
-        return await asyncio.to_thread(compile_schema, text)
+        return await asyncio.to_thread(compile_schema, text, all_errors=all_errors)
 
     def peek(self, tenant: str, version: str, incarnation: object) -> Plan | None:
         """The result of ``plan`` if it needs no read."""

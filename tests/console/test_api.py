@@ -13,7 +13,7 @@ from tests.support.eventually import eventually
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
-VALID = {"fault": None, "warnings": [], "orphans": [], "revived": [], "truncated": False}
+VALID = {"fault": None, "faults": [], "warnings": [], "orphans": [], "revived": [], "truncated": False}
 STORED = """entity user {}
 entity team { relation member @user }
 entity doc { relation viewer @user @user:* @team @team#member relation banned @user attribute level integer }"""

@@ -120,7 +120,9 @@ def test_a_schema_error_is_annotated_at_its_line(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text(HOLDS_NOT.replace("view = owner", "view = ownr"), encoding="utf-8")
     ended = validated(tmp_path, "a.yaml")
     assert ended.code == 2
-    assert ended.annotations == ["::error file=a.yaml,line=5,title=ringward validate::undefined relation reference"]
+    [annotation] = ended.annotations
+    assert annotation.startswith("::error file=a.yaml,line=5,title=ringward validate::entity ")
+    assert annotation.endswith("has no relation or permission `ownr`")
 
 
 @pytest.mark.extended

@@ -22,17 +22,32 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from ringward.proto.base.v1 import base_pb2 as base_dot_v1_dot_base__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 from ringward.proto.validate import validate_pb2 as validate_dot_validate__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19ringward/v1/inspect.proto\x12\x0bringward.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x17validate/validate.proto\"\x18\n\x16\x44\x65scribeClusterRequest\"\x8c\x01\n\x17\x44\x65scribeClusterResponse\x12\'\n\x05nodes\x18\x01 \x03(\x0b\x32\x18.ringward.v1.ClusterNode\x12\x13\n\x0b\x64istributed\x18\x02 \x01(\x08\x12\r\n\x05zonal\x18\x03 \x01(\x08\x12$\n\rdecision_sink\x18\x04 \x01(\tR\rdecision_sink\"\x91\x01\n\x0b\x43lusterNode\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\x12\x0f\n\x07release\x18\x03 \x01(\t\x12\r\n\x05share\x18\x04 \x01(\x01\x12\r\n\x05state\x18\x05 \x01(\t\x12\x0f\n\x07problem\x18\x06 \x01(\t\x12#\n\x04load\x18\x07 \x01(\x0b\x32\x15.ringward.v1.NodeLoad\"\xd1\x03\n\x08NodeLoad\x12\x0e\n\x06health\x18\x01 \x01(\t\x12\x1a\n\x08uptime_s\x18\x02 \x01(\x01R\x08uptime_s\x12\x1a\n\x08\x62ounds_s\x18\x03 \x03(\x01R\x08\x62ounds_s\x12\r\n\x05\x63\x61lls\x18\x04 \x03(\x04\x12$\n\rcache_lookups\x18\x05 \x01(\x04R\rcache_lookups\x12\x1e\n\ncache_hits\x18\x06 \x01(\x04R\ncache_hits\x12,\n\x07tenants\x18\x07 \x03(\x0b\x32\x1b.ringward.v1.TenantInMemory\x12\"\n\x0ctenant_count\x18\x08 \x01(\rR\x0ctenant_count\x12\x44\n\x0fpartial_tenants\x18\t \x03(\x0b\x32\x1a.ringward.v1.PartialTenantR\x0fpartial_tenants\x12\x32\n\x14partial_tenant_count\x18\n \x01(\rR\x14partial_tenant_count\x12.\n\x12index_needed_bytes\x18\x0b \x01(\x04R\x12index_needed_bytes\x12,\n\x11index_limit_bytes\x18\x0c \x01(\x04R\x11index_limit_bytes\"v\n\x0eTenantInMemory\x12\x1c\n\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12\x15\n\rrelationships\x18\x02 \x01(\x04\x12\x1e\n\nsize_bytes\x18\x03 \x01(\x04R\nsize_bytes\x12\x0f\n\x07loading\x18\x04 \x01(\x08\"\xa2\x01\n\rPartialTenant\x12\x1c\n\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12-\n\x05types\x18\x02 \x03(\x0b\x32\x1e.ringward.v1.EntityTypeInIndex\x12\x1e\n\ntype_count\x18\x03 \x01(\rR\ntype_count\x12$\n\rmissing_bytes\x18\x04 \x01(\x04R\rmissing_bytes\"^\n\x11\x45ntityTypeInIndex\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0c\n\x04rows\x18\x03 \x01(\x04\x12\x1e\n\nsize_bytes\x18\x04 \x01(\x04R\nsize_bytes\"\x96\x01\n\x15ValidateSchemaRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12\x0e\n\x06schema\x18\x02 \x01(\t\x12\"\n\x0c\x66ind_orphans\x18\x03 \x01(\x08R\x0c\x66ind_orphans\"\xbe\x01\n\x16ValidateSchemaResponse\x12\'\n\x05\x66\x61ult\x18\x01 \x01(\x0b\x32\x18.ringward.v1.SchemaFault\x12\x10\n\x08warnings\x18\x02 \x03(\t\x12*\n\x07orphans\x18\x03 \x03(\x0b\x32\x19.ringward.v1.OrphanedRows\x12\x11\n\ttruncated\x18\x04 \x01(\x08\x12*\n\x07revived\x18\x05 \x03(\x0b\x32\x19.ringward.v1.OrphanedRows\"d\n\x0cOrphanedRows\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\r\x12\x0f\n\x07pending\x18\x03 \x01(\r\x12\x11\n\ttruncated\x18\x04 \x01(\x08\x12\x10\n\x08\x65xamples\x18\x05 \x03(\t\"J\n\x0bSchemaFault\x12\x0c\n\x04line\x18\x01 \x01(\r\x12\x0e\n\x06\x63olumn\x18\x02 \x01(\r\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x0c\n\x04hint\x18\x04 \x01(\t\"\xf5\x01\n\x0eListIdsRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12\x34\n\x04type\x18\x02 \x01(\tB&\xfa\x42#r!(@2\x1d^[a-zA-Z_][a-zA-Z0-9_]{0,63}$\x12\x18\n\x06prefix\x18\x03 \x01(\tB\x08\xfa\x42\x05r\x03(\x80\x08\x12\x1c\n\tpage_size\x18\x04 \x01(\rR\tpage_size\x12*\n\x10\x63ontinuous_token\x18\x05 \x01(\tR\x10\x63ontinuous_token\"J\n\x0fListIdsResponse\x12\x0b\n\x03ids\x18\x01 \x03(\t\x12*\n\x10\x63ontinuous_token\x18\x02 \x01(\tR\x10\x63ontinuous_token2\x8c\x03\n\x07Inspect\x12}\n\x0f\x44\x65scribeCluster\x12#.ringward.v1.DescribeClusterRequest\x1a$.ringward.v1.DescribeClusterResponse\"\x1f\x82\xd3\xe4\x93\x02\x19\"\x14/v1/cluster/describe:\x01*\x12\x8e\x01\n\x0eValidateSchema\x12\".ringward.v1.ValidateSchemaRequest\x1a#.ringward.v1.ValidateSchemaResponse\"3\x82\xd3\xe4\x93\x02-\"(/v1/tenants/{tenant_id}/schemas/validate:\x01*\x12q\n\x07ListIds\x12\x1b.ringward.v1.ListIdsRequest\x1a\x1c.ringward.v1.ListIdsResponse\"+\x82\xd3\xe4\x93\x02%\" /v1/tenants/{tenant_id}/ids/list:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19ringward/v1/inspect.proto\x12\x0bringward.v1\x1a\x12\x62\x61se/v1/base.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x17validate/validate.proto\"H\n\x16\x44\x65scribeClusterRequest\x12.\n\rtenant_search\x18\x01 \x01(\tB\x08\xfa\x42\x05r\x03(\x80\x01R\rtenant_search\"\x8c\x01\n\x17\x44\x65scribeClusterResponse\x12\'\n\x05nodes\x18\x01 \x03(\x0b\x32\x18.ringward.v1.ClusterNode\x12\x13\n\x0b\x64istributed\x18\x02 \x01(\x08\x12\r\n\x05zonal\x18\x03 \x01(\x08\x12$\n\rdecision_sink\x18\x04 \x01(\tR\rdecision_sink\"\x91\x01\n\x0b\x43lusterNode\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\x12\x0f\n\x07release\x18\x03 \x01(\t\x12\r\n\x05share\x18\x04 \x01(\x01\x12\r\n\x05state\x18\x05 \x01(\t\x12\x0f\n\x07problem\x18\x06 \x01(\t\x12#\n\x04load\x18\x07 \x01(\x0b\x32\x15.ringward.v1.NodeLoad\"\xd1\x04\n\x08NodeLoad\x12\x0e\n\x06health\x18\x01 \x01(\t\x12\x1a\n\x08uptime_s\x18\x02 \x01(\x01R\x08uptime_s\x12\x1a\n\x08\x62ounds_s\x18\x03 \x03(\x01R\x08\x62ounds_s\x12\r\n\x05\x63\x61lls\x18\x04 \x03(\x04\x12$\n\rcache_lookups\x18\x05 \x01(\x04R\rcache_lookups\x12\x1e\n\ncache_hits\x18\x06 \x01(\x04R\ncache_hits\x12,\n\x07tenants\x18\x07 \x03(\x0b\x32\x1b.ringward.v1.TenantInMemory\x12\"\n\x0ctenant_count\x18\x08 \x01(\rR\x0ctenant_count\x12\x44\n\x0fpartial_tenants\x18\t \x03(\x0b\x32\x1a.ringward.v1.PartialTenantR\x0fpartial_tenants\x12\x32\n\x14partial_tenant_count\x18\n \x01(\rR\x14partial_tenant_count\x12.\n\x12index_needed_bytes\x18\x0b \x01(\x04R\x12index_needed_bytes\x12,\n\x11index_limit_bytes\x18\x0c \x01(\x04R\x11index_limit_bytes\x12,\n\tintervals\x18\r \x03(\x0b\x32\x19.ringward.v1.LoadInterval\x12.\n\x12memory_limit_bytes\x18\x0e \x01(\x04R\x12memory_limit_bytes\x12 \n\x0bindex_bytes\x18\x0f \x01(\x04R\x0bindex_bytes\"\xf2\x03\n\x0cLoadInterval\x12\x1a\n\x08length_s\x18\x01 \x01(\x01R\x08length_s\x12\r\n\x05\x63\x61lls\x18\x02 \x03(\x04\x12\x0e\n\x06\x63hecks\x18\x03 \x01(\x04\x12\x35\n\x06\x65rrors\x18\x04 \x03(\x0b\x32%.ringward.v1.LoadInterval.ErrorsEntry\x12\x39\n\x08refusals\x18\x05 \x03(\x0b\x32\'.ringward.v1.LoadInterval.RefusalsEntry\x12\x11\n\tforwarded\x18\x06 \x01(\x04\x12\x12\n\nunanswered\x18\x07 \x01(\x04\x12.\n\x12\x61nswered_for_peers\x18\x08 \x01(\x04R\x12\x61nswered_for_peers\x12$\n\rcache_lookups\x18\t \x01(\x04R\rcache_lookups\x12\x1e\n\ncache_hits\x18\n \x01(\x04R\ncache_hits\x12\x14\n\x05\x63pu_s\x18\x0b \x01(\x01R\x05\x63pu_s\x12\"\n\x0cmemory_bytes\x18\x0c \x01(\x04R\x0cmemory_bytes\x1a-\n\x0b\x45rrorsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x1a/\n\rRefusalsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\xf1\x01\n\x10\x46indOwnerRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12)\n\x06\x65ntity\x18\x02 \x01(\x0b\x32\x0f.base.v1.EntityB\x08\xfa\x42\x05\x8a\x01\x02\x10\x01\x12:\n\npermission\x18\x03 \x01(\tB&\xfa\x42#r!(@2\x1d^[a-zA-Z_][a-zA-Z0-9_]{0,63}$\x12+\n\x07subject\x18\x04 \x01(\x0b\x32\x10.base.v1.SubjectB\x08\xfa\x42\x05\x8a\x01\x02\x10\x01\"<\n\x11\x46indOwnerResponse\x12\'\n\x06owners\x18\x01 \x03(\x0b\x32\x17.ringward.v1.CheckOwner\"+\n\nCheckOwner\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\"v\n\x0eTenantInMemory\x12\x1c\n\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12\x15\n\rrelationships\x18\x02 \x01(\x04\x12\x1e\n\nsize_bytes\x18\x03 \x01(\x04R\nsize_bytes\x12\x0f\n\x07loading\x18\x04 \x01(\x08\"\xa2\x01\n\rPartialTenant\x12\x1c\n\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12-\n\x05types\x18\x02 \x03(\x0b\x32\x1e.ringward.v1.EntityTypeInIndex\x12\x1e\n\ntype_count\x18\x03 \x01(\rR\ntype_count\x12$\n\rmissing_bytes\x18\x04 \x01(\x04R\rmissing_bytes\"^\n\x11\x45ntityTypeInIndex\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0c\n\x04rows\x18\x03 \x01(\x04\x12\x1e\n\nsize_bytes\x18\x04 \x01(\x04R\nsize_bytes\"\x96\x01\n\x15ValidateSchemaRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12\x0e\n\x06schema\x18\x02 \x01(\t\x12\"\n\x0c\x66ind_orphans\x18\x03 \x01(\x08R\x0c\x66ind_orphans\"\xe8\x01\n\x16ValidateSchemaResponse\x12\'\n\x05\x66\x61ult\x18\x01 \x01(\x0b\x32\x18.ringward.v1.SchemaFault\x12\x10\n\x08warnings\x18\x02 \x03(\t\x12*\n\x07orphans\x18\x03 \x03(\x0b\x32\x19.ringward.v1.OrphanedRows\x12\x11\n\ttruncated\x18\x04 \x01(\x08\x12*\n\x07revived\x18\x05 \x03(\x0b\x32\x19.ringward.v1.OrphanedRows\x12(\n\x06\x66\x61ults\x18\x06 \x03(\x0b\x32\x18.ringward.v1.SchemaFault\"d\n\x0cOrphanedRows\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12\r\n\x05\x63ount\x18\x02 \x01(\r\x12\x0f\n\x07pending\x18\x03 \x01(\r\x12\x11\n\ttruncated\x18\x04 \x01(\x08\x12\x10\n\x08\x65xamples\x18\x05 \x03(\t\"J\n\x0bSchemaFault\x12\x0c\n\x04line\x18\x01 \x01(\r\x12\x0e\n\x06\x63olumn\x18\x02 \x01(\r\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x0c\n\x04hint\x18\x04 \x01(\t\"\xf5\x01\n\x0eListIdsRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12\x34\n\x04type\x18\x02 \x01(\tB&\xfa\x42#r!(@2\x1d^[a-zA-Z_][a-zA-Z0-9_]{0,63}$\x12\x18\n\x06prefix\x18\x03 \x01(\tB\x08\xfa\x42\x05r\x03(\x80\x08\x12\x1c\n\tpage_size\x18\x04 \x01(\rR\tpage_size\x12*\n\x10\x63ontinuous_token\x18\x05 \x01(\tR\x10\x63ontinuous_token\"J\n\x0fListIdsResponse\x12\x0b\n\x03ids\x18\x01 \x03(\t\x12*\n\x10\x63ontinuous_token\x18\x02 \x01(\tR\x10\x63ontinuous_token2\x8f\x04\n\x07Inspect\x12}\n\x0f\x44\x65scribeCluster\x12#.ringward.v1.DescribeClusterRequest\x1a$.ringward.v1.DescribeClusterResponse\"\x1f\x82\xd3\xe4\x93\x02\x19\"\x14/v1/cluster/describe:\x01*\x12\x80\x01\n\tFindOwner\x12\x1d.ringward.v1.FindOwnerRequest\x1a\x1e.ringward.v1.FindOwnerResponse\"4\x82\xd3\xe4\x93\x02.\")/v1/tenants/{tenant_id}/permissions/owner:\x01*\x12\x8e\x01\n\x0eValidateSchema\x12\".ringward.v1.ValidateSchemaRequest\x1a#.ringward.v1.ValidateSchemaResponse\"3\x82\xd3\xe4\x93\x02-\"(/v1/tenants/{tenant_id}/schemas/validate:\x01*\x12q\n\x07ListIds\x12\x1b.ringward.v1.ListIdsRequest\x1a\x1c.ringward.v1.ListIdsResponse\"+\x82\xd3\xe4\x93\x02%\" /v1/tenants/{tenant_id}/ids/list:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'ringward.proto.ringward.v1.inspect_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_DESCRIBECLUSTERREQUEST'].fields_by_name['tenant_search']._loaded_options = None
+  _globals['_DESCRIBECLUSTERREQUEST'].fields_by_name['tenant_search']._serialized_options = b'\372B\005r\003(\200\001'
+  _globals['_LOADINTERVAL_ERRORSENTRY']._loaded_options = None
+  _globals['_LOADINTERVAL_ERRORSENTRY']._serialized_options = b'8\001'
+  _globals['_LOADINTERVAL_REFUSALSENTRY']._loaded_options = None
+  _globals['_LOADINTERVAL_REFUSALSENTRY']._serialized_options = b'8\001'
+  _globals['_FINDOWNERREQUEST'].fields_by_name['tenant_id']._loaded_options = None
+  _globals['_FINDOWNERREQUEST'].fields_by_name['tenant_id']._serialized_options = b'\372B(r&(\200\0012!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$'
+  _globals['_FINDOWNERREQUEST'].fields_by_name['entity']._loaded_options = None
+  _globals['_FINDOWNERREQUEST'].fields_by_name['entity']._serialized_options = b'\372B\005\212\001\002\020\001'
+  _globals['_FINDOWNERREQUEST'].fields_by_name['permission']._loaded_options = None
+  _globals['_FINDOWNERREQUEST'].fields_by_name['permission']._serialized_options = b'\372B#r!(@2\035^[a-zA-Z_][a-zA-Z0-9_]{0,63}$'
+  _globals['_FINDOWNERREQUEST'].fields_by_name['subject']._loaded_options = None
+  _globals['_FINDOWNERREQUEST'].fields_by_name['subject']._serialized_options = b'\372B\005\212\001\002\020\001'
   _globals['_VALIDATESCHEMAREQUEST'].fields_by_name['tenant_id']._loaded_options = None
   _globals['_VALIDATESCHEMAREQUEST'].fields_by_name['tenant_id']._serialized_options = b'\372B(r&(\200\0012!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$'
   _globals['_LISTIDSREQUEST'].fields_by_name['tenant_id']._loaded_options = None
@@ -43,36 +58,50 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTIDSREQUEST'].fields_by_name['prefix']._serialized_options = b'\372B\005r\003(\200\010'
   _globals['_INSPECT'].methods_by_name['DescribeCluster']._loaded_options = None
   _globals['_INSPECT'].methods_by_name['DescribeCluster']._serialized_options = b'\202\323\344\223\002\031\"\024/v1/cluster/describe:\001*'
+  _globals['_INSPECT'].methods_by_name['FindOwner']._loaded_options = None
+  _globals['_INSPECT'].methods_by_name['FindOwner']._serialized_options = b'\202\323\344\223\002.\")/v1/tenants/{tenant_id}/permissions/owner:\001*'
   _globals['_INSPECT'].methods_by_name['ValidateSchema']._loaded_options = None
   _globals['_INSPECT'].methods_by_name['ValidateSchema']._serialized_options = b'\202\323\344\223\002-\"(/v1/tenants/{tenant_id}/schemas/validate:\001*'
   _globals['_INSPECT'].methods_by_name['ListIds']._loaded_options = None
   _globals['_INSPECT'].methods_by_name['ListIds']._serialized_options = b'\202\323\344\223\002%\" /v1/tenants/{tenant_id}/ids/list:\001*'
-  _globals['_DESCRIBECLUSTERREQUEST']._serialized_start=97
-  _globals['_DESCRIBECLUSTERREQUEST']._serialized_end=121
-  _globals['_DESCRIBECLUSTERRESPONSE']._serialized_start=124
-  _globals['_DESCRIBECLUSTERRESPONSE']._serialized_end=264
-  _globals['_CLUSTERNODE']._serialized_start=267
-  _globals['_CLUSTERNODE']._serialized_end=412
-  _globals['_NODELOAD']._serialized_start=415
-  _globals['_NODELOAD']._serialized_end=880
-  _globals['_TENANTINMEMORY']._serialized_start=882
-  _globals['_TENANTINMEMORY']._serialized_end=1000
-  _globals['_PARTIALTENANT']._serialized_start=1003
-  _globals['_PARTIALTENANT']._serialized_end=1165
-  _globals['_ENTITYTYPEININDEX']._serialized_start=1167
-  _globals['_ENTITYTYPEININDEX']._serialized_end=1261
-  _globals['_VALIDATESCHEMAREQUEST']._serialized_start=1264
-  _globals['_VALIDATESCHEMAREQUEST']._serialized_end=1414
-  _globals['_VALIDATESCHEMARESPONSE']._serialized_start=1417
-  _globals['_VALIDATESCHEMARESPONSE']._serialized_end=1607
-  _globals['_ORPHANEDROWS']._serialized_start=1609
-  _globals['_ORPHANEDROWS']._serialized_end=1709
-  _globals['_SCHEMAFAULT']._serialized_start=1711
-  _globals['_SCHEMAFAULT']._serialized_end=1785
-  _globals['_LISTIDSREQUEST']._serialized_start=1788
-  _globals['_LISTIDSREQUEST']._serialized_end=2033
-  _globals['_LISTIDSRESPONSE']._serialized_start=2035
-  _globals['_LISTIDSRESPONSE']._serialized_end=2109
-  _globals['_INSPECT']._serialized_start=2112
-  _globals['_INSPECT']._serialized_end=2508
+  _globals['_DESCRIBECLUSTERREQUEST']._serialized_start=117
+  _globals['_DESCRIBECLUSTERREQUEST']._serialized_end=189
+  _globals['_DESCRIBECLUSTERRESPONSE']._serialized_start=192
+  _globals['_DESCRIBECLUSTERRESPONSE']._serialized_end=332
+  _globals['_CLUSTERNODE']._serialized_start=335
+  _globals['_CLUSTERNODE']._serialized_end=480
+  _globals['_NODELOAD']._serialized_start=483
+  _globals['_NODELOAD']._serialized_end=1076
+  _globals['_LOADINTERVAL']._serialized_start=1079
+  _globals['_LOADINTERVAL']._serialized_end=1577
+  _globals['_LOADINTERVAL_ERRORSENTRY']._serialized_start=1483
+  _globals['_LOADINTERVAL_ERRORSENTRY']._serialized_end=1528
+  _globals['_LOADINTERVAL_REFUSALSENTRY']._serialized_start=1530
+  _globals['_LOADINTERVAL_REFUSALSENTRY']._serialized_end=1577
+  _globals['_FINDOWNERREQUEST']._serialized_start=1580
+  _globals['_FINDOWNERREQUEST']._serialized_end=1821
+  _globals['_FINDOWNERRESPONSE']._serialized_start=1823
+  _globals['_FINDOWNERRESPONSE']._serialized_end=1883
+  _globals['_CHECKOWNER']._serialized_start=1885
+  _globals['_CHECKOWNER']._serialized_end=1928
+  _globals['_TENANTINMEMORY']._serialized_start=1930
+  _globals['_TENANTINMEMORY']._serialized_end=2048
+  _globals['_PARTIALTENANT']._serialized_start=2051
+  _globals['_PARTIALTENANT']._serialized_end=2213
+  _globals['_ENTITYTYPEININDEX']._serialized_start=2215
+  _globals['_ENTITYTYPEININDEX']._serialized_end=2309
+  _globals['_VALIDATESCHEMAREQUEST']._serialized_start=2312
+  _globals['_VALIDATESCHEMAREQUEST']._serialized_end=2462
+  _globals['_VALIDATESCHEMARESPONSE']._serialized_start=2465
+  _globals['_VALIDATESCHEMARESPONSE']._serialized_end=2697
+  _globals['_ORPHANEDROWS']._serialized_start=2699
+  _globals['_ORPHANEDROWS']._serialized_end=2799
+  _globals['_SCHEMAFAULT']._serialized_start=2801
+  _globals['_SCHEMAFAULT']._serialized_end=2875
+  _globals['_LISTIDSREQUEST']._serialized_start=2878
+  _globals['_LISTIDSREQUEST']._serialized_end=3123
+  _globals['_LISTIDSRESPONSE']._serialized_start=3125
+  _globals['_LISTIDSRESPONSE']._serialized_end=3199
+  _globals['_INSPECT']._serialized_start=3202
+  _globals['_INSPECT']._serialized_end=3729
 # @@protoc_insertion_point(module_scope)

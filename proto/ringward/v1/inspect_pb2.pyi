@@ -1,3 +1,4 @@
+from ringward.proto.base.v1 import base_pb2 as _base_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -7,8 +8,10 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class DescribeClusterRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("tenant_search",)
+    TENANT_SEARCH_FIELD_NUMBER: _ClassVar[int]
+    tenant_search: str
+    def __init__(self, tenant_search: _Optional[str] = ...) -> None: ...
 
 class DescribeClusterResponse(_message.Message):
     __slots__ = ("nodes", "distributed", "zonal", "decision_sink")
@@ -41,7 +44,7 @@ class ClusterNode(_message.Message):
     def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ..., release: _Optional[str] = ..., share: _Optional[float] = ..., state: _Optional[str] = ..., problem: _Optional[str] = ..., load: _Optional[_Union[NodeLoad, _Mapping[str, object]]] = ...) -> None: ...
 
 class NodeLoad(_message.Message):
-    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes")
+    __slots__ = ("health", "uptime_s", "bounds_s", "calls", "cache_lookups", "cache_hits", "tenants", "tenant_count", "partial_tenants", "partial_tenant_count", "index_needed_bytes", "index_limit_bytes", "intervals", "memory_limit_bytes", "index_bytes")
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     UPTIME_S_FIELD_NUMBER: _ClassVar[int]
     BOUNDS_S_FIELD_NUMBER: _ClassVar[int]
@@ -54,6 +57,9 @@ class NodeLoad(_message.Message):
     PARTIAL_TENANT_COUNT_FIELD_NUMBER: _ClassVar[int]
     INDEX_NEEDED_BYTES_FIELD_NUMBER: _ClassVar[int]
     INDEX_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    INTERVALS_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    INDEX_BYTES_FIELD_NUMBER: _ClassVar[int]
     health: str
     uptime_s: float
     bounds_s: _containers.RepeatedScalarFieldContainer[float]
@@ -66,7 +72,78 @@ class NodeLoad(_message.Message):
     partial_tenant_count: int
     index_needed_bytes: int
     index_limit_bytes: int
-    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ...) -> None: ...
+    intervals: _containers.RepeatedCompositeFieldContainer[LoadInterval]
+    memory_limit_bytes: int
+    index_bytes: int
+    def __init__(self, health: _Optional[str] = ..., uptime_s: _Optional[float] = ..., bounds_s: _Optional[_Iterable[float]] = ..., calls: _Optional[_Iterable[int]] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[TenantInMemory, _Mapping[str, object]]]] = ..., tenant_count: _Optional[int] = ..., partial_tenants: _Optional[_Iterable[_Union[PartialTenant, _Mapping[str, object]]]] = ..., partial_tenant_count: _Optional[int] = ..., index_needed_bytes: _Optional[int] = ..., index_limit_bytes: _Optional[int] = ..., intervals: _Optional[_Iterable[_Union[LoadInterval, _Mapping[str, object]]]] = ..., memory_limit_bytes: _Optional[int] = ..., index_bytes: _Optional[int] = ...) -> None: ...
+
+class LoadInterval(_message.Message):
+    __slots__ = ("length_s", "calls", "checks", "errors", "refusals", "forwarded", "unanswered", "answered_for_peers", "cache_lookups", "cache_hits", "cpu_s", "memory_bytes")
+    class ErrorsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class RefusalsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    LENGTH_S_FIELD_NUMBER: _ClassVar[int]
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    CHECKS_FIELD_NUMBER: _ClassVar[int]
+    ERRORS_FIELD_NUMBER: _ClassVar[int]
+    REFUSALS_FIELD_NUMBER: _ClassVar[int]
+    FORWARDED_FIELD_NUMBER: _ClassVar[int]
+    UNANSWERED_FIELD_NUMBER: _ClassVar[int]
+    ANSWERED_FOR_PEERS_FIELD_NUMBER: _ClassVar[int]
+    CACHE_LOOKUPS_FIELD_NUMBER: _ClassVar[int]
+    CACHE_HITS_FIELD_NUMBER: _ClassVar[int]
+    CPU_S_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    length_s: float
+    calls: _containers.RepeatedScalarFieldContainer[int]
+    checks: int
+    errors: _containers.ScalarMap[str, int]
+    refusals: _containers.ScalarMap[str, int]
+    forwarded: int
+    unanswered: int
+    answered_for_peers: int
+    cache_lookups: int
+    cache_hits: int
+    cpu_s: float
+    memory_bytes: int
+    def __init__(self, length_s: _Optional[float] = ..., calls: _Optional[_Iterable[int]] = ..., checks: _Optional[int] = ..., errors: _Optional[_Mapping[str, int]] = ..., refusals: _Optional[_Mapping[str, int]] = ..., forwarded: _Optional[int] = ..., unanswered: _Optional[int] = ..., answered_for_peers: _Optional[int] = ..., cache_lookups: _Optional[int] = ..., cache_hits: _Optional[int] = ..., cpu_s: _Optional[float] = ..., memory_bytes: _Optional[int] = ...) -> None: ...
+
+class FindOwnerRequest(_message.Message):
+    __slots__ = ("tenant_id", "entity", "permission", "subject")
+    TENANT_ID_FIELD_NUMBER: _ClassVar[int]
+    ENTITY_FIELD_NUMBER: _ClassVar[int]
+    PERMISSION_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    tenant_id: str
+    entity: _base_pb2.Entity
+    permission: str
+    subject: _base_pb2.Subject
+    def __init__(self, tenant_id: _Optional[str] = ..., entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., subject: _Optional[_Union[_base_pb2.Subject, _Mapping[str, object]]] = ...) -> None: ...
+
+class FindOwnerResponse(_message.Message):
+    __slots__ = ("owners",)
+    OWNERS_FIELD_NUMBER: _ClassVar[int]
+    owners: _containers.RepeatedCompositeFieldContainer[CheckOwner]
+    def __init__(self, owners: _Optional[_Iterable[_Union[CheckOwner, _Mapping[str, object]]]] = ...) -> None: ...
+
+class CheckOwner(_message.Message):
+    __slots__ = ("address", "zone")
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    ZONE_FIELD_NUMBER: _ClassVar[int]
+    address: str
+    zone: str
+    def __init__(self, address: _Optional[str] = ..., zone: _Optional[str] = ...) -> None: ...
 
 class TenantInMemory(_message.Message):
     __slots__ = ("tenant_id", "relationships", "size_bytes", "loading")
@@ -115,18 +192,20 @@ class ValidateSchemaRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., schema: _Optional[str] = ..., find_orphans: _Optional[bool] = ...) -> None: ...
 
 class ValidateSchemaResponse(_message.Message):
-    __slots__ = ("fault", "warnings", "orphans", "truncated", "revived")
+    __slots__ = ("fault", "warnings", "orphans", "truncated", "revived", "faults")
     FAULT_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     ORPHANS_FIELD_NUMBER: _ClassVar[int]
     TRUNCATED_FIELD_NUMBER: _ClassVar[int]
     REVIVED_FIELD_NUMBER: _ClassVar[int]
+    FAULTS_FIELD_NUMBER: _ClassVar[int]
     fault: SchemaFault
     warnings: _containers.RepeatedScalarFieldContainer[str]
     orphans: _containers.RepeatedCompositeFieldContainer[OrphanedRows]
     truncated: bool
     revived: _containers.RepeatedCompositeFieldContainer[OrphanedRows]
-    def __init__(self, fault: _Optional[_Union[SchemaFault, _Mapping[str, object]]] = ..., warnings: _Optional[_Iterable[str]] = ..., orphans: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ..., truncated: _Optional[bool] = ..., revived: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ...) -> None: ...
+    faults: _containers.RepeatedCompositeFieldContainer[SchemaFault]
+    def __init__(self, fault: _Optional[_Union[SchemaFault, _Mapping[str, object]]] = ..., warnings: _Optional[_Iterable[str]] = ..., orphans: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ..., truncated: _Optional[bool] = ..., revived: _Optional[_Iterable[_Union[OrphanedRows, _Mapping[str, object]]]] = ..., faults: _Optional[_Iterable[_Union[SchemaFault, _Mapping[str, object]]]] = ...) -> None: ...
 
 class OrphanedRows(_message.Message):
     __slots__ = ("pattern", "count", "pending", "truncated", "examples")

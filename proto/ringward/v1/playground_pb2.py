@@ -27,7 +27,7 @@ from ringward.proto.ringward.v1 import insight_pb2 as ringward_dot_v1_dot_insigh
 from ringward.proto.ringward.v1 import inspect_pb2 as ringward_dot_v1_dot_inspect__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cringward/v1/playground.proto\x12\x0bringward.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x19ringward/v1/insight.proto\x1a\x19ringward/v1/inspect.proto\"R\n\x11PlaygroundRequest\x12\x0c\n\x04\x66ile\x18\x01 \x01(\t\x12\x0f\n\x07\x65xplain\x18\x02 \x01(\r\x12\x1e\n\nexplain_id\x18\x03 \x01(\tR\nexplain_id\"\xfa\x01\n\x12PlaygroundResponse\x12\'\n\x05\x66\x61ult\x18\x01 \x01(\x0b\x32\x18.ringward.v1.SchemaFault\x12)\n\x08problems\x18\x02 \x03(\x0b\x32\x17.ringward.v1.FileRemark\x12)\n\x08warnings\x18\x03 \x03(\x0b\x32\x17.ringward.v1.FileRemark\x12\x31\n\nassertions\x18\x04 \x03(\x0b\x32\x1d.ringward.v1.CheckedAssertion\x12\x32\n\texplained\x18\x05 \x01(\x0b\x32\x1f.ringward.v1.ExplainedAssertion\"+\n\nFileRemark\x12\x0c\n\x04line\x18\x01 \x01(\r\x12\x0f\n\x07message\x18\x02 \x01(\t\"\x9f\x01\n\x10\x43heckedAssertion\x12\x10\n\x08scenario\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05title\x18\x03 \x01(\t\x12\x0c\n\x04line\x18\x04 \x01(\r\x12\x0e\n\x06passed\x18\x05 \x01(\x08\x12\x10\n\x08\x65xpected\x18\x06 \x01(\t\x12\x0e\n\x06\x61\x63tual\x18\x07 \x01(\t\x12\x0b\n\x03ids\x18\x08 \x03(\t\x12\x0f\n\x07\x63ontext\x18\t \x01(\t\"\xb4\x01\n\x12\x45xplainedAssertion\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12\x12\n\npermission\x18\x02 \x01(\t\x12\x0e\n\x06\x65ntity\x18\x03 \x01(\t\x12\x31\n\x0b\x65xplanation\x18\x04 \x01(\x0b\x32\x1c.ringward.v1.ExplainResponse\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\'\n\x08restored\x18\x06 \x03(\x0b\x32\x15.ringward.v1.Evidence2}\n\nPlayground\x12o\n\x08Validate\x12\x1e.ringward.v1.PlaygroundRequest\x1a\x1f.ringward.v1.PlaygroundResponse\"\"\x82\xd3\xe4\x93\x02\x1c\"\x17/v1/playground/validate:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cringward/v1/playground.proto\x12\x0bringward.v1\x1a\x1cgoogle/api/annotations.proto\x1a\x19ringward/v1/insight.proto\x1a\x19ringward/v1/inspect.proto\"R\n\x11PlaygroundRequest\x12\x0c\n\x04\x66ile\x18\x01 \x01(\t\x12\x0f\n\x07\x65xplain\x18\x02 \x01(\r\x12\x1e\n\nexplain_id\x18\x03 \x01(\tR\nexplain_id\"\xa4\x02\n\x12PlaygroundResponse\x12\'\n\x05\x66\x61ult\x18\x01 \x01(\x0b\x32\x18.ringward.v1.SchemaFault\x12)\n\x08problems\x18\x02 \x03(\x0b\x32\x17.ringward.v1.FileRemark\x12)\n\x08warnings\x18\x03 \x03(\x0b\x32\x17.ringward.v1.FileRemark\x12\x31\n\nassertions\x18\x04 \x03(\x0b\x32\x1d.ringward.v1.CheckedAssertion\x12\x32\n\texplained\x18\x05 \x01(\x0b\x32\x1f.ringward.v1.ExplainedAssertion\x12(\n\x06\x66\x61ults\x18\x06 \x03(\x0b\x32\x18.ringward.v1.SchemaFault\"+\n\nFileRemark\x12\x0c\n\x04line\x18\x01 \x01(\r\x12\x0f\n\x07message\x18\x02 \x01(\t\"\x9f\x01\n\x10\x43heckedAssertion\x12\x10\n\x08scenario\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05title\x18\x03 \x01(\t\x12\x0c\n\x04line\x18\x04 \x01(\r\x12\x0e\n\x06passed\x18\x05 \x01(\x08\x12\x10\n\x08\x65xpected\x18\x06 \x01(\t\x12\x0e\n\x06\x61\x63tual\x18\x07 \x01(\t\x12\x0b\n\x03ids\x18\x08 \x03(\t\x12\x0f\n\x07\x63ontext\x18\t \x01(\t\"\xb4\x01\n\x12\x45xplainedAssertion\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12\x12\n\npermission\x18\x02 \x01(\t\x12\x0e\n\x06\x65ntity\x18\x03 \x01(\t\x12\x31\n\x0b\x65xplanation\x18\x04 \x01(\x0b\x32\x1c.ringward.v1.ExplainResponse\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\'\n\x08restored\x18\x06 \x03(\x0b\x32\x15.ringward.v1.Evidence2}\n\nPlayground\x12o\n\x08Validate\x12\x1e.ringward.v1.PlaygroundRequest\x1a\x1f.ringward.v1.PlaygroundResponse\"\"\x82\xd3\xe4\x93\x02\x1c\"\x17/v1/playground/validate:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,13 +39,13 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PLAYGROUNDREQUEST']._serialized_start=129
   _globals['_PLAYGROUNDREQUEST']._serialized_end=211
   _globals['_PLAYGROUNDRESPONSE']._serialized_start=214
-  _globals['_PLAYGROUNDRESPONSE']._serialized_end=464
-  _globals['_FILEREMARK']._serialized_start=466
-  _globals['_FILEREMARK']._serialized_end=509
-  _globals['_CHECKEDASSERTION']._serialized_start=512
-  _globals['_CHECKEDASSERTION']._serialized_end=671
-  _globals['_EXPLAINEDASSERTION']._serialized_start=674
-  _globals['_EXPLAINEDASSERTION']._serialized_end=854
-  _globals['_PLAYGROUND']._serialized_start=856
-  _globals['_PLAYGROUND']._serialized_end=981
+  _globals['_PLAYGROUNDRESPONSE']._serialized_end=506
+  _globals['_FILEREMARK']._serialized_start=508
+  _globals['_FILEREMARK']._serialized_end=551
+  _globals['_CHECKEDASSERTION']._serialized_start=554
+  _globals['_CHECKEDASSERTION']._serialized_end=713
+  _globals['_EXPLAINEDASSERTION']._serialized_start=716
+  _globals['_EXPLAINEDASSERTION']._serialized_end=896
+  _globals['_PLAYGROUND']._serialized_start=898
+  _globals['_PLAYGROUND']._serialized_end=1023
 # @@protoc_insertion_point(module_scope)

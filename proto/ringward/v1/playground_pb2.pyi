@@ -19,18 +19,20 @@ class PlaygroundRequest(_message.Message):
     def __init__(self, file: _Optional[str] = ..., explain: _Optional[int] = ..., explain_id: _Optional[str] = ...) -> None: ...
 
 class PlaygroundResponse(_message.Message):
-    __slots__ = ("fault", "problems", "warnings", "assertions", "explained")
+    __slots__ = ("fault", "problems", "warnings", "assertions", "explained", "faults")
     FAULT_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     ASSERTIONS_FIELD_NUMBER: _ClassVar[int]
     EXPLAINED_FIELD_NUMBER: _ClassVar[int]
+    FAULTS_FIELD_NUMBER: _ClassVar[int]
     fault: _inspect_pb2.SchemaFault
     problems: _containers.RepeatedCompositeFieldContainer[FileRemark]
     warnings: _containers.RepeatedCompositeFieldContainer[FileRemark]
     assertions: _containers.RepeatedCompositeFieldContainer[CheckedAssertion]
     explained: ExplainedAssertion
-    def __init__(self, fault: _Optional[_Union[_inspect_pb2.SchemaFault, _Mapping[str, object]]] = ..., problems: _Optional[_Iterable[_Union[FileRemark, _Mapping[str, object]]]] = ..., warnings: _Optional[_Iterable[_Union[FileRemark, _Mapping[str, object]]]] = ..., assertions: _Optional[_Iterable[_Union[CheckedAssertion, _Mapping[str, object]]]] = ..., explained: _Optional[_Union[ExplainedAssertion, _Mapping[str, object]]] = ...) -> None: ...
+    faults: _containers.RepeatedCompositeFieldContainer[_inspect_pb2.SchemaFault]
+    def __init__(self, fault: _Optional[_Union[_inspect_pb2.SchemaFault, _Mapping[str, object]]] = ..., problems: _Optional[_Iterable[_Union[FileRemark, _Mapping[str, object]]]] = ..., warnings: _Optional[_Iterable[_Union[FileRemark, _Mapping[str, object]]]] = ..., assertions: _Optional[_Iterable[_Union[CheckedAssertion, _Mapping[str, object]]]] = ..., explained: _Optional[_Union[ExplainedAssertion, _Mapping[str, object]]] = ..., faults: _Optional[_Iterable[_Union[_inspect_pb2.SchemaFault, _Mapping[str, object]]]] = ...) -> None: ...
 
 class FileRemark(_message.Message):
     __slots__ = ("line", "message")

@@ -10,11 +10,11 @@ import click
 from rich.progress import track
 
 from ringward.cli.arguments import DOCUMENT_PATH
-from ringward.cli.schema_commands.sources import schema_problem
 from ringward.cli.terminal import console, is_watched, say, say_line, warn
 from ringward.model.errors import AuthzError, InvalidSchema
 from ringward.node.node import open_services
 from ringward.node.settings import NodeSettings
+from ringward.schema.faults import schema_problems
 from ringward.schema.source import MAX_SCHEMA_BYTES
 from ringward.text.documents import UnusableFile, read_document
 from ringward.transfer.store_validation import read_store
@@ -31,6 +31,7 @@ from ringward.validation.runner import (
     load,
     settle,
 )
+from ringward.validation.schema_files import files_in, is_folder
 
 UNUSABLE = 2  # the exit code for a file that cannot be run at all
 
@@ -39,22 +40,27 @@ _LONG = 200  # assertions: from here on a person wants to see progress instead o
 _EPILOG = """\b
 Examples:
   ringward validate schema.test.yaml
+  ringward validate tests/
   ringward validate https://gist.github.com/somebody/0123456789abcdef
 
-Exit code: 0 all assertions hold, 1 some do not, 2 a file cannot be used."""
+Exit code: 0 all assertions hold, 1 some do not, 2 a file or folder cannot be used."""
 
 
 @click.command(epilog=_EPILOG, short_help="Test a schema against what it should allow.")
-@click.argument("files", type=DOCUMENT_PATH, metavar="FILE|URL...", nargs=-1, required=True)
+@click.argument("files", type=DOCUMENT_PATH, metavar="FILE|FOLDER|URL...", nargs=-1, required=True)
 def validate(files: tuple[str, ...]) -> None:
     """Test a schema against what it should allow.
 
     A FILE holds a schema, some relationships and attributes, and scenarios that say who may do what (YAML). It is
     loaded into a private node in memory, and every assertion is checked. Nothing outside this command is touched.
     As a FILE, `-` is standard input. A store file of SpiceDB or OpenFGA is translated, and its own assertions are run.
+    A FOLDER stands for all .yaml and .yml files below it.
     """
-    code = max(_validate_one(source, is_one_of_many=len(files) > 1) for source in files)
-    raise click.exceptions.Exit(code)
+    is_many = len(files) > 1
+    codes = [
+        _validate_folder(each) if is_folder(each) else _validate_one(each, is_one_of_many=is_many) for each in files
+    ]
+    raise click.exceptions.Exit(max(codes))
 
 
 async def outcomes_of(file: ValidationFile, *, is_reported: bool = True) -> list[AssertionResult]:
@@ -83,12 +89,31 @@ def print_problems(source: str, error: AuthzError) -> None:
         case UnusableFile(problems=problems):
             pass
         case InvalidSchema():
-            say(f"error: {schema_problem(error, source)}", style="red", is_error=True)
+            for report in schema_problems(error, source):
+                say(f"error: {report}", style="red", is_error=True)
             return
         case _:
             problems = (f"{source}: {error}",)
     for problem in problems:
         say_line(f"error: {problem}", style="red", is_error=True)
+
+
+def _validate_folder(folder: str) -> int:
+    """Run each file below a folder, list those that do not pass, and return the worst exit code."""
+    try:
+        paths = files_in(folder, (".yaml", ".yml"))
+    except UnusableFile as error:
+        print_problems(folder, error)
+        return UNUSABLE
+    codes = {path: _validate_one(path, is_one_of_many=True) for path in paths}
+    failed = [path for path, code in codes.items() if code]
+    say()
+    say_line(
+        f"{folder}: {len(paths) - len(failed)} of {len(paths)} files pass", style="bold red" if failed else "bold green"
+    )
+    for path in failed:
+        say_line(f"  {'cannot be used' if codes[path] == UNUSABLE else 'fails'}: {path}", style="red")
+    return max(codes.values())
 
 
 def _validate_one(source: str, *, is_one_of_many: bool) -> int:

@@ -61,15 +61,15 @@ class SchemaChecker:
 
 
 def _diagnose(files: Sequence[SchemaFile]) -> list[SchemaDiagnostic]:
-    """Return the first syntax error of each file, or else the schema's first error, or else its warnings."""
-    if errors := [error for file in files if (error := _syntax_error(file))]:
+    """Return the schema's errors, or else its warnings."""
+    if errors := [error for file in files if (error := _unreadable(file))]:
         return errors
     try:
         composed = ComposedSchema(files)
         schema_to_proto(compiled := composed.compile())  # a node refuses what does not fit into a message
     except InvalidSchema as error:
-        file = next(file for file in files if file.name == error.file)
-        return [_diagnostic(file, error, advice=_advice(files, error))]
+        named = {file.name: file for file in files}
+        return [_diagnostic(named[each.file], each, advice=_advice(files, each)) for each in error.faults]
     except AuthzError as error:
         return [_diagnostic(file, error) for file in files]
     return [
@@ -78,11 +78,11 @@ def _diagnose(files: Sequence[SchemaFile]) -> list[SchemaDiagnostic]:
     ]
 
 
-def _syntax_error(file: SchemaFile) -> SchemaDiagnostic | None:
+def _unreadable(file: SchemaFile) -> SchemaDiagnostic | None:
     if "\0" in file.text or re.search("[\ud800-\udfff]", file.text):  # the commands refuse such a file
         return SchemaDiagnostic(file, TextSpan(0, 0), "not text: the file has a NUL character or a lone surrogate")
     try:
-        _ = file.tree
+        _ = file.source
     except AuthzError as error:
         return _diagnostic(file, error)
     return None
@@ -101,7 +101,7 @@ def _advice(files: Sequence[SchemaFile], error: InvalidSchema) -> str:
 def _diagnostic(file: SchemaFile, error: AuthzError, *, advice: str = "") -> SchemaDiagnostic:
     if not isinstance(error, InvalidSchema):
         return SchemaDiagnostic(file, TextSpan(0, 0), str(error))
-    message = "\n".join(filter(None, [error.message, error.hint, advice]))
+    message = "\n".join(filter(None, [error.summary, error.advice, advice]))
     return SchemaDiagnostic(file, _span(_WORD, file, line=error.line, column=error.column), message)
 
 

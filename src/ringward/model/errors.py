@@ -97,11 +97,14 @@ class InvalidSchema(InvalidRequest):
     line and column are 1-based and point at the offending character. ``str(error)`` is the contract's one-line form
     ``line:col: message``; ``explain()`` adds the source line, a caret and what would have been accepted there.
     file: the user's file that has the text, if known. place: the fault as ``file:line``; the text may be a part of it.
+
+    Clients of the API rely on message and hint. People get summary and advice instead, which default to those, for each
+    of the faults: all errors that were found, including this one.
     """
 
     file = place = ""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - two wordings
         self,
         message: str,
         *,
@@ -110,6 +113,8 @@ class InvalidSchema(InvalidRequest):
         code: ErrorCode,
         source_line: str = "",
         hint: str = "",
+        summary: str = "",
+        advice: str | None = None,
     ) -> None:
         super().__init__(f"{line}:{column}: {message}", code)
         self.message = message
@@ -117,11 +122,20 @@ class InvalidSchema(InvalidRequest):
         self.column = column
         self.source_line = source_line
         self.hint = hint
+        self.summary = summary or message
+        self.advice = hint if advice is None else advice
+        self.faults = [self]
 
-    def explain(self) -> str:
-        """Several lines for a person: the message, the source line with a caret under the fault, and the hint."""
+    def explain(self, *, plainly: bool = False) -> str:
+        """Several lines: the message, the source line with a caret, and the hint. plainly: summary and advice."""
+        message, hint = (self.summary, self.advice) if plainly else (self.message, self.hint)
         caret = "".join("\t" if c == "\t" else " " for c in self.source_line[: self.column - 1]) + "^"
-        lines = [str(self), f"  | {self.source_line}", f"  | {caret}", self.hint and f"  {self.hint}"]
+        lines = [
+            f"{self.line}:{self.column}: {message}",
+            f"  | {self.source_line}",
+            f"  | {caret}",
+            hint and f"  {hint}",
+        ]
         return "\n".join(line for line in lines if line)
 
 

@@ -10,6 +10,9 @@ from dataclasses import dataclass, field
 from ringward.schema.compiled import Operator
 from ringward.schema.source import SchemaText, TextSpan
 
+EVERYTHING = "*"
+"""In ``SchemaNode.unread``: an error leaves it open which definitions there are, or where they end."""
+
 
 @dataclass(frozen=True, slots=True)
 class Name:
@@ -155,10 +158,14 @@ class RuleNode:
 
 @dataclass(frozen=True, slots=True)
 class SchemaNode:
-    """A whole text: entities and rules in order; their names are distinct."""
+    """A whole text: entities and rules in order; their names are distinct, unless the parser reported errors.
+
+    unread: what is unknown because of these errors, as ``entity#member``, a definition's name, or EVERYTHING.
+    """
 
     source: SchemaText = field(compare=False, repr=False)
     definitions: tuple[EntityNode | RuleNode, ...]
+    unread: frozenset[str] = frozenset()
 
     @property
     def entities(self) -> tuple[EntityNode, ...]:

@@ -1,18 +1,17 @@
-"""Schema text to compiled form: parse, check references, compile each definition; the first fault stops.
+"""Schema text to compiled form: parse, check references, compile each definition.
 
-The phases are Permify's: a syntax error anywhere is reported before a dangling target, and that before an error inside
-a definition. Within a phase the first error in source order is reported.
+The phases are Permify's: a syntax error anywhere is found before a dangling target, and that before an error inside a
+definition. Within a phase errors are found in source order. The API stops at the first; tools for people go on.
 """
 
 from __future__ import annotations
-
-from collections.abc import Mapping
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded
 from ringward.model.turns import give_way_on_thread
 from ringward.schema.ast import AttributeNode, EntityNode, PermissionNode, RelationNode, RuleNode, SchemaNode
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget, Rewrite, SubjectArrow, leaves_of
+from ringward.schema.faults import Faults
 from ringward.schema.names import Names, check_references, declared_kind
 from ringward.schema.parser import parse_schema
 from ringward.schema.printer import readable_text, source_lines
@@ -20,26 +19,34 @@ from ringward.schema.reach import relation_reach, schema_reach
 from ringward.schema.rewrites import Resolver
 from ringward.schema.rules import Rule
 from ringward.schema.source import SchemaText
+from ringward.schema.syntax_errors import invisible_character
 
 MAX_RULES = 1_000
 """How many rules one schema may have; checking one costs about half a millisecond."""
 
 
-def compile_schema(text: str) -> CompiledSchema:
+def compile_schema(text: str, *, all_errors: bool = False) -> CompiledSchema:
     """The compiled form of a schema text.
 
     Raises InvalidSchema for the first fault, with its place, code and a hint; LimitExceeded for a text that is too
-    long or has too many rules; RulesUnavailable for a rule without the CEL library.
+    long or has too many rules; RulesUnavailable for a rule without the CEL library. all_errors: the error's
+    ``faults`` have the others too.
     """
-    return compile_tree(parse_schema(text))
+    with Faults(all_errors=all_errors) as faults:
+        schema = parse_schema(text, faults)
+        entities, rules = _definitions(schema, faults)
+    wildcard_types = frozenset(kind for one in entities.values() for kinds in one.wildcards.values() for kind in kinds)
+    leaves = (leaf for one in entities.values() for rewrite in one.permissions.values() for leaf in leaves_of(rewrite))
+    arrow_types = frozenset(leaf.type for leaf in leaves if isinstance(leaf, SubjectArrow))
+    text, lines = readable_text(schema), source_lines(schema)
+    return CompiledSchema(entities, rules, schema_reach(entities), text, lines, wildcard_types, arrow_types)
 
 
-def compile_tree(schema: SchemaNode) -> CompiledSchema:
-    """The compiled form of a parsed schema. Raises as compile_schema does, faults of syntax excepted."""
+def _definitions(schema: SchemaNode, faults: Faults) -> tuple[dict[str, EntityDefinition], dict[str, Rule]]:
     if len(schema.rules) > MAX_RULES:
         raise LimitExceeded(f"the schema has {len(schema.rules)} rules, at most {MAX_RULES} are accepted")
     names = Names.of(schema)
-    check_references(schema, names)
+    check_references(schema, names, faults)
     relations = {
         (entity.name.text, relation.name.text): _targets(relation)
         for entity in schema.entities
@@ -51,14 +58,11 @@ def compile_tree(schema: SchemaNode) -> CompiledSchema:
     for node in schema.definitions:
         give_way_on_thread()
         if isinstance(node, EntityNode):
-            entities[node.name.text] = _entity(node, Resolver(node.name.text, names, reach))
-        else:
-            rules[node.name.text] = _rule(node, schema.source)
-    wildcard_types = frozenset(kind for one in entities.values() for kinds in one.wildcards.values() for kind in kinds)
-    leaves = (leaf for one in entities.values() for rewrite in one.permissions.values() for leaf in leaves_of(rewrite))
-    arrow_types = frozenset(leaf.type for leaf in leaves if isinstance(leaf, SubjectArrow))
-    text, lines = readable_text(schema), source_lines(schema)
-    return CompiledSchema(entities, rules, schema_reach(entities), text, lines, wildcard_types, arrow_types)
+            entities[node.name.text] = _entity(node, Resolver(node.name.text, names, reach, faults))
+        elif (parameters := _parameters(node, schema.source, faults)) is not None:
+            with faults.catching():
+                rules[node.name.text] = _rule(node, parameters, schema.source)
+    return entities, rules
 
 
 def _entity(node: EntityNode, resolver: Resolver) -> EntityDefinition:
@@ -73,7 +77,8 @@ def _entity(node: EntityNode, resolver: Resolver) -> EntityDefinition:
                 if kinds := tuple(target.type.text for target in member.targets if target.is_wildcard):
                     wildcards[name.text] = kinds
             case AttributeNode(name, kind):
-                attributes[name.text] = declared_kind(kind, resolver.names.source)
+                with resolver.faults.catching():
+                    attributes[name.text] = declared_kind(kind, resolver.names.source)
             case PermissionNode(name, expression):
                 permissions[name.text] = resolver.rewrite(expression)
     return EntityDefinition(node.name.text, relations, attributes, permissions, wildcards)
@@ -84,8 +89,7 @@ def _targets(node: RelationNode) -> tuple[RelationTarget, ...]:
     return tuple(RelationTarget(t.type.text, t.relation.text if t.relation else "") for t in named)
 
 
-def _rule(node: RuleNode, source: SchemaText) -> Rule:
-    parameters = _parameters(node, source)
+def _rule(node: RuleNode, parameters: dict[str, AttributeKind], source: SchemaText) -> Rule:
     if not node.body.text:
         hint = "a rule body is one CEL expression, such as size < 10"
         raise source.fault(node.body.span.start, "rule body is empty", code=ErrorCode.SCHEMA_COMPILE, hint=hint)
@@ -93,20 +97,26 @@ def _rule(node: RuleNode, source: SchemaText) -> Rule:
         return Rule.compile(node.name.text, parameters, node.body.text)
     except InvalidSchema as error:
         offset = source.offset(error.line, error.column, within=node.body.span)
-        raise source.fault(offset, error.message, code=ErrorCode.SCHEMA_COMPILE, hint=error.hint) from error
+        character, code = source.text[offset : offset + 1], ErrorCode.SCHEMA_COMPILE
+        is_visible = character.isprintable() or character in "\t\n"
+        summary, advice = ("", None) if is_visible else invisible_character(character)
+        raise source.fault(offset, error.message, code=code, hint=error.hint, summary=summary, advice=advice) from error
 
 
-def _parameters(node: RuleNode, source: SchemaText) -> Mapping[str, AttributeKind]:
+def _parameters(node: RuleNode, source: SchemaText, faults: Faults) -> dict[str, AttributeKind] | None:
+    """Return None if one has an error, since the body cannot be checked then."""
     parameters: dict[str, AttributeKind] = {}
     for parameter in node.parameters:
-        name = parameter.name.text
-        if name in parameters:
-            hint = f"{name!r} stands twice among the parameters of {node.name.text!r}"
-            raise source.fault(
-                parameter.span.start,
-                f"duplication found for {node.name.text}#{name}",
-                code=ErrorCode.SCHEMA_COMPILE,
-                hint=hint,
-            )
-        parameters[name] = declared_kind(parameter.kind, source)
-    return parameters
+        name, rule = parameter.name.text, node.name.text
+        with faults.catching():
+            if name in parameters:
+                raise source.fault(
+                    parameter.span.start,
+                    f"duplication found for {rule}#{name}",
+                    code=ErrorCode.SCHEMA_COMPILE,
+                    hint=f"{name!r} stands twice among the parameters of {rule!r}",
+                    summary=f"rule `{rule}` has two parameters named `{name}`",
+                    advice="",
+                )
+            parameters[name] = declared_kind(parameter.kind, source)
+    return parameters if len(parameters) == len(node.parameters) else None

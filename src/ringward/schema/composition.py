@@ -18,9 +18,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ringward.model.errors import ErrorCode, InvalidSchema
-from ringward.schema.ast import EntityNode, Name, SchemaNode
+from ringward.schema.ast import EVERYTHING, EntityNode, Name, SchemaNode
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.faults import Faults, combined
 from ringward.schema.parser import parse_module
 from ringward.schema.source import SchemaText, TextSpan, did_you_mean
 from ringward.schema.tokens import comments_in
@@ -45,26 +46,33 @@ class SchemaFile:
         return SchemaText.of(self.text)
 
     @cached_property
-    def tree(self) -> SchemaNode:
-        """The syntax tree. Raises as ``parse_module``."""
+    def parsed(self) -> tuple[SchemaNode, Sequence[InvalidSchema]]:
+        """The syntax tree of what parses, and the syntax errors. Raises LimitExceeded."""
+        faults = Faults()
         try:
-            return parse_module(self.text)
-        except InvalidSchema as error:
-            self.claim(error)
-            raise
+            tree = parse_module(self.text, faults)
+        except InvalidSchema as error:  # too many errors, or not text
+            tree, faults.found = SchemaNode(SchemaText.of(""), (), frozenset({EVERYTHING})), faults.found or [error]
+        return tree, [self.claim(each) for each in faults.found]
+
+    @property
+    def tree(self) -> SchemaNode:
+        """The syntax tree of what parses."""
+        return self.parsed[0]
 
     def place(self, line: int) -> str:
         """Return ``file:line`` for a line of the text; empty if that is unknown."""
         return f"{self.name}:{self.first_line + line - 1}" if self.first_line else ""
 
     def claim(self, error: InvalidSchema) -> InvalidSchema:
-        """Name this file in an error about its text."""
-        error.file, error.place = self.name, self.place(error.line)
+        """Name this file in the errors about its text."""
+        for each in error.faults:
+            each.file, each.place = self.name, self.place(each.line)
         return error
 
-    def fault(self, offset: int, message: str, hint: str, code: ErrorCode | None = None) -> InvalidSchema:
+    def fault(self, offset: int, message: str, hint: str) -> InvalidSchema:
         """Return the error for what stands at the offset."""
-        return self.claim(self.source.fault(offset, message, code=code or ErrorCode.SCHEMA_PARSE, hint=hint))
+        return self.claim(self.source.fault(offset, message, code=ErrorCode.SCHEMA_PARSE, hint=hint))
 
 
 class SchemaWarning(NamedTuple):
@@ -90,6 +98,7 @@ class ComposedSchema:
     """The files of a schema as the one text that a node stores. A single file without extensions stays as it is.
 
     Raises InvalidSchema if the files cannot be composed, and LimitExceeded. Every other error is left to ``compile``.
+    An InvalidSchema has all errors, each with its file and its position in that.
     """
 
     def __init__(self, files: Iterable[SchemaFile]) -> None:
@@ -97,26 +106,42 @@ class ComposedSchema:
         self.files = sorted(labels, key=labels.__getitem__)
         first = self.files[0]
         self.is_verbatim = len(self.files) == 1 and not _has_extensions(first)
-        self._pieces = [_Piece(first.text, first, 0)] if self.is_verbatim else [*_pieces(self.files, labels)]
-        self._starts = [0, *accumulate(len(each.text) for each in self._pieces[:-1])]
-        self.text = "".join(each.text for each in self._pieces)
+        with Faults() as faults:
+            self._pieces = [_Piece(first.text, first, 0)] if self.is_verbatim else _compose(self.files, labels, faults)
+            self._starts = [0, *accumulate(len(each.text) for each in self._pieces[:-1])]
+            self.text = "".join(each.text for each in self._pieces)
+            if faults.found and self._pieces:
+                self._add_other_errors(faults)
 
     def compile(self) -> CompiledSchema:
-        """As ``compile_schema``, but an InvalidSchema names a file and has its position in that."""
+        """As ``compile_schema`` with all errors."""
         try:
-            return compile_schema(self.text)
+            return compile_schema(self.text, all_errors=True)
         except InvalidSchema as error:
             if self.is_verbatim:
                 self.files[0].claim(error)
                 raise
-            file, offset = self._origin(error.line, error.column)
-            raise file.fault(offset, error.message, error.hint, error.code) from None
+            raise combined([*map(self._in_its_file, error.faults)]) from None
 
     def warnings(self, compiled: CompiledSchema) -> Iterator[SchemaWarning]:
         """Yield the warnings about the result of ``compile``."""
         for line, message in warnings_by_line(compiled):
             file, offset = self._origin(line, 1)
             yield SchemaWarning(file, file.source.position(offset)[0], message)
+
+    def _add_other_errors(self, faults: Faults) -> None:
+        """Compile files that have errors. The compiler finds these again, so it only adds those of other lines."""
+        known = {(each.file, each.line) for each in faults.found}
+        try:
+            self.compile()
+        except InvalidSchema as error:
+            faults.add(*(each for each in error.faults if (each.file, each.line) not in known))
+
+    def _in_its_file(self, error: InvalidSchema) -> InvalidSchema:
+        file, offset = self._origin(error.line, error.column)
+        moved = file.fault(offset, error.message, error.hint)
+        moved.code, moved.summary, moved.advice = error.code, error.summary, error.advice
+        return moved
 
     @cached_property
     def _line_starts(self) -> Sequence[int]:
@@ -141,14 +166,33 @@ def _labels(files: Sequence[SchemaFile]) -> dict[SchemaFile, str]:
 
 
 def _has_extensions(file: SchemaFile) -> bool:
-    return bool(re.search(r"\bextend[ \t/]", file.text) and any(each.is_extension for each in file.tree.entities))
+    """Also true if a syntax error may hide one."""
+    if not re.search(r"\bextend[ \t/]", file.text):
+        return False
+    return EVERYTHING in file.tree.unread or any(each.is_extension for each in file.tree.entities)
 
 
-def _pieces(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str]) -> Iterator[_Piece]:
-    extensions = _extensions(files)
+def _compose(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str], faults: Faults) -> list[_Piece]:
+    """Return nothing if an error leaves it open what belongs where."""
+    for file in files:
+        faults.add(*file.parsed[1])
+    if any(EVERYTHING in file.tree.unread for file in files):
+        return []
+    extensions, earlier = _extensions(files, faults), len(faults.found)
+    known = {entity.name.text for file in files for entity in file.tree.entities if not entity.is_extension}
+    for name in sorted(extensions.keys() - known):
+        for file, extension in extensions[name]:
+            hint = "; ".join(filter(None, ["give all files of the schema", did_you_mean(name, known)]))
+            faults.add(file.fault(extension.name.span.start, f"there is no entity {name} to extend", hint))
+    for file in files:
+        with faults.catching():
+            _refuse_open_comment(file)
+    return [] if len(faults.found) > earlier else [*_pieces(files, labels, extensions)]
+
+
+def _pieces(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str], extensions: _Extensions) -> Iterator[_Piece]:
     for number, file in enumerate(files):
         text, done = file.source.text, 0
-        _refuse_open_comment(file)
         yield _Piece("\n" * bool(number) + f"// --- {labels[file]} ---\n", file, 0)
         for entity in file.tree.entities:
             closing = entity.span.end - 1
@@ -173,29 +217,30 @@ def _body(file: SchemaFile, extension: EntityNode) -> _Piece:
     return _Piece(text[start : extension.span.end - 1].rstrip() + "\n", file, start)
 
 
-def _extensions(files: Sequence[SchemaFile]) -> _Extensions:
-    """Return them by entity. Raises InvalidSchema for a name that is defined twice, and for an unknown entity."""
+def _extensions(files: Sequence[SchemaFile], faults: Faults) -> _Extensions:
+    """Return them by entity. Reports each name that is defined twice, unless the parser has done so."""
+    reported = {(each.file, each.line, each.column) for each in faults.found}
     defined: dict[str, tuple[SchemaFile, Name]] = {}
 
     def define(label: str, file: SchemaFile, name: Name, advice: str = "") -> None:
         other, first = defined.setdefault(label, (file, name))
-        if first is not name:
+        if first is not name and (file.name, *file.source.position(name.span.start)) not in reported:
             line = other.source.position(first.span.start)[0]
             hint = f"{name.text!r} is also defined at {other.place(line) or f'line {line}'}{advice}"
-            raise file.fault(name.span.start, f"duplication found for {label}", hint)
+            error = file.fault(name.span.start, f"duplication found for {label}", hint)
+            error.summary = f"`{label}` is defined twice"
+            faults.add(error)
 
     entities = [(file, entity) for file in files for entity in file.tree.entities]
-    known = {entity.name.text for _, entity in entities if not entity.is_extension}
     extensions: dict[str, list[tuple[SchemaFile, EntityNode]]] = {}
     for file, entity in sorted(entities, key=lambda each: each[1].is_extension):
         name = entity.name
-        if not entity.is_extension:
-            define(name.text, file, name, f"; to add members, write `extend entity {name.text}`")
-        elif name.text in known:
+        if entity.is_extension:
             extensions.setdefault(name.text, []).append((file, entity))
         else:
-            hint = "; ".join(filter(None, ["give all files of the schema", did_you_mean(name.text, known)]))
-            raise file.fault(name.span.start, f"there is no entity {name.text} to extend", hint)
+            define(name.text, file, name, f"; to add members, write `extend entity {name.text}`")
+            if defined[name.text][1] is not name:
+                continue
         for member in entity.members:
             define(f"{name.text}#{member.name.text}", file, member.name)
     for file in files:

@@ -13,6 +13,7 @@ from typing import Literal, NamedTuple, cast
 
 from ringward.model.errors import InvalidRequest, InvalidSchema
 from ringward.schema.ast import RuleNode, SchemaNode
+from ringward.schema.faults import Faults
 from ringward.schema.parser import parse_module
 from ringward.schema.rules import MAX_BODY_CHARACTERS
 from ringward.schema.source import TextSpan
@@ -27,11 +28,13 @@ _BEFORE_GROUP = frozenset({"=", "and", "or", "not"})
 def format_schema(text: str) -> str:
     """Return the formatted text. It keeps a byte-order mark, and has CRLF if its first line had.
 
-    Raises as ``parse_module``, and InvalidRequest if formatting would change a definition or a comment.
+    Raises InvalidSchema with all syntax errors, and InvalidRequest if formatting would change a definition or a
+    comment.
     """
     if "\0" in text:  # the parser stops there, so the rest would be lost
         raise InvalidRequest("the text has a NUL character (U+0000); remove it")
-    tree = parse_module(text)
+    with Faults() as faults:
+        tree = parse_module(text, faults)
     formatted = "".join(_layout(_words(tree)))
     try:
         is_same = formatted == tree.source.text or _content(parse_module(formatted)) == _content(tree)

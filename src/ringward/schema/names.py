@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from types import MappingProxyType
 
 from ringward.model.attributes import AttributeKind
-from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.errors import ErrorCode, InvalidRequest, InvalidSchema
 from ringward.schema.ast import (
+    EVERYTHING,
     AttributeNode,
     Member,
     Name,
@@ -18,24 +19,30 @@ from ringward.schema.ast import (
     SchemaNode,
     TargetNode,
 )
+from ringward.schema.faults import Faults
 from ringward.schema.source import SchemaText, did_you_mean
 
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """Every name of a schema: members by entity and name, rules by name."""
+    """Every name of a schema: members by entity and name, rules by name. unread: as in ``SchemaNode``."""
 
     source: SchemaText
     members: Mapping[str, Mapping[str, Member]]
     rules: Mapping[str, RuleNode]
+    unread: frozenset[str]
 
     @classmethod
     def of(cls, schema: SchemaNode) -> Names:
-        """The names of a parsed schema, where the parser has refused duplicates."""
+        """The names of a parsed schema."""
         members = {
             entity.name.text: {member.name.text: member for member in entity.members} for entity in schema.entities
         }
-        return cls(schema.source, members, {rule.name.text: rule for rule in schema.rules})
+        return cls(schema.source, members, {rule.name.text: rule for rule in schema.rules}, schema.unread)
+
+    def is_unread(self, definition: str, member: str = "") -> bool:
+        """Whether a syntax error hides what a name stands for. An error about its use could be a mere consequence."""
+        return bool(self.unread) and not self.unread.isdisjoint((EVERYTHING, definition, f"{definition}#{member}"))
 
     def member(self, entity: str, name: str) -> Member | None:
         """The member of that name, or None where entity or member is unknown."""
@@ -50,15 +57,17 @@ class Names:
 _NO_MEMBERS: Mapping[str, Member] = MappingProxyType({})
 
 
-def check_references(schema: SchemaNode, names: Names) -> None:
-    """Raise InvalidSchema for a schema without entities, else for the first target that names nothing (5, 6)."""
-    if not names.members:
+def check_references(schema: SchemaNode, names: Names, faults: Faults) -> None:
+    """Report a schema without entities, and each target that names nothing."""
+    if not names.members and not names.unread:
         message, code = "no entity references found in schema", ErrorCode.NO_ENTITY_REFERENCES_FOUND_IN_SCHEMA
-        raise schema.source.fault(0, message, code=code, hint="a schema declares at least one entity")
+        hint, summary = "a schema declares at least one entity", "the schema has no entity"
+        faults.add(schema.source.fault(0, message, code=code, hint=hint, summary=summary))
     for entity in schema.entities:
         for relation in entity.relations:
             for target in relation.targets:
-                _check_target(target, names)
+                if fault := _target_fault(target, names):
+                    faults.add(fault)
 
 
 def declared_kind(kind: Name, source: SchemaText) -> AttributeKind:
@@ -67,7 +76,8 @@ def declared_kind(kind: Name, source: SchemaText) -> AttributeKind:
     if found is None:
         known = [kind.keyword for kind in AttributeKind]
         hint = did_you_mean(kind.text, known) or f"known kinds: {', '.join(known)}"
-        raise source.fault(kind.span.start, "invalid argument", code=ErrorCode.INVALID_ARGUMENT, hint=hint)
+        summary, code = f"`{kind.text}` is not a type of attribute", ErrorCode.INVALID_ARGUMENT
+        raise source.fault(kind.span.start, "invalid argument", code=code, hint=hint, summary=summary)
     return found
 
 
@@ -79,23 +89,24 @@ def kind_of(kind: Name) -> AttributeKind | None:
         return None
 
 
-def _check_target(target: TargetNode, names: Names) -> None:
-    if target.type.text not in names.members:
-        raise _dangling(target.type, names, did_you_mean(target.type.text, names.members))
-    if target.relation is None:
-        return
-    member = names.member(target.type.text, target.relation.text)
+def _target_fault(target: TargetNode, names: Names) -> InvalidSchema | None:
+    entity, relation = target.type.text, target.relation
+    if entity not in names.members and not names.is_unread(entity):
+        return _dangling(target.type, names, f"entity `{entity}` is not defined", did_you_mean(entity, names.members))
+    if relation is None or names.is_unread(entity, relation.text):
+        return None
+    member = names.member(entity, relation.text)
     if isinstance(member, RelationNode | PermissionNode):
-        return
+        return None
     if member is not None:
-        hint = f"{target.relation.text!r} is an attribute; a userset target names a relation or permission"
+        hint = f"{relation.text!r} is an attribute; a userset target names a relation or permission"
     else:
-        members = names.members[target.type.text].values()
-        hint = did_you_mean(target.relation.text, [m.name.text for m in members if not isinstance(m, AttributeNode)])
-    raise _dangling(target.relation, names, hint)
+        members = names.members[entity].values()
+        hint = did_you_mean(relation.text, [m.name.text for m in members if not isinstance(m, AttributeNode)])
+    return _dangling(relation, names, f"entity `{entity}` has no relation or permission `{relation.text}`", hint)
 
 
-def _dangling(name: Name, names: Names, hint: str) -> Exception:
+def _dangling(name: Name, names: Names, summary: str, hint: str) -> InvalidSchema:
     message = "relation reference not found in entity references"
     code = ErrorCode.RELATION_REFERENCE_NOT_FOUND_IN_ENTITY_REFERENCES
-    return names.source.fault(name.span.start, message, code=code, hint=hint)
+    return names.source.fault(name.span.start, message, code=code, hint=hint, summary=summary)

@@ -2,7 +2,7 @@
 
 LALR keeps its own stack, so deep input costs memory in proportion and never Python frames; how deep a tree may get is
 bounded in tokens.py all the same, since everybody after the parser walks it. Duplicate names are faults of syntax here,
-as in Permify: the builder sees definitions in source order, so whichever fault comes first in the text is raised.
+as in Permify: the builder sees definitions in source order, so faults are found in the order of the text.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from importlib.resources import files
 from threading import Lock
 from typing import cast
 
-from lark import Lark, Token, Transformer, UnexpectedToken
+from lark import Lark, Token, Transformer
 
 from ringward.model.errors import ErrorCode, InvalidSchema
 from ringward.model.turns import give_way_on_thread
@@ -36,26 +36,26 @@ from ringward.schema.ast import (
     TargetNode,
 )
 from ringward.schema.compiled import Operator
+from ringward.schema.faults import Faults
+from ringward.schema.recovery import RecoveringParser
 from ringward.schema.source import SchemaText, TextSpan
-from ringward.schema.syntax_errors import unexpected
 from ringward.schema.tokens import MAX_NESTING, TokenLexer, tokenise, with_extensions
 
 
-def parse_schema(text: str) -> SchemaNode:
+def parse_schema(text: str, faults: Faults | None = None) -> SchemaNode:
     """The syntax tree of a schema text; an empty text has no definitions.
 
     Raises InvalidSchema for a fault of syntax or a duplicate name, the first in source order, and LimitExceeded for a
-    text longer than source.MAX_SCHEMA_BYTES.
+    text longer than source.MAX_SCHEMA_BYTES. faults: collects such faults instead; the tree then lacks what is broken.
     """
     source = SchemaText.of(text)
-    return SchemaNode(source, cast("tuple[EntityNode | RuleNode, ...]", _parse(source, "start")))
+    return cast("SchemaNode", _parse(source, "start", tokenise(source), faults))
 
 
-def parse_module(text: str) -> SchemaNode:
+def parse_module(text: str, faults: Faults | None = None) -> SchemaNode:
     """As parse_schema, for one of several files: it may have ``extend entity``, which only composition accepts."""
     source = SchemaText.of(text)
-    definitions = _parse(source, "start", with_extensions(tokenise(source)))
-    return SchemaNode(source, cast("tuple[EntityNode | RuleNode, ...]", definitions))
+    return cast("SchemaNode", _parse(source, "start", with_extensions(tokenise(source)), faults))
 
 
 def parse_member(text: str) -> Member:
@@ -64,7 +64,7 @@ def parse_member(text: str) -> Member:
     if not text.strip(" \t\r\n;"):
         hint = "a statement begins with relation, attribute or permission"
         raise source.fault(0, "no valid statement found", code=ErrorCode.SCHEMA_PARSE, hint=hint)
-    return cast("Member", _parse(source, "statement"))
+    return cast("Member", _parse(source, "statement", tokenise(source), None))
 
 
 class _Parser:
@@ -76,22 +76,21 @@ class _Parser:
         starts = ["start", "statement"]
         self._lark = Lark(grammar, parser="lalr", lexer=TokenLexer, transformer=self._builder, start=starts)
 
-    def parse(self, source: SchemaText, start: str, tokens: Iterator[Token]) -> object:
+    def parse(self, source: SchemaText, start: str, tokens: Iterator[Token], faults: Faults) -> object:
         """What the builder makes of the start symbol."""
-        self._builder.begin(source)
+        self._builder.begin(source, faults)
         try:
-            return self._lark.parse(cast("str", tokens), start=start)  # our lexer reads tokens, lark says str
-        except UnexpectedToken as error:
-            raise unexpected(source, error) from None
+            parser = self._lark.parse_interactive(start=start)
+            return RecoveringParser(parser, source, faults=faults, unread=self._builder.unread).parse(tokens)
         finally:
-            self._builder.begin(_NOTHING)
+            self._builder.begin(_NOTHING, Faults())
 
 
-def _parse(source: SchemaText, start: str, tokens: Iterator[Token] | None = None) -> object:
+def _parse(source: SchemaText, start: str, tokens: Iterator[Token], faults: Faults | None) -> object:
     _parsing.add(me := object())
     try:
         with _LOCK:  # also while the parser is built, or each thread that comes meanwhile would build one
-            return _parser().parse(source, start, _in_turns(tokens or tokenise(source)))
+            return _parser().parse(source, start, _in_turns(tokens), faults or Faults(all_errors=False))
     finally:
         _parsing.remove(me)
 
@@ -125,15 +124,17 @@ def _span(token: Token) -> TextSpan:
 class _TreeBuilder(Transformer[Token, object]):
     """The callbacks, one per grammar rule, each given the rule's children in order."""
 
-    def begin(self, source: SchemaText) -> None:
+    def begin(self, source: SchemaText, faults: Faults) -> None:
         """Forget the names of the text before."""
-        self._source = source
+        self.unread: set[str] = set()
+        self._source, self._faults = source, faults
         self._entity = ""
         self._definitions: dict[str, Name] = {}
         self._members: dict[str, Name] = {}
 
-    def start(self, children: list[EntityNode | RuleNode | Token]) -> tuple[EntityNode | RuleNode, ...]:
-        return tuple(child for child in children if not isinstance(child, Token))
+    def start(self, children: list[EntityNode | RuleNode | Token]) -> SchemaNode:
+        definitions = tuple(child for child in children if not isinstance(child, Token))
+        return SchemaNode(self._source, definitions, frozenset(self.unread))
 
     def statement(self, children: list[Member]) -> Member:
         return children[0]
@@ -201,7 +202,8 @@ class _TreeBuilder(Transformer[Token, object]):
         sign, path = children
         if len(path.names) != 2:
             hint = "a path to the subject has its type and one member, as in @user.is_admin"
-            raise self._fault(_span(sign).start, "no prefix parse function for SIGN found", hint)
+            summary = "expected two names after `@`"
+            raise self._fault(_span(sign).start, "no prefix parse function for SIGN found", hint, summary)
         return SubjectPath(path.names[0], path.names[1], TextSpan(_span(sign).start, path.span.end))
 
     def call(self, children: list[Token | Path]) -> RuleCallNode:
@@ -229,11 +231,15 @@ class _TreeBuilder(Transformer[Token, object]):
         name = _name(children[1])
         if (first := declared.setdefault(name.text, name)) is not name:
             hint = f"{name.text!r} is declared above, in line {self._source.position(first.span.start)[0]}"
-            raise self._fault(name.span.start, f"duplication found for {prefix}{name.text}", hint)
+            label = prefix + name.text
+            self.unread.add(label)
+            self._faults.add(
+                self._fault(name.span.start, f"duplication found for {label}", hint, f"`{label}` is defined twice")
+            )
         return _span(children[0]), name
 
-    def _fault(self, offset: int, message: str, hint: str) -> InvalidSchema:
-        return self._source.fault(offset, message, code=ErrorCode.SCHEMA_PARSE, hint=hint)
+    def _fault(self, offset: int, message: str, hint: str, summary: str = "") -> InvalidSchema:
+        return self._source.fault(offset, message, code=ErrorCode.SCHEMA_PARSE, hint=hint, summary=summary)
 
 
 _Head = tuple[TextSpan, Name]  # the keyword's span and the name declared

@@ -29,8 +29,20 @@ from ringward.schema.compiled import (
     SetOperation,
     SubjectArrow,
 )
+from ringward.schema.faults import Faults
 from ringward.schema.names import Names, kind_of
 from ringward.schema.source import did_you_mean
+
+_UNRESOLVED = ComputedUserset("")  # stands for an operand in a schema that is refused
+_MESSAGES = {
+    ErrorCode.INVALID_ARGUMENT: "invalid argument",
+    ErrorCode.INVALID_RULE_REFERENCE: "invalid rule reference",
+    ErrorCode.MISSING_ARGUMENT: "missing argument",
+    ErrorCode.NOT_SUPPORTED_RELATION_WALK: "not supported relation walk",
+    ErrorCode.NOT_SUPPORTED_WALK: "not supported walk",
+    ErrorCode.SCHEMA_COMPILE: "schema compile",
+    ErrorCode.UNDEFINED_RELATION_REFERENCE: "undefined relation reference",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,20 +52,26 @@ class Resolver:
     entity: str
     names: Names
     reach: Mapping[tuple[str, str], frozenset[RelationTarget]]
+    faults: Faults
 
     def rewrite(self, expression: Expression) -> Rewrite:
-        """The rewrite of an expression. Raises InvalidSchema for the first leaf, from the left, that does not resolve.
+        """The rewrite of an expression. Reports each operand, from the left, that does not resolve.
 
         Recursive: the parser bounds the depth of expressions.
         """
-        match expression:
-            case Binary(operator, left, right):
-                first, last = self.rewrite(left), self.rewrite(right)
-                if isinstance(first, SetOperation) and first.operator is operator:
-                    return SetOperation(operator, (*first.operands, last))
-                return SetOperation(operator, (first, last))
+        if isinstance(expression, Binary):
+            operator, first, last = expression.operator, self.rewrite(expression.left), self.rewrite(expression.right)
+            if isinstance(first, SetOperation) and first.operator is operator:
+                return SetOperation(operator, (*first.operands, last))
+            return SetOperation(operator, (first, last))
+        with self.faults.catching():
+            return self._operand(expression)
+        return _UNRESOLVED
+
+    def _operand(self, operand: Path | SubjectPath | RuleCallNode) -> Rewrite:
+        match operand:
             case RuleCallNode():
-                return self._call(expression)
+                return self._call(operand)
             case SubjectPath(kind, name):
                 return self._subject_arrow(kind, name)
             case Path(names=(name,)):
@@ -62,9 +80,12 @@ class Resolver:
                 return self._arrow(relation, name)
             case Path(names=names):
                 hint = "a path takes one step; put the next one into a permission of the entity it leads to"
-                raise self._fault(names[2], "not supported relation walk", ErrorCode.NOT_SUPPORTED_RELATION_WALK, hint)
+                summary = "this path has more than one dot"
+                raise self._fault(names[2], ErrorCode.NOT_SUPPORTED_RELATION_WALK, summary, hint)
 
     def _leaf(self, entity: str, name: Name) -> Rewrite:
+        if self.names.is_unread(entity, name.text):
+            return _UNRESOLVED
         match self.names.member(entity, name.text):
             case RelationNode() | PermissionNode():
                 return ComputedUserset(name.text)
@@ -72,29 +93,41 @@ class Resolver:
                 if kind_of(kind) in {AttributeKind.BOOLEAN, None}:  # an unknown kind is reported where it is declared
                     return ComputedAttribute(name.text)
                 hint = f"{name.text!r} is {kind.text}; only a boolean attribute stands alone, others go into a rule"
-                raise self._fault(name, "schema compile", ErrorCode.SCHEMA_COMPILE, hint)
+                raise self._fault(name, ErrorCode.SCHEMA_COMPILE, f"attribute `{name.text}` is not a boolean", hint)
             case None:
-                raise self._undefined(name, self._no_member(entity, name))
+                raise self._no_member(entity, name)
 
     def _subject_arrow(self, kind: Name, name: Name) -> Rewrite:
-        if kind.text not in self.names.members:
-            hint = f"{kind.text!r} is no entity type; {did_you_mean(kind.text, self.names.members)}".rstrip("; ")
-            raise self._undefined(kind, hint)
+        if kind.text not in self.names.members and not self.names.is_unread(kind.text):
+            advice = did_you_mean(kind.text, self.names.members)
+            hint = f"{kind.text!r} is no entity type; {advice}".rstrip("; ")
+            raise self._undefined(kind, f"entity `{kind.text}` is not defined", hint, advice)
         self._leaf(kind.text, name)
         return SubjectArrow(kind.text, name.text)
 
     def _arrow(self, relation: Name, name: Name) -> Rewrite:
+        if self.names.is_unread(self.entity, relation.text):
+            return _UNRESOLVED
         node = self.names.member(self.entity, relation.text)
+        if node is None:
+            raise self._no_member(self.entity, relation)
         if not isinstance(node, RelationNode):
-            hint = f"{relation.text!r} is no relation; a path begins with one" if node else ""
-            raise self._undefined(relation, hint or self._no_member(self.entity, relation))
+            hint = f"{relation.text!r} is no relation; a path begins with one"
+            raise self._undefined(relation, f"`{relation.text}` is not a relation", hint, "a path begins with one")
         if wildcard := next((target for target in node.targets if target.is_wildcard), None):
             hint = f"{relation.text!r} takes {wildcard}, and a path cannot lead to every entity of a type"
-            raise self._fault(relation, "not supported relation walk", ErrorCode.NOT_SUPPORTED_RELATION_WALK, hint)
-        lacking = [target.type.text for target in node.targets if not self._is_asked(target.type.text, name.text)]
+            summary = f"a path cannot follow the relation `{relation.text}`"
+            raise self._fault(relation, ErrorCode.NOT_SUPPORTED_RELATION_WALK, summary, hint)
+        lacking = [target.type.text for target in node.targets if self._lacks(target.type.text, name.text)]
         if lacking and not self._is_asked_beyond(relation, name):
-            raise self._undefined(name, self._no_member(lacking[0], name))
+            raise self._no_member(lacking[0], name)
         return Arrow(relation.text, name.text)
+
+    def _lacks(self, entity: str, name: str) -> bool:
+        """True if the name cannot be asked of the entity, and no other error is the reason."""
+        return (
+            not self._is_asked(entity, name) and entity in self.names.members and not self.names.is_unread(entity, name)
+        )
 
     def _is_asked(self, entity: str, name: str) -> bool:
         """True if the name is something that can be asked of the entity."""
@@ -106,48 +139,67 @@ class Resolver:
         This is how Permify checks an arrow, though it evaluates on the userset's own type; schemas that
         satisfy either are accepted.
         """
-        ends = {target.type for target in self.reach[self.entity, relation.text] if not target.relation}
-        return bool(ends) and all(self._is_asked(end, name.text) for end in ends)
+        reach = self.reach[self.entity, relation.text]
+        ends = {target.type for target in reach if not target.relation}
+        if ends and not any(self._lacks(end, name.text) for end in ends):
+            return True
+        return any(target.relation and not self._is_asked(*target) for target in reach)  # an error hides the ends
 
     def _call(self, call: RuleCallNode) -> Rewrite:
-        rule = self.names.rules.get(call.rule.text)
+        name = call.rule.text
+        if self.names.is_unread(name):
+            return _UNRESOLVED
+        rule = self.names.rules.get(name)
         if rule is None:
-            hint = did_you_mean(call.rule.text, self.names.rules)
-            raise self._fault(call.rule, "invalid rule reference", ErrorCode.INVALID_RULE_REFERENCE, hint)
+            hint = did_you_mean(name, self.names.rules)
+            raise self._fault(call.rule, ErrorCode.INVALID_RULE_REFERENCE, f"rule `{name}` is not defined", hint)
         if len(call.arguments) != len(rule.parameters):
-            hint = f"{call.rule.text!r} takes {_signature(rule)}"
-            raise self._fault(call.rule, "missing argument", ErrorCode.MISSING_ARGUMENT, hint)
+            summary = (
+                f"too {'few' if len(call.arguments) < len(rule.parameters) else 'many'} arguments for rule `{name}`"
+            )
+            raise self._fault(call.rule, ErrorCode.MISSING_ARGUMENT, summary, f"{name!r} takes {_signature(rule)}")
         for argument in call.arguments:
-            self._check_argument(argument, rule)
-        return RuleCall(call.rule.text, tuple(argument.names[0].text for argument in call.arguments))
+            with self.faults.catching():
+                self._check_argument(argument, rule)
+        return RuleCall(name, tuple(argument.names[0].text for argument in call.arguments))
 
     def _check_argument(self, argument: Path, rule: RuleNode) -> None:
         name = argument.names[0]
         if len(argument.names) > 1:
             hint = "arguments are attributes of this entity; a rule reads context.data in its body"
-            raise self._fault(name, "not supported walk", ErrorCode.NOT_SUPPORTED_WALK, hint)
+            raise self._fault(name, ErrorCode.NOT_SUPPORTED_WALK, "an argument cannot be a path", hint)
+        if self.names.is_unread(self.entity, name.text):
+            return
         node = self.names.member(self.entity, name.text)
         if not isinstance(node, AttributeNode):
             hint = f"{name.text!r} is no attribute of {self.entity!r}"
-            raise self._fault(name, "invalid rule reference", ErrorCode.INVALID_RULE_REFERENCE, hint)
+            known = (key for key, each in self.names.members[self.entity].items() if isinstance(each, AttributeNode))
+            summary = f"entity `{self.entity}` has no attribute `{name.text}`"
+            raise self._fault(name, ErrorCode.INVALID_RULE_REFERENCE, summary, hint, did_you_mean(name.text, known))
         parameter = next((p for p in rule.parameters if p.name.text == name.text), None)
         if parameter is None:
             hint = f"arguments bind by name; {rule.name.text!r} takes {_signature(rule)}"
-            raise self._fault(name, "invalid argument", ErrorCode.INVALID_ARGUMENT, hint)
+            summary = f"rule `{rule.name.text}` has no parameter `{name.text}`"
+            raise self._fault(name, ErrorCode.INVALID_ARGUMENT, summary, hint)
         given, wanted = kind_of(node.kind), kind_of(parameter.kind)
         if given != wanted and None not in {given, wanted}:
             hint = f"{name.text!r} is {node.kind.text}, the parameter is {parameter.kind.text}"
-            raise self._fault(name, "invalid argument", ErrorCode.INVALID_ARGUMENT, hint)
+            summary = f"attribute `{name.text}` has the wrong type for rule `{rule.name.text}`"
+            raise self._fault(name, ErrorCode.INVALID_ARGUMENT, summary, hint)
 
-    def _no_member(self, entity: str, name: Name) -> str:
+    def _no_member(self, entity: str, name: Name) -> InvalidSchema:
         known = [member for member in self.names.members.get(entity, {}) if self._is_asked(entity, member)]
-        return f"{entity!r} has no relation or permission {name.text!r}; {did_you_mean(name.text, known)}".rstrip("; ")
+        advice = did_you_mean(name.text, known)
+        hint = f"{entity!r} has no relation or permission {name.text!r}; {advice}".rstrip("; ")
+        return self._undefined(name, f"entity `{entity}` has no relation or permission `{name.text}`", hint, advice)
 
-    def _undefined(self, name: Name, hint: str) -> InvalidSchema:
-        return self._fault(name, "undefined relation reference", ErrorCode.UNDEFINED_RELATION_REFERENCE, hint)
+    def _undefined(self, name: Name, summary: str, hint: str, advice: str) -> InvalidSchema:
+        return self._fault(name, ErrorCode.UNDEFINED_RELATION_REFERENCE, summary, hint, advice)
 
-    def _fault(self, name: Name, message: str, code: ErrorCode, hint: str) -> InvalidSchema:
-        return self.names.source.fault(name.span.start, message, code=code, hint=hint)
+    def _fault(self, name: Name, code: ErrorCode, summary: str, hint: str, advice: str | None = None) -> InvalidSchema:
+        return self.names.source.fault(
+            name.span.start, _MESSAGES[code], code=code, hint=hint, summary=summary, advice=advice
+        )
 
 
 def _signature(rule: RuleNode) -> str:

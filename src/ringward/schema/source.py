@@ -73,12 +73,23 @@ class SchemaText:
         start = within.start if line == 1 else self.line_starts[number]
         return min(max(start + column - 1, within.start), within.end)
 
-    def fault(self, offset: int, message: str, *, code: ErrorCode, hint: str = "") -> InvalidSchema:
+    def fault(
+        self,
+        offset: int,
+        message: str,
+        *,
+        code: ErrorCode,
+        hint: str = "",
+        summary: str = "",
+        advice: str | None = None,
+    ) -> InvalidSchema:
         """The error to raise for what stands at the offset."""
         line, column = self.position(offset)
         start = self.line_starts[line - 1]
         quoted = self.text[start : start + _MAX_QUOTED_LINE].partition("\n")[0]
-        return InvalidSchema(message, line=line, column=column, code=code, source_line=quoted, hint=hint)
+        return InvalidSchema(
+            message, line=line, column=column, code=code, source_line=quoted, hint=hint, summary=summary, advice=advice
+        )
 
     def _require_utf8(self) -> None:
         try:
@@ -86,7 +97,9 @@ class SchemaText:
         except UnicodeEncodeError as error:
             hint = "the schema must be valid Unicode text; a lone surrogate stands here"
             message = "expected text, got ILLEGAL instead"
-            raise self.fault(error.start, message, code=ErrorCode.SCHEMA_PARSE, hint=hint) from error
+            raise self.fault(
+                error.start, message, code=ErrorCode.SCHEMA_PARSE, hint=hint, summary=hint, advice=""
+            ) from error
 
 
 def require_size(text: str, max_bytes: int) -> None:

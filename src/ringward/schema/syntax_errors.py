@@ -1,10 +1,12 @@
-"""Builds the error for an unexpected token: the message that Permify's clients expect, and a hint."""
+"""Builds the error for an unexpected token: the message that Permify's clients expect, and one for people."""
 
 from __future__ import annotations
 
+import re
+import unicodedata
 from typing import cast
 
-from lark import Token, UnexpectedToken
+from lark import Token
 
 from ringward.model.errors import ErrorCode, InvalidSchema
 from ringward.schema.foreign_syntax import foreign_hint
@@ -38,16 +40,67 @@ _LIKELY_SLIPS = {
     "STRING": "strings may stand only inside rule bodies",
     "NEWLINE": "a line may be broken only once, directly after '=', '(', 'and', 'or' or 'not'",
 }
+_OPERATOR_AFTER_BREAK = re.compile(r"(?:\s|//.*+)++(and|or|not)\b")
+_LONGEST_QUOTE = 40
 
 
-def unexpected(source: SchemaText, error: UnexpectedToken) -> InvalidSchema:
-    """The fault for a token the parser could not take, at the token's start; the end of the text counts as one."""
-    token = cast("Token", error.token)
-    got = _kind(token.type)
-    offset = len(source.text) if got == "EOF" else cast("int", token.start_pos)
-    wanted = [kind for kind in _MESSAGE_ORDER if kind in {_kind(k) for k in error.accepts}]
-    hint = foreign_hint(source.text, offset, is_top_level="ENTITY" in wanted) or _hint(token, wanted, got)
-    return source.fault(offset, _message(wanted, got), code=ErrorCode.SCHEMA_PARSE, hint=hint)
+def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: str) -> InvalidSchema:
+    """The fault for a token the parser could not take; the end of the text counts as one.
+
+    accepts: the types that it could have taken. after: the type of the token before.
+    """
+    got, offset, kinds = _kind(token.type), cast("int", token.start_pos), set(map(_kind, accepts))
+    wanted = [kind for kind in _MESSAGE_ORDER if kind in kinds]
+    foreign = foreign_hint(source.text, offset, is_top_level="ENTITY" in wanted)
+    slip = _known_slip(token, wanted, got)
+    summary, advice = f"expected {_expected(kinds)}, found {_found(token, got)}", foreign or slip
+    if got == "ILLEGAL" and not token.value.isprintable():
+        summary, advice = invisible_character(token.value)
+    elif "RELATION" in kinds and got in _OPERATORS and after == "_NEWLINE":
+        summary, advice = _leading_operator(token.value)
+    elif got == "NEWLINE" and "AND" in kinds and (found := _OPERATOR_AFTER_BREAK.match(source.text, offset)):
+        summary, advice = _leading_operator(found[1])
+    elif "RELATION" in kinds and (got == "EOF" or (got in _TOP_LEVEL and after == "_NEWLINE")):
+        summary, advice = f"expected `}}` to close the entity, found {_found(token, got)}", ""
+    elif got == "IDENT" and not kinds.isdisjoint({"AND", "SIGN", "LSB"}):  # it is not a misspelt keyword
+        advice = foreign
+    hint, code = foreign or slip or _listed(wanted), ErrorCode.SCHEMA_PARSE
+    return source.fault(offset, _message(wanted, got), code=code, hint=hint, summary=summary, advice=advice)
+
+
+def invisible_character(character: str) -> tuple[str, str]:
+    """Return summary and advice for a character that an editor may not show."""
+    advice = "replace it with a space" if character.isspace() else "delete it"
+    return f"invisible character {_code_point(character)}", advice
+
+
+def _code_point(character: str) -> str:
+    return f"U+{ord(character):04X} {unicodedata.name(character, '')}".rstrip()
+
+
+def _leading_operator(word: str) -> tuple[str, str]:
+    return f"a line cannot begin with `{word}`", f"to continue a permission, move `{word}` to the end of the line above"
+
+
+def _expected(kinds: set[str]) -> str:
+    if "AND" in kinds:
+        return f"`and`, `or`, `not` or {'`)`' if 'RP' in kinds else 'the end of the line'}"
+    if "RELATION" in kinds:
+        if "SIGN" in kinds:
+            return "`@` or the end of the line"
+        return "the end of the line" if "LSB" in kinds else "`relation`, `attribute`, `permission` or `}`"
+    if "ENTITY" in kinds:
+        return "`entity` or `rule`"
+    return " or ".join(_SPELLING[kind].replace("'", "`") for kind in _MESSAGE_ORDER if kind in kinds) or "nothing more"
+
+
+def _found(token: Token, got: str) -> str:
+    if got == "EOF" or token.value == "\n":
+        return _SPELLING[got]
+    if got == "STRING":
+        return "a string"
+    quoted = f"`{token.value[:_LONGEST_QUOTE]}`"
+    return quoted if token.value.isascii() else f"{quoted} ({_code_point(token.value)})"
 
 
 def _kind(terminal: str) -> str:
@@ -68,9 +121,7 @@ def _message(wanted: list[str], got: str) -> str:
     return f"expected next token to be {wanted[0] if wanted else 'NEWLINE'}, got {got} instead"
 
 
-def _hint(token: Token, wanted: list[str], got: str) -> str:
-    if slip := _known_slip(token, wanted, got):
-        return slip
+def _listed(wanted: list[str]) -> str:
     expected = ", ".join(_SPELLING.get(kind, f"{kind.lower()!r}") for kind in wanted)
     return f"expected here: {expected}" if expected else "nothing more may stand here"
 

@@ -116,7 +116,7 @@ def tokenise(source: SchemaText) -> Iterator[Token]:
         value = found.group()
         if group == "word":
             kind = KEYWORDS.get(value, "IDENT")
-            in_rule = in_rule or kind == "RULE"
+            in_rule = kind == "RULE" or (in_rule and kind != "ENTITY")  # `rule` may have been misused as a name
         elif group == "sign":
             kind = _SIGNS.get(value, "ILLEGAL")
             if kind == "LP":

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
-from ringward.api.rpc.inspect import fault_to_proto
+from ringward.api.rpc.inspect import fault_to_proto, faults_to_proto
 from ringward.api.rpc.playground import LENGTH, READY, too_much
 from ringward.model.check import Context
 from ringward.model.errors import AuthzError, InvalidSchema
@@ -82,7 +82,7 @@ async def run_file(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
     try:
         return await _run(request)
     except InvalidSchema as error:
-        return pb.PlaygroundResponse(fault=fault_to_proto(error))
+        return pb.PlaygroundResponse(fault=fault_to_proto(error), faults=faults_to_proto(error))
     except AuthzError as error:
         problems = error.problems if isinstance(error, UnusableFile) else [str(error)]
         return pb.PlaygroundResponse(problems=map(_remark, problems[:_MAX_LISTED]))

@@ -1,4 +1,4 @@
-"""Finds and reads the ``.perm`` files of a schema."""
+"""Finds and reads the ``.perm`` files of a schema, and finds validation files."""
 
 from __future__ import annotations
 
@@ -18,15 +18,23 @@ def read_schema_files(sources: Iterable[str]) -> list[SchemaFile]:
 def schema_paths(sources: Iterable[str]) -> list[str]:
     """Return the sources, with the ``.perm`` files below each folder in its place, and each file once.
 
+    Raises as ``files_in``.
+    """
+    paths = [path for source in sources for path in files_in(source, (".perm",))]
+    return sorted({os.path.realpath(path): path for path in sorted(paths)}.values())
+
+
+def files_in(source: str, suffixes: tuple[str, ...]) -> list[str]:
+    """Return the source itself, or for a folder the files below it that have one of the suffixes.
+
     Hidden files and folders are left out, such as editors' copies and the versions in a mounted ConfigMap. Raises
     UnusableFile for a folder that has no such file or cannot be read completely.
     """
-    paths: list[str] = []
-    for source in sources:
-        if not (found := list(_files_below(source, set())) if is_folder(source) else [source]):
-            raise UnusableFile(f"{source}: this folder has no .perm file")
-        paths += found
-    return sorted({os.path.realpath(path): path for path in sorted(paths)}.values())
+    if not is_folder(source):
+        return [source]
+    if not (found := [path for path in _files_below(source, set()) if path.lower().endswith(suffixes)]):
+        raise UnusableFile(f"{source}: this folder has no {' or '.join(suffixes)} file")
+    return found
 
 
 def is_folder(source: str) -> bool:
@@ -39,8 +47,7 @@ def _files_below(folder: str, visited: set[str]) -> Iterator[str]:
     try:
         for path in sorted(os.path.join(folder, name) for name in os.listdir(folder) if not name.startswith(".")):
             if not stat.S_ISDIR(os.stat(path).st_mode):  # raises for a broken link, which may be a team's folder
-                if path.lower().endswith(".perm"):
-                    yield path
+                yield path
             elif os.path.realpath(path) not in visited:
                 yield from _files_below(path, visited)
     except OSError as error:

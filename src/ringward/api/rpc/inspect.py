@@ -1,4 +1,4 @@
-"""Handles the Inspect service: describes the cluster, validates drafts of schemas, and lists ids by prefix."""
+"""Handles the Inspect service: describes the cluster, finds owners, validates drafts of schemas, and lists ids."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from ringward.api.errors import shorten
 from ringward.api.rpc.pages import page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.api.rpc.stored_orphans import OrphanSearch
@@ -14,7 +15,9 @@ from ringward.api.settings import DecisionSink
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.peers.admin import ClusterAdmin, NodeReport
 from ringward.cluster.peers.node_info import NodeState
+from ringward.convert import entity_from_proto, subject_from_proto
 from ringward.model.caller import current_caller
+from ringward.model.check import Question
 from ringward.model.errors import InvalidSchema
 from ringward.model.identifiers import has_id_characters
 from ringward.model.snapshot import Snapshot
@@ -30,9 +33,9 @@ _MAX_IDS_PER_PAGE = 100
 
 
 class InspectService:
-    """load: of this node, with the tenants that match some patterns. cluster: None for a node without one.
+    """load: of this node, with the tenants that match some patterns and a search.
 
-    decision_sink: None if the node logs no decisions.
+    cluster: None for a node without one. decision_sink: None if the node logs no decisions.
     """
 
     def __init__(
@@ -40,7 +43,7 @@ class InspectService:
         storage: Storage,
         invoker: Invoker,
         *,
-        load: Callable[[Sequence[str]], pb.NodeLoad],
+        load: Callable[[Sequence[str], str], pb.NodeLoad],
         cluster: ClusterAdmin | None,
         decision_sink: DecisionSink | None = None,
     ) -> None:
@@ -50,7 +53,7 @@ class InspectService:
         self._cluster = cluster
         self._decision_sink = decision_sink.value if decision_sink else ""
 
-    async def describe_cluster(self, _request: pb.DescribeClusterRequest) -> pb.DescribeClusterResponse:
+    async def describe_cluster(self, request: pb.DescribeClusterRequest) -> pb.DescribeClusterResponse:
         """Every member with its load, and the nodes that are missing from the ring. Names only the caller's tenants."""
         tenants = current_caller().tenants.patterns
         if self._cluster is None:
@@ -59,10 +62,10 @@ class InspectService:
                 release=installed_version(),
                 share=1.0,
                 state=NodeState.SERVING.value,
-                load=self._load(tenants),
+                load=self._load(tenants, request.tenant_search),
             )
             return pb.DescribeClusterResponse(nodes=[alone], decision_sink=self._decision_sink)
-        reports = await self._cluster.describe(with_others=True, tenants=tenants)
+        reports = await self._cluster.describe(with_others=True, tenants=tenants, search=request.tenant_search)
         own = reports[0]
         assert isinstance(own, NodeReport), "a node reaches itself"
         places = {place.member.address: place for place in own.places}
@@ -80,12 +83,24 @@ class InspectService:
             response.nodes.add(address=address, state="refused", problem=reason)
         return response
 
+    async def find_owner(self, request: pb.FindOwnerRequest) -> pb.FindOwnerResponse:
+        """The owners of a check. Raises NotFound if the latest schema lacks its entity type or its permission."""
+        tenant, entity, permission = request.tenant_id, entity_from_proto(request.entity), request.permission
+        schema = (await self._invoker.plan(tenant, "")).schema
+        definition = schema.definition(entity.type)
+        if not any(permission in names for names in (definition.permissions, definition.relations, definition.attributes, schema.rules)):
+            raise schema.unknown_member(entity.type, permission)
+        if self._cluster is None:
+            return pb.FindOwnerResponse(owners=[pb.CheckOwner(address=socket.gethostname())])
+        found = await self._cluster.owners(tenant, "", Question(entity, permission, subject_from_proto(request.subject)))
+        return pb.FindOwnerResponse(owners=[pb.CheckOwner(address=one.address, zone=one.zone) for one in found.owners])
+
     async def validate_schema(self, request: pb.ValidateSchemaRequest) -> pb.ValidateSchemaResponse:
-        """The first fault, or the warnings and orphans. Raises LimitExceeded for a text that is too long."""
+        """The faults, or the warnings and orphans. Raises LimitExceeded for a text that is too long."""
         try:
-            draft = await self._invoker.resolver.catalog.compile_new(request.schema)
+            draft = await self._invoker.resolver.catalog.compile_new(request.schema, all_errors=True)
         except InvalidSchema as error:
-            return pb.ValidateSchemaResponse(fault=fault_to_proto(error))
+            return pb.ValidateSchemaResponse(fault=fault_to_proto(error), faults=faults_to_proto(error))
         response = pb.ValidateSchemaResponse(warnings=await asyncio.to_thread(lambda: [*schema_warnings(draft)]))
         if request.find_orphans:
             response.MergeFrom(
@@ -126,5 +141,12 @@ class InspectService:
 
 def fault_to_proto(error: InvalidSchema) -> pb.SchemaFault:
     """The fault, with its position apart from its message."""
-    message = str(error).removeprefix(f"{error.line}:{error.column}: ")
-    return pb.SchemaFault(line=error.line, column=error.column, message=message, hint=error.hint)
+    return pb.SchemaFault(line=error.line, column=error.column, message=error.message, hint=error.hint)
+
+
+def faults_to_proto(error: InvalidSchema) -> list[pb.SchemaFault]:
+    """All faults, in plain words."""
+    return [
+        pb.SchemaFault(line=each.line, column=each.column, message=shorten(each.summary), hint=shorten(each.advice))
+        for each in error.faults
+    ]

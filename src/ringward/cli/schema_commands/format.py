@@ -14,10 +14,10 @@ from pathlib import Path
 import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
-from ringward.cli.schema_commands.sources import schema_problem
 from ringward.cli.terminal import give_up, say_line
 from ringward.model.errors import AuthzError, InvalidSchema
 from ringward.schema.composition import SchemaFile
+from ringward.schema.faults import schema_problems
 from ringward.schema.formatter import format_schema
 from ringward.text.documents import STANDARD_INPUT, UnusableFile, read_document
 from ringward.text.encoding import decode_text, encoding_of
@@ -62,7 +62,7 @@ def _format_all(sources: tuple[str, ...]) -> dict[str, tuple[bytes, bytes]]:
         try:
             contents[path] = _format(path)
         except InvalidSchema as error:
-            problems.append(schema_problem(SchemaFile(path, "").claim(error)))
+            problems += schema_problems(SchemaFile(path, "").claim(error))
         except OSError as error:
             problems.append(f"{path}: cannot read: {error.strerror}")
         except (AuthzError, ValueError) as error:

@@ -107,14 +107,20 @@ def write(
         say("the text is that of the latest version; nothing is stored", is_error=True)
         version = latest.version
     else:
-        if compiled:  # else the node reports the fault
+        if compiled:  # else the node decides; it may accept more than this release
             _report_orphans(node, compiled, must_fit=fail_on_orphans)
         if options.may_fail:
+            compiled_in(composed, compiled)
             impacts = read_impacts(node, text, "", options) or ()
             if violations := options.violations(impacts):
                 print_impacts(impacts, options, is_error=True)
                 give_up(*violations, "the schema was not stored", code=ACCESS_CHANGES)
-        version = write_version(node, text).version
+        try:
+            version = write_version(node, text).version
+        except CallFailed:
+            if not compiled:
+                compiled_in(composed)  # the node names only the first error
+            raise
     print_one({"schema_version": version}, version, output)
 
 

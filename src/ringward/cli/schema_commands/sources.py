@@ -14,8 +14,8 @@ from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.composition import ComposedSchema, SchemaFile
+from ringward.schema.faults import schema_problems
 from ringward.text.documents import UnusableFile, read_document
-from ringward.text.escapes import one_line
 from ringward.transfer.store_validation import translated_schema
 from ringward.validation.reader import schema_of
 from ringward.validation.schema_files import is_folder, read_schema_files
@@ -34,7 +34,7 @@ def schema_in(sources: Sequence[str], *, translates: bool = True, code: int = FA
         document = read_document(sources[0])
         with suppress(UnusableFile, InvalidSchema, LimitExceeded):  # ours first: its comments may quote another's model
             composed = ComposedSchema(schema_of(document))
-            if all(file.tree for file in composed.files):
+            if not any(file.parsed[1] for file in composed.files):
                 return composed
         translated = translated_schema(document, warn)
         if translated and not translates:
@@ -51,12 +51,6 @@ def compiled_in(
     return compiled
 
 
-def schema_problem(error: InvalidSchema, source: str = "") -> str:
-    """The lines that report an error. source: named if the error does not know its file."""
-    place = error.place and f"\n  at {one_line(error.place)}"
-    return f"{one_line(error.file or source)}: the schema is not valid\n{error.explain()}{place}"
-
-
 @contextmanager
 def _reported(source: str, code: int) -> Iterator[None]:
     try:
@@ -64,6 +58,6 @@ def _reported(source: str, code: int) -> Iterator[None]:
     except UnusableFile as error:
         give_up(*error.problems, code=code)
     except InvalidSchema as error:
-        give_up(schema_problem(error, source), code=code)
+        give_up(*schema_problems(error, source), code=code)
     except LimitExceeded as error:
         give_up(f"{source}: {error}", code=FAILED)

@@ -1,0 +1,73 @@
+"""Collects the errors of a schema, and formats them for people."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from itertools import groupby
+from typing import Self
+
+from ringward.model.errors import AuthzError, ErrorCode, InvalidSchema
+from ringward.text.escapes import one_line
+
+MAX_FAULTS = 50
+"""How many errors of a schema are reported. One more then says that there are too many."""
+
+
+class Faults:
+    """The errors that parser and compiler find. Leaving its ``with`` block raises them ``combined``, if there are any.
+
+    all_errors: whether to go on after the first one.
+    """
+
+    def __init__(self, *, all_errors: bool = True) -> None:
+        self.found: list[InvalidSchema] = []
+        self._limit = MAX_FAULTS + 1 if all_errors else 1
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if self.found and (error is None or isinstance(error, AuthzError)):
+            raise combined(self.found) from None
+
+    def add(self, *errors: InvalidSchema) -> None:
+        """Record errors. Raises InvalidSchema at the limit, and at every call after that."""
+        self.found += errors[: self._limit - len(self.found)]
+        if len(self.found) == self._limit:
+            raise combined(self.found) from None
+
+    @contextmanager
+    def catching(self) -> Iterator[None]:
+        """Record the error that a block raises, and continue after the block."""
+        try:
+            yield
+        except InvalidSchema as error:
+            self.add(error)
+
+
+def combined(errors: Sequence[InvalidSchema]) -> InvalidSchema:
+    """Return the first error, with all of them as its ``faults``, in source order."""
+    faults = sorted(errors[:MAX_FAULTS], key=lambda each: (each.file, each.line, each.column))
+    for last in errors[MAX_FAULTS:]:
+        message = "too many errors; the others are not shown"
+        note = InvalidSchema(
+            message, line=last.line, column=last.column, code=ErrorCode.SCHEMA_PARSE, source_line=last.source_line
+        )
+        note.file, note.place = last.file, last.place
+        faults.append(note)
+    errors[0].faults = faults
+    return errors[0]
+
+
+def schema_problems(error: InvalidSchema, source: str = "") -> list[str]:
+    """Return a report of several lines for each file with errors. source: named if an error does not know its file."""
+    return [
+        "\n".join([f"{one_line(file)}: the schema is not valid", *map(_report, faults)])
+        for file, faults in groupby(error.faults, lambda each: each.file or source)
+    ]
+
+
+def _report(error: InvalidSchema) -> str:
+    place = error.place and f"\n  at {one_line(error.place)}"
+    return error.explain(plainly=True) + place
