@@ -108,11 +108,11 @@ class ClusterAdmin(Protocol):
     """What people may ask of a node, and have it do."""
 
     async def describe(
-        self, *, with_others: bool, tenants: Sequence[str] = ()
+        self, *, with_others: bool, tenants: Sequence[str] = (), search: str = ""
     ) -> Sequence[NodeReport | UnreachableNode]:
         """Reports of this node and, if wanted, of the other members and the absent nodes, in order of address.
 
-        tenants: ids and prefixes of those that the reports may name.
+        tenants: ids and prefixes of those that the reports may name. search: a text that their ids must contain.
         """
 
     async def owners(self, tenant: str, schema_version: str, question: Question) -> KeyOwners:
@@ -133,10 +133,10 @@ class RemoteClusterAdmin:
         return f"<RemoteClusterAdmin at {self._address}>"
 
     async def describe(
-        self, *, with_others: bool, tenants: Sequence[str] = ()
+        self, *, with_others: bool, tenants: Sequence[str] = (), search: str = ""
     ) -> Sequence[NodeReport | UnreachableNode]:
         """See ``ClusterAdmin``."""
-        request = pb.DescribeRequest(with_others=with_others, tenants=tenants)
+        request = pb.DescribeRequest(with_others=with_others, tenants=tenants, tenant_search=search)
         raw = await self._request(
             DESCRIBE, request.SerializeToString(), answering_s=_ANSWERING_S if with_others else 0.0
         )
@@ -173,7 +173,9 @@ def admin_methods(admin: ClusterAdmin) -> Mapping[str, Callable[[bytes], Awaitab
 
     async def describe(raw: bytes) -> bytes:
         request = pb.DescribeRequest.FromString(raw)
-        found = await admin.describe(with_others=request.with_others, tenants=request.tenants)
+        found = await admin.describe(
+            with_others=request.with_others, tenants=request.tenants, search=request.tenant_search
+        )
         return reports_to_proto(found).SerializeToString()
 
     async def owner(raw: bytes) -> bytes:

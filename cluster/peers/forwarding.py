@@ -48,13 +48,15 @@ _LookupOrExpansion = FilterRequest | ExpandRequest | EntitiesRequest | SubjectsR
 class Forwarder:
     """Makes the calls for peers. Fulfils ``PeerChecks``.
 
-    on_loading: called with the tenant of an answer whose sender is still loading it.
+    on_loading: called with the tenant of an answer whose sender is still loading it. reads: how many lookups and
+    expansions were forwarded.
     """
 
     def __init__(self, peers: Peers, *, on_loading: Callable[[str], None]) -> None:
         self.peers = peers
         self.is_avoided = peers.is_avoided
         self.on_loading = on_loading
+        self.reads = 0
 
     def check(self, address: str, request: CheckRequest, offer: Offer | None) -> PeerCall[CheckResults]:
         """See ``PeerChecks``."""
@@ -72,6 +74,7 @@ class Forwarder:
         response_type: type[M],
     ) -> PeerCall[tuple[M, State]]:
         """The call for a lookup or an expansion. message: makes the request's message, or raises ValueError."""
+        self.reads += 1
         return _ForwardedCall(
             self,
             address,

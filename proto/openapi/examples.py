@@ -193,6 +193,11 @@ EXAMPLES: Mapping[str, Any] = {
         "attribute_filter": {"entity": {"type": "document", "ids": ["memo"]}},
     },
     "ringward.v1.Inspect.DescribeCluster": {},
+    "ringward.v1.Inspect.FindOwner": {
+        "entity": {"type": "document", "id": "budget"},
+        "permission": "view",
+        "subject": {"type": "user", "id": "ben"},
+    },
     "ringward.v1.Inspect.ValidateSchema": {"schema": _SCHEMA},
     "ringward.v1.Playground.Validate": {
         "file": 'schema: "entity user { relation friend @user }"\n'

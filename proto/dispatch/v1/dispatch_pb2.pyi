@@ -269,12 +269,14 @@ class HoldingsResponse(_message.Message):
     def __init__(self, held: _Optional[_Iterable[str]] = ..., loading: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class DescribeRequest(_message.Message):
-    __slots__ = ("with_others", "tenants")
+    __slots__ = ("with_others", "tenants", "tenant_search")
     WITH_OTHERS_FIELD_NUMBER: _ClassVar[int]
     TENANTS_FIELD_NUMBER: _ClassVar[int]
+    TENANT_SEARCH_FIELD_NUMBER: _ClassVar[int]
     with_others: bool
     tenants: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, with_others: _Optional[bool] = ..., tenants: _Optional[_Iterable[str]] = ...) -> None: ...
+    tenant_search: str
+    def __init__(self, with_others: _Optional[bool] = ..., tenants: _Optional[_Iterable[str]] = ..., tenant_search: _Optional[str] = ...) -> None: ...
 
 class DescribeResponse(_message.Message):
     __slots__ = ("descriptions", "silences")

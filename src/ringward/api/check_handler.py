@@ -26,6 +26,7 @@ from ringward.proto.base.v1.service_pb2 import (
     PermissionCheckResponseMetadata,
 )
 from ringward.proto.ringward.v1.checks_pb2 import DecideResponse, ItemError, ItemResult
+from ringward.telemetry.call_metrics import BulkCounts
 
 _ALLOWED, _DENIED = Verdict.ALLOWED, Verdict.DENIED  # members of an enum are slow to look up
 _VERDICTS = {each: DecideResponse(results=[ItemResult(can=can)]).SerializeToString() for each, can in RESULTS.items()}
@@ -69,6 +70,7 @@ class CheckRecorder(Protocol):
 class CheckHandler:
     """The handler of Check. form: see ``services.takes``. recorder: of the decision log.
 
+    bulks: where the items of bulk calls are counted, if calls are measured.
     A call that has a task awaits the handler like any other. A ``BatchedCall`` takes the same steps without one.
     """
 
@@ -83,11 +85,13 @@ class CheckHandler:
         batches: CheckBatches,
         pipeline: CheckPipeline,
         recorder: CheckRecorder | None = None,
+        bulks: BulkCounts | None = None,
     ) -> None:
         self.form = form
         self.batches = batches
         self.pipeline = pipeline
         self.recorder = recorder
+        self._bulks = bulks
 
     async def __call__(self, request: CheckRequest) -> Message:
         """Wait in a batch, then answer. Raises AuthzError."""
@@ -137,6 +141,16 @@ class CheckHandler:
             note_reason(results.reasons[0])
         return _encoded(answer.verdict() is _ALLOWED, answer.check_count)
 
+    def count_items(self, results: CheckResults) -> None:
+        """Count the items of a bulk call, whose status is OK even if some of them failed."""
+        if (bulks := self._bulks) is None:
+            return
+        bulks.calls += 1
+        bulks.items += len(results.answers)
+        for answer in results.answers:
+            if isinstance(answer.outcome, AuthzError):
+                bulks.failures[status_of(answer.outcome).grpc.name] += 1
+
     async def _record_later(self, request: CheckRequest, outcome: Checked, began_s: float) -> CheckResults:
         """Wait for the results and for the decision log."""
         assert self.recorder is not None
@@ -162,6 +176,7 @@ class BulkCheckHandler(CheckHandler):
         It has no room for an item's error, so an item that cannot be decided is DENIED with a count of 1. What fails
         all items (storage, an unknown schema) fails the call.
         """
+        self.count_items(results)
         items = []
         for answer in results.answers:
             is_allowed = answer.outcome is _ALLOWED
@@ -178,6 +193,7 @@ class DecideHandler(BulkCheckHandler):
 
     def encode(self, results: CheckResults) -> bytes:
         """The serialized response, with the error of each item that cannot be decided."""
+        self.count_items(results)
         outcomes = (answer.outcome for answer in results.answers)
         return b"".join(_encoded_error(each) if isinstance(each, AuthzError) else _VERDICTS[each] for each in outcomes)
 

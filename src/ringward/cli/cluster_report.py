@@ -5,8 +5,9 @@ Reports begin with the node that was asked. Members are shown as that node sees 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import asdict
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass
 
 from ringward.cli.terminal import TextTable
 from ringward.cluster.peers.admin import KeyOwners, MemberShare, NodeReport, UnreachableNode
@@ -15,6 +16,7 @@ from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad, PartialTenant
 Found = Sequence[NodeReport | UnreachableNode]
 
 _NOTHING = "-"
+_UNKNOWN = "?"
 _NO_ANSWER = "no answer"
 
 
@@ -115,7 +117,7 @@ def owners_json(ownership: KeyOwners) -> object:
 
 
 def status_tables(found: Found) -> Sequence[TextTable]:
-    """Four tables: each node's cache and counts, its peers, its partly held tenants, and nodes that did not answer."""
+    """Five tables: each node's counts, its peers, its partly held tenants, silent nodes, and the last minute."""
     works = [_work(one) for one in found]
     poor = frozenset(number for number, one in enumerate(found) if isinstance(one, UnreachableNode))
     peers = [(one.address, peer) for one in _descriptions(found) for peer in one.peers]
@@ -130,7 +132,69 @@ def status_tables(found: Found) -> Sequence[TextTable]:
     troubled = frozenset(number for number, (_, peer) in enumerate(peers) if peer.trouble)
     asking = TextTable(_PEER_HEADING, rows, numbers=frozenset(range(3, 7)), poor=troubled)
     working = TextTable(_WORK_HEADING, works, numbers=frozenset(range(2, len(_WORK_HEADING))), poor=poor)
-    return working, asking, _partial_table(found), silences_table(found)
+    return working, asking, _partial_table(found), silences_table(found), _minute_table(found)
+
+
+@dataclass(frozen=True, slots=True)
+class _Minute:
+    """The sums over a node's last minute. None is unknown. errors, refusals: by status."""
+
+    length_s: float
+    calls: int | None
+    checks: int | None
+    errors: Mapping[str, int] | None
+    refusals: Mapping[str, int] | None
+    forwarded: int
+    unanswered: int
+    answered_for_peers: int
+    cpu_ratio: float
+    memory_bytes: int | None
+    memory_limit_bytes: int
+
+
+def _minute_of(load: NodeLoad | None) -> _Minute | None:
+    """None for a node whose release does not report it."""
+    if load is None or not (steps := load.intervals):
+        return None
+    length_s, is_measured = sum(step.length_s for step in steps), bool(load.bounds_s)
+    return _Minute(
+        length_s=length_s,
+        calls=sum(step.calls[-1] for step in steps) if is_measured else None,
+        checks=sum(step.checks for step in steps) if is_measured else None,
+        errors=_added(step.errors for step in steps) if is_measured else None,
+        refusals=_added(step.refusals for step in steps) if is_measured else None,
+        forwarded=sum(step.forwarded for step in steps),
+        unanswered=sum(step.unanswered for step in steps),
+        answered_for_peers=sum(step.answered_for_peers for step in steps),
+        cpu_ratio=sum(step.cpu_s for step in steps) / length_s,
+        memory_bytes=steps[-1].memory_bytes or None,
+        memory_limit_bytes=load.memory_limit_bytes,
+    )
+
+
+def _added(counts: Iterable[Mapping[str, int]]) -> Mapping[str, int]:
+    return dict(sum(map(Counter, counts), Counter[str]()))
+
+
+def _minute_table(found: Found) -> TextTable:
+    """One row for each node that answered; red if it is not healthy, or calls failed or were refused."""
+    heading = ("NODE", "LAST", "CALLS", "ERRORS", "REFUSED", "FORWARDED", "FOR PEERS", "CPU", "MIB", "LIMIT", "HEALTH")
+    rows, poor = [], set()
+    for number, one in enumerate(_descriptions(found)):
+        health, cells = one.load.health if one.load else _UNKNOWN, [_UNKNOWN] * (len(heading) - 2)
+        if minute := _minute_of(one.load):
+            failed = (None if each is None else sum(each.values()) for each in (minute.errors, minute.refusals))
+            counts = (minute.calls, *failed, minute.forwarded, minute.answered_for_peers)
+            cells = [
+                f"{minute.length_s:.0f}s",
+                *(_UNKNOWN if count is None else str(count) for count in counts),
+                _percent(minute.cpu_ratio),
+                *(_mib(size) if size else _UNKNOWN for size in (minute.memory_bytes, minute.memory_limit_bytes)),
+            ]
+        if health not in ("serving", _UNKNOWN) or (minute and (minute.errors or minute.refusals)):
+            poor.add(number)
+        rows.append((one.address, *cells, health))
+    return TextTable(heading, rows, numbers=frozenset(range(1, len(heading) - 1)), poor=frozenset(poor))
 
 
 def _partial_table(found: Found) -> TextTable:
@@ -184,6 +248,8 @@ def _status_json(one: NodeReport) -> Mapping[str, object]:
         "events": asdict(roll),
         "peers": [{**asdict(peer), "breaker": peer.breaker.value} for peer in one.peers],
         "index": None if one.load is None else _index_json(one.load),
+        "health": None if one.load is None else one.load.health,
+        "last_minute": asdict(minute) if (minute := _minute_of(one.load)) else None,
     }
 
 

@@ -163,6 +163,7 @@ def _tell(layout: Layout, nodes: list[ChildProcess]) -> None:
     say("\nWhere it is:", style="bold")
     say(f"  gRPC      127.0.0.1:{layout.grpc} (balanced over the nodes)")
     say(f"  HTTP      http://127.0.0.1:{layout.rest}/v1 (browse http://127.0.0.1:{layout.rest}/docs)")
+    say(f"  console   http://127.0.0.1:{layout.rest}/console#/cluster")
     say(f"  balancer  http://127.0.0.1:{layout.page}/")
     for node, started in zip(layout.nodes, nodes, strict=True):
         ports = f"peers at {node.address}, gRPC at 127.0.0.1:{node.ports.grpc}"

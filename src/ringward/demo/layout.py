@@ -90,7 +90,7 @@ class Layout:
                 "rate_limit": 100_000,
                 "rate_limit_redis": f"redis://{_HOST}:{self.redis}/0",
                 "grpc": {"port": ports.grpc},
-                "http": {"enabled": True, "port": ports.rest},
+                "http": {"enabled": True, "port": ports.rest, "console": True},
             },
             "database": {"engine": "postgres", "uri": f"postgres://postgres@{_HOST}:{self.postgres}/postgres"},
             "service": {"watch": {"enabled": True}},

@@ -38,6 +38,7 @@ from ringward.cluster.service_url import joined_address
 from ringward.cluster.task_group import all_results, kept_running
 from ringward.model.check import CheckRequest
 from ringward.model.errors import AuthzError
+from ringward.node.activity import PeerTraffic
 from ringward.node.check_stack import CheckStack
 from ringward.node.cluster_admin import NodeClusterAdmin
 from ringward.node.load import LoadReporter
@@ -312,6 +313,11 @@ class Cluster:
         """What it has counted since it started."""
         routing = replace(self.router.counts)
         return NodeCounts(self._cache.counts, routing, self.member_tracker.counts, self._service.answered)
+
+    def traffic(self) -> PeerTraffic:
+        """The calls that it has exchanged with its peers since it started."""
+        routing = self.router.counts
+        return PeerTraffic(routing.passed_on + self.forwarder.reads, routing.unanswered, self._service.answered)
 
     def __repr__(self) -> str:
         return f"<Cluster as {self.address}, {self._state.value}, {self.member_tracker!r}>"

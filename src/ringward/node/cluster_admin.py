@@ -45,7 +45,7 @@ class NodeClusterAdmin:
         *,
         info: Callable[[], NodeInfo],
         counts: Callable[[], NodeCounts],
-        load: Callable[[Sequence[str]], NodeLoad],
+        load: Callable[[Sequence[str], str], NodeLoad],
         member_tracker: MemberTracker,
         peers: Peers,
         placement: Placement,
@@ -69,7 +69,7 @@ class NodeClusterAdmin:
         return f"<NodeClusterAdmin of {self._info().member.address}>"
 
     async def describe(
-        self, *, with_others: bool, tenants: Sequence[str] = ()
+        self, *, with_others: bool, tenants: Sequence[str] = (), search: str = ""
     ) -> Sequence[NodeReport | UnreachableNode]:
         """As the port promises."""
         members, me = self._member_tracker.members, self._info().member
@@ -78,7 +78,9 @@ class NodeClusterAdmin:
         places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
         room = asyncio.Semaphore(_ASKED_AT_ONCE)
         async with asyncio.TaskGroup() as group:
-            asked = [group.create_task(self._description_of(others[key], tenants, room)) for key in sorted(others)]
+            asked = [
+                group.create_task(self._description_of(others[key], tenants, search, room)) for key in sorted(others)
+            ]
         mine = NodeReport(
             info=self._info(),
             is_zonal=self._is_zonal,
@@ -86,7 +88,7 @@ class NodeClusterAdmin:
             refused=dict(self._member_tracker.refused),
             counts=self._counts(),
             peers=self._peers.states,
-            load=self._load(tenants),
+            load=self._load(tenants, search),
         )
         return [mine, *(task.result() for task in asked)]
 
@@ -122,7 +124,7 @@ class NodeClusterAdmin:
         return sorted(member.address for member in self._member_tracker.members if member.address != me)
 
     async def _description_of(
-        self, node: Absence, tenants: Sequence[str], room: asyncio.Semaphore
+        self, node: Absence, tenants: Sequence[str], search: str, room: asyncio.Semaphore
     ) -> NodeReport | UnreachableNode:
         """The report of a node. One that is known to be down is not asked, which would take a timeout."""
         address, zone = node.member.address, node.member.zone
@@ -131,7 +133,7 @@ class NodeClusterAdmin:
         try:
             async with room:
                 other = RemoteClusterAdmin(self._peer_client, address)
-                (found,) = await other.describe(with_others=False, tenants=tenants)
+                (found,) = await other.describe(with_others=False, tenants=tenants, search=search)
         except (NoAnswer, AuthzError) as error:
             return UnreachableNode(address, str(error), zone)
         return found

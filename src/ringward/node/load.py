@@ -1,23 +1,24 @@
-"""Reports the load of a node: its health, the durations of its calls, its cache hits, and its tenants in memory."""
+"""Reports the load of a node: its health, its work in the last minute and since its start, and its tenants."""
 
 from __future__ import annotations
 
 import heapq
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from ringward.api.health import Health
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.model.caller import TenantScope
+from ringward.node.activity import ActivityLog, PeerTraffic, read_counters
 from ringward.node.check_stack import CheckStack
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.telemetry.call_metrics import CallMetrics
 from ringward.telemetry.histogram import SECONDS
+from ringward.text.value_forms import usable_memory_bytes
 
 _MAX_TENANTS = 100
 _MAX_TYPES = 50
-_CHECKS_AND_LOOKUPS = ("base.v1.Permission/", "ringward.v1.Checks/", "ringward.v1.Lookup/", "access/v1/")
 
 
 def partial_tenants(indexes: Indexes) -> dict[str, LoadedTenant]:
@@ -34,39 +35,48 @@ def _partial_to_proto(name: str, loaded: LoadedTenant) -> pb.PartialTenant:
 
 
 class LoadReporter:
-    """calls: None if they are not measured."""
+    """calls: None if they are not measured. traffic: reads what the node has exchanged with its peers."""
 
-    def __init__(self, checks: CheckStack, health: Health, calls: CallMetrics | None) -> None:
+    def __init__(
+        self,
+        checks: CheckStack,
+        health: Health,
+        calls: CallMetrics | None,
+        traffic: Callable[[], PeerTraffic] = PeerTraffic,
+    ) -> None:
         self._checks = checks
         self._health = health
-        self._calls = calls
+        self._read = lambda: read_counters(calls, checks.cache.counts, traffic())
         self._started_s = time.monotonic()
+        self._memory_limit_bytes = usable_memory_bytes()
+        self.activity = ActivityLog(self._read)
 
-    def report(self, tenants: Sequence[str]) -> pb.NodeLoad:
-        """The load now. tenants: ids and prefixes of those that may be named."""
-        scope, cache, indexes = TenantScope(tenants), self._checks.cache.counts, self._checks.indexes
-        partial = {name: loaded for name, loaded in partial_tenants(indexes).items() if name in scope}
-        held = [(name, loaded) for name, loaded in indexes.loaded if name in scope and name not in partial]
+    def report(self, tenants: Sequence[str], search: str = "") -> pb.NodeLoad:
+        """The load now. tenants: ids and prefixes of those that may be named. search: a text that they contain."""
+        scope, search, indexes, now = TenantScope(tenants), search.lower(), self._checks.indexes, self._read()
+        named = {name: loaded for name, loaded in indexes.loaded if name in scope and search in name.lower()}
+        partial = {name: loaded for name, loaded in partial_tenants(indexes).items() if name in named}
+        held = [(name, loaded) for name, loaded in named.items() if name not in partial]
         listed = heapq.nlargest(_MAX_TENANTS, partial.items(), key=lambda each: each[1].missing_bytes)
         load = pb.NodeLoad(
             health=self._health.describe(self._health.last_seen),
-            uptime_s=time.monotonic() - self._started_s,
-            cache_lookups=cache.asked,
-            cache_hits=cache.given,
+            uptime_s=now.at_s - self._started_s,
+            bounds_s=SECONDS if now.calls else (),
+            calls=now.calls,
+            cache_lookups=now.cache_lookups,
+            cache_hits=now.cache_hits,
             tenant_count=len(held),
             partial_tenants=[_partial_to_proto(name, loaded) for name, loaded in listed],
             partial_tenant_count=len(partial),
             index_needed_bytes=indexes.needed_bytes,
             index_limit_bytes=indexes.max_bytes,
+            index_bytes=indexes.size_bytes,
+            memory_limit_bytes=self._memory_limit_bytes,
+            intervals=self.activity.intervals(now),
         )
         for name, loaded in heapq.nlargest(_MAX_TENANTS, held, key=lambda each: each[1].size_bytes):
             is_loading = indexes.is_loading(name)
             load.tenants.add(
                 tenant_id=name, relationships=loaded.relationships, size_bytes=loaded.size_bytes, loading=is_loading
             )
-        if self._calls is not None:
-            seen = self._calls.seen.items()
-            counts = [calls.durations_s.up_to for (_, rpc), calls in seen if rpc.startswith(_CHECKS_AND_LOOKUPS)]
-            load.bounds_s.extend(SECONDS)
-            load.calls.extend(sum(each[bucket] for each in counts) for bucket in range(len(SECONDS) + 1))
         return load

@@ -41,6 +41,7 @@ from ringward.insight.explain.explainer import Explainer
 from ringward.insight.impact.comparer import SchemaComparer
 from ringward.insight.replay.replayer import Replayer
 from ringward.insight.service import InsightService
+from ringward.node.activity import PeerTraffic
 from ringward.node.check_stack import CheckStack
 from ringward.node.cluster import Cluster, RingView
 from ringward.node.decision_log import NO_DECISION_LOG, DecisionLog, opened_decision_log
@@ -54,6 +55,7 @@ from ringward.node.settings import NodeSettings
 from ringward.node.stores import opened_storage, storage_place, warning_about
 from ringward.node.transports import Transports
 from ringward.storage.base import Storage
+from ringward.telemetry.call_metrics import BulkCounts
 from ringward.telemetry.logs import LogTap
 
 if TYPE_CHECKING:
@@ -135,8 +137,9 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         is_placed_here = view.is_placed_here if view else lambda _: True
         answering = CheckStack.over(storage, settings, is_placed_here=is_placed_here, is_traced=tracer is not None)
         drained = asyncio.Event()
-        load = LoadReporter(answering, health, measured.calls if measured else None)
-        cluster = (
+        calls = measured.calls if measured else None
+        load = LoadReporter(answering, health, calls, lambda: cluster.traffic() if cluster else PeerTraffic())
+        cluster: Cluster | None = (
             Cluster(view, answering, load=load, reach=health.reach, stop=drained.set, tracer=tracer) if view else None
         )
         invoker = answering.invoker(cluster.router if cluster else None)
@@ -162,6 +165,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             decisions=decisions,
             cluster=cluster,
             playground=playground,
+            bulks=calls.bulks if calls else None,
         )
         admission = AdmissionControl(authenticator, settings.limits, cluster_limit, settings.staleness)
         edge = ApiContext(services, health, admission, _observation(settings, services, tracer, measured))
@@ -180,7 +184,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         )
         async with (
             measuring(measured, parts, settings),
-            kept_running(authenticator.keep_current, playground.serve, *beside),
+            kept_running(authenticator.keep_current, playground.serve, load.activity.run, *beside),
             cluster.running() if cluster else nullcontext(),
             _listening(hosts, health, settings.grace_s),
             garbage_collected(storage, settings.database.garbage_collection, collections),
@@ -296,10 +300,11 @@ def _services(  # noqa: PLR0913 - the composition root
     decisions: DecisionLog = NO_DECISION_LOG,
     cluster: Cluster | None = None,
     playground: PlaygroundService | None = None,
+    bulks: BulkCounts | None = None,
 ) -> Services:
     forwarder = cluster.forwarder if cluster else None
     data = DataService(storage, invoker, settings.database.max_data_per_write)
-    permission = PermissionService(invoker, decisions.recorder, forwarder)
+    permission = PermissionService(invoker, decisions.recorder, forwarder, bulks)
     return Services.of(
         {
             "Permission": permission,

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from enum import Enum
 
 from ringward.telemetry.histogram import Exemplar, Histogram
@@ -71,12 +73,22 @@ class RpcCalls:
             self.durations_s.illustrate(Exemplar(span.trace_id, taken_s, time.time()))
 
 
+@dataclass(slots=True)
+class BulkCounts:
+    """The bulk calls that were answered, their items, and by status the items that could not be decided."""
+
+    calls: int = 0
+    items: int = 0
+    failures: Counter[str] = field(default_factory=Counter)
+
+
 class CallMetrics:
     """The calls of all RPCs, by transport and full name without the slash. span: for exemplars, if there are any."""
 
     def __init__(self, span: PresentSpan | None = None) -> None:
         self._span = span
         self._calls: dict[tuple[str, str], RpcCalls] = {}
+        self.bulks = BulkCounts()
 
     def __repr__(self) -> str:
         return f"<CallMetrics of {len(self._calls)} RPCs>"

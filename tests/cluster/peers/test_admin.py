@@ -59,8 +59,8 @@ class FakeAdmin:
         self.tenants: list[str] = []
         self.asked: list[tuple[str, str, Question]] = []
 
-    async def describe(self, *, with_others: bool, tenants=()) -> Sequence[NodeReport | UnreachableNode]:
-        self.tenants = list(tenants)
+    async def describe(self, *, with_others: bool, tenants=(), search="") -> Sequence[NodeReport | UnreachableNode]:
+        self.tenants, self.search = list(tenants), search
         others: list[NodeReport | UnreachableNode] = [description(MEMBERS[2]), UnreachableNode("b:1", "nobody there")]
         return [description(MEMBERS[0]), *(others if with_others else [])]
 

@@ -79,6 +79,7 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Insight/CompareSchema": _INSIGHT,
     "/ringward.v1.Insight/History": _INSIGHT,
     "/ringward.v1.Inspect/DescribeCluster": Requirement(Role.INSIGHT, ""),  # names only the caller's tenants
+    "/ringward.v1.Inspect/FindOwner": _INSIGHT,
     "/ringward.v1.Inspect/ValidateSchema": _READ,
     "/ringward.v1.Inspect/ListIds": _READ,
     "/ringward.v1.Playground/Validate": Requirement(Role.READ, ""),  # touches no tenant

@@ -87,12 +87,13 @@ class InspectService:
         """The owners of a check. Raises NotFound if the latest schema lacks its entity type or its permission."""
         tenant, entity, permission = request.tenant_id, entity_from_proto(request.entity), request.permission
         schema = (await self._invoker.plan(tenant, "")).schema
-        definition = schema.definition(entity.type)
-        if not any(permission in names for names in (definition.permissions, definition.relations, definition.attributes, schema.rules)):
+        if not schema.definition(entity.type).has_member(permission) and permission not in schema.rules:
             raise schema.unknown_member(entity.type, permission)
         if self._cluster is None:
             return pb.FindOwnerResponse(owners=[pb.CheckOwner(address=socket.gethostname())])
-        found = await self._cluster.owners(tenant, "", Question(entity, permission, subject_from_proto(request.subject)))
+        found = await self._cluster.owners(
+            tenant, "", Question(entity, permission, subject_from_proto(request.subject))
+        )
         return pb.FindOwnerResponse(owners=[pb.CheckOwner(address=one.address, zone=one.zone) for one in found.owners])
 
     async def validate_schema(self, request: pb.ValidateSchemaRequest) -> pb.ValidateSchemaResponse:

@@ -53,6 +53,7 @@ from ringward.proto.base.v1.service_pb2 import (
 from ringward.proto.dispatch.v1 import dispatch_pb2 as dispatch
 from ringward.proto.ringward.v1 import lookup_pb2
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
+from ringward.telemetry.call_metrics import BulkCounts
 
 if TYPE_CHECKING:
     from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
@@ -162,17 +163,26 @@ def _subjects_request(request: PermissionLookupSubjectRequest) -> PageOf[Subject
 
 
 class PermissionService:
-    """Answers through the invoker. recorder: of the decision log. forwarder: for reads, in a cluster."""
+    """Answers through the invoker. recorder: of the decision log. forwarder: for reads, in a cluster.
+
+    bulks: see ``CheckHandler``.
+    """
 
     def __init__(
-        self, invoker: Invoker, recorder: CheckRecorder | None = None, forwarder: Forwarder | None = None
+        self,
+        invoker: Invoker,
+        recorder: CheckRecorder | None = None,
+        forwarder: Forwarder | None = None,
+        bulks: BulkCounts | None = None,
     ) -> None:
         self._invoker = invoker
         self._recorder = recorder
         batches = CheckBatches(invoker)
         self.check = CheckHandler(check_request_of, batches=batches, pipeline=invoker, recorder=recorder)
-        self.bulk_check = BulkCheckHandler(_bulk_request, batches=batches, pipeline=invoker, recorder=recorder)
-        self.decide = DecideHandler(_bulk_request, batches=batches, pipeline=invoker, recorder=recorder)
+        self.bulk_check = BulkCheckHandler(
+            _bulk_request, batches=batches, pipeline=invoker, recorder=recorder, bulks=bulks
+        )
+        self.decide = DecideHandler(_bulk_request, batches=batches, pipeline=invoker, recorder=recorder, bulks=bulks)
         read = partial(ReadHandler[Any, Any], invoker, forwarder)
         self.expand = read(dispatch.METHOD_EXPAND, _expansion_request, self._expand, PermissionExpandResponse)
         self.lookup_entity = read(

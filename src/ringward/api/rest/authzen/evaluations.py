@@ -91,6 +91,7 @@ class Evaluator:
                 with as_check(request.tenant):
                     await give_way()
                 results = await self._bulk.results(step, began_s, arrived)
+                self._bulk.count_items(results)
                 decisions += (_decision(answer.outcome) for answer in results.answers)
             if (decisions[-1] == _TRUE) is request.stops_at:
                 break

@@ -1,0 +1,121 @@
+"""Keeps a minute of readings of a node's counters, and reports what happened between them.
+
+Calls only increment counters, and a timer reads them. So the first report already has the last minute, and no reader
+has to compare counts across a restart.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import mmap
+import time
+from collections import Counter, deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+from pathlib import Path
+from typing import NamedTuple
+
+from ringward.cluster.invoker.cache import CacheCounts
+from ringward.proto.ringward.v1.inspect_pb2 import LoadInterval
+from ringward.telemetry.call_metrics import CallMetrics
+from ringward.telemetry.histogram import SECONDS
+
+STEP_S = 5.0
+_STEPS = 12
+_CHECKS_AND_LOOKUPS = ("base.v1.Permission/", "ringward.v1.Checks/", "ringward.v1.Lookup/", "access/v1/")
+_REFUSALS = frozenset({"RESOURCE_EXHAUSTED", "UNAUTHENTICATED", "PERMISSION_DENIED"})
+_STATM = Path("/proc/self/statm")
+
+
+class PeerTraffic(NamedTuple):
+    """Calls between a node and its peers; see ``LoadInterval``."""
+
+    forwarded: int = 0
+    unanswered: int = 0
+    answered_for_peers: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class CounterReading:
+    """The counters of a node at one time; see ``LoadInterval``. failures: errors and refusals, by status."""
+
+    at_s: float
+    calls: Sequence[int] = ()
+    checks: int = 0
+    failures: Mapping[str, int] = field(default_factory=dict)
+    traffic: PeerTraffic = field(default_factory=PeerTraffic)
+    cache_lookups: int = 0
+    cache_hits: int = 0
+    cpu_s: float = 0.0
+    memory_bytes: int = 0
+
+
+def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTraffic) -> CounterReading:
+    """The counters now. calls: None if they are not measured."""
+    buckets, checks, failures = list[int](), 0, Counter[str]()
+    if calls is not None:
+        rpcs = [rpc for (_, name), rpc in calls.seen.items() if name.startswith(_CHECKS_AND_LOOKUPS)]
+        counts = [rpc.durations_s.up_to for rpc in rpcs]
+        buckets = [sum(each[bucket] for each in counts) for bucket in range(len(SECONDS) + 1)]
+        checks = buckets[-1] + calls.bulks.items - calls.bulks.calls
+        failures = sum((Counter(rpc.codes) for rpc in rpcs), calls.bulks.failures.copy())
+        del failures["OK"]
+    return CounterReading(
+        at_s=time.monotonic(),
+        calls=buckets,
+        checks=checks,
+        failures=failures,
+        traffic=traffic,
+        cache_lookups=cache.asked,
+        cache_hits=cache.given,
+        cpu_s=time.process_time(),
+        memory_bytes=_resident_bytes(),
+    )
+
+
+class ActivityLog:
+    """The readings of the last minute, taken while ``run`` is running."""
+
+    def __init__(self, read: Callable[[], CounterReading]) -> None:
+        self._read = read
+        self._readings: deque[CounterReading] = deque(maxlen=_STEPS + 1)
+
+    async def run(self) -> None:
+        """Take a reading at each step. Never ends."""
+        while True:
+            self._readings.append(self._read())
+            await asyncio.sleep(STEP_S)
+
+    def intervals(self, now: CounterReading) -> Sequence[LoadInterval]:
+        """The last minute up to a new reading, oldest first."""
+        readings = [reading for reading in self._readings if reading.at_s < now.at_s]
+        if len(readings) > 1 and now.at_s - readings[-1].at_s < STEP_S / 2:
+            readings.pop()  # the rates of a very short interval are noise
+        return [_between(*pair) for pair in pairwise([*readings[-_STEPS:], now])]
+
+
+def _between(before: CounterReading, after: CounterReading) -> LoadInterval:
+    failures = Counter(after.failures) - Counter(before.failures)
+    return LoadInterval(
+        length_s=after.at_s - before.at_s,
+        calls=[new - old for old, new in zip(before.calls, after.calls, strict=True)],
+        checks=max(0, after.checks - before.checks),  # a bulk call without items counts as none
+        errors={status: count for status, count in failures.items() if status not in _REFUSALS},
+        refusals={status: count for status, count in failures.items() if status in _REFUSALS},
+        forwarded=after.traffic.forwarded - before.traffic.forwarded,
+        unanswered=after.traffic.unanswered - before.traffic.unanswered,
+        answered_for_peers=after.traffic.answered_for_peers - before.traffic.answered_for_peers,
+        cache_lookups=after.cache_lookups - before.cache_lookups,
+        cache_hits=after.cache_hits - before.cache_hits,
+        cpu_s=after.cpu_s - before.cpu_s,
+        memory_bytes=after.memory_bytes,
+    )
+
+
+def _resident_bytes() -> int:
+    """The resident memory of this process; 0 if it cannot be read."""
+    try:
+        return int(_STATM.read_bytes().split()[1]) * mmap.PAGESIZE
+    except OSError:
+        return 0
