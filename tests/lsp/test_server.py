@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from urllib.parse import unquote
 
 import pytest
 from click.testing import CliRunner
@@ -25,10 +26,11 @@ class Editor(LanguageClient):
     def __init__(self):
         super().__init__("test", "1")
         self.diagnostics = {}
+        self.by_path = {}  # as an editor shows them
 
         @self.feature(types.TEXT_DOCUMENT_PUBLISH_DIAGNOSTICS)
         def record(params):
-            self.diagnostics[params.uri] = params.diagnostics
+            self.diagnostics[params.uri] = self.by_path[unquote(params.uri)] = params.diagnostics
 
     def open(self, uri, text):
         self.text_document_did_open(types.DidOpenTextDocumentParams(types.TextDocumentItem(uri, "perm", 0, text)))
@@ -98,6 +100,51 @@ async def test_navigation_crosses_files_while_one_is_half_typed(editor, files):
     assert await editor.text_document_hover_async(types.HoverParams(document, types.Position(1, 24))) is None
 
 
+async def test_an_error_stays_when_its_file_is_opened_under_another_spelling(editor, tmp_path):
+    paths = [tmp_path / f"josé/Dropbox (Team)/schema/{number}.perm" for number in range(8)]
+    paths[0].parent.mkdir(parents=True)
+    for path in paths:
+        path.write_text(f"entity e{path.stem} {{ relation r @a @b }}")
+    uris = [path.as_uri().replace("%C3%A9", "%c3%a9").replace("%28", "(").replace("%29", ")") for path in paths]
+    editor.open(uris[0], paths[0].read_text())
+    await editor.shows(paths[-1].as_uri(), "0:24-0:25", "0:27-0:28")
+    for uri, path in zip(uris[1:], paths[1:], strict=True):
+        editor.open(uri, path.read_text())
+    for uri, path in zip(uris[1:], paths[1:], strict=True):
+        await editor.shows(uri, "0:24-0:25", "0:27-0:28")
+        await editor.shows(path.as_uri())
+    assert [len(each) for each in editor.by_path.values()] == [2] * len(paths)
+    editor.text_document_did_close(types.DidCloseTextDocumentParams(types.TextDocumentIdentifier(uris[1])))
+    editor.change(paths[0].as_uri(), "entity a {}")
+    await editor.shows(uris[1], "0:27-0:28")
+
+
+async def test_references_and_the_outline_count_utf_16_units(editor, files):
+    text = TEAM + "extend entity team { /*😀*/ action a = member or @user.member // member\n}\nrule r() { true }"
+    document = editor.open(files[1].as_uri(), text)
+
+    async def references(*position, with_declaration):
+        request = types.ReferenceParams(types.ReferenceContext(with_declaration), document, types.Position(*position))
+        found = await editor.text_document_references_async(request)
+        return sorted(f"{Path(each.uri).stem} {each.range}" for each in found)
+
+    assert await references(1, 26, with_declaration=True) == ["core 1:14-1:18", "team 1:25-1:29", "team 3:50-3:54"]
+    assert await references(1, 18, with_declaration=False) == ["team 3:39-3:45"]
+    found = await editor.text_document_document_symbol_async(types.DocumentSymbolParams(document))
+    rows = [
+        f"{each.detail} {each.name} {each.range} {each.selection_range}"
+        for one in found
+        for each in (one, *one.children)
+    ]
+    assert rows == [
+        "entity team 0:0-2:1 0:7-0:11",
+        "relation member 1:8-1:29 1:17-1:23",
+        "extend team 3:0-4:1 3:14-3:18",
+        "action a 3:28-3:61 3:35-3:36",
+        "rule r 5:0-5:17 5:5-5:6",
+    ]
+
+
 async def test_an_untitled_buffer_is_checked_and_formatted(editor):
     document = editor.open("untitled:Untitled-1", "\ufeffentity {")
     await editor.shows(document.uri, "0:8-0:9")
@@ -118,6 +165,8 @@ async def test_a_large_schema_is_completed_and_checked(editor):
         editor.change(document.uri, f"{text}entity x {{ relation r @e1#{typed} }}")
         assert await editor.labels(document, 7000, 26) == ["owner", "view"]
     await editor.shows(document.uri, "7000:26-7000:28")
+    request = types.ReferenceParams(types.ReferenceContext(False), document, types.Position(0, 8))
+    assert len(await editor.text_document_references_async(request)) == 7000
 
 
 def test_without_pygls_the_command_says_how_to_install_it(monkeypatch):

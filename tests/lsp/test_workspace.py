@@ -6,9 +6,25 @@ from pathlib import Path
 import pytest
 
 from ringward.lsp import workspace
-from ringward.lsp.workspace import MARKER, SchemaReader
+from ringward.lsp.workspace import MARKER, SchemaReader, canonical_uri
 from ringward.schema.composition import SchemaFile
 from ringward.text.documents import UnusableFile
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "is_same"),
+    [
+        ("file:///jos%C3%A9/a%20%28b%29.perm", "file://localhost/josé/a (b).perm", True),
+        ("file:///C:/a.perm", "file:///c%3A/a.perm", True),
+        ("file://Server/a.perm", "FILE://server/a.perm", True),
+        ("file:/a.perm", "file:///a.perm", True),
+        ("file:///a%2520.perm", "file:///a%20.perm", False),
+        ("file:///A.perm", "file:///a.perm", False),
+        ("git:///a.perm", "file:///a.perm", False),
+    ],
+)
+def test_uris_are_compared_by_what_they_name(one, other, is_same):
+    assert (canonical_uri(one) == canonical_uri(other)) == is_same
 
 
 @pytest.fixture

@@ -1,6 +1,6 @@
 """Finds the declarations in a text that may not parse.
 
-The parser stops at the first error, and a file has one whenever completion is needed. This scan relies on keywords,
+The parser drops a statement with an error, and completion is needed in just that one. This scan relies on keywords,
 which cannot be names: a declaration runs from its keyword to the next one.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
+from itertools import takewhile
 from typing import NamedTuple
 
 from ringward.schema.source import TextSpan, with_line_feeds
@@ -18,6 +19,7 @@ _COMMENT_OR_RULE = re.compile(r"//[^\n]*|/\*.*?(?:\*/|\Z)|rule\b(?<!\wrule)|\{|\
 _DECLARATION = re.compile(
     r"\b(extend(?=[ \t]+entity\b)|entity|rule|relation|attribute|permission|action)\b(?:[ \t]+entity\b)?[ \t]*(\w*)"
 )
+_CLOSING = re.compile(r"[\s;]*\}")
 _NEXT_DEFINITION = re.compile(r"(?:entity|rule) +\w+ *[({]|extend +entity\b")
 
 
@@ -40,10 +42,27 @@ class Declaration(NamedTuple):
         return (head if self.owner else head + brace).rstrip(" \t\n;")
 
     @property
+    def name_span(self) -> TextSpan:
+        """Its name."""
+        return TextSpan(self.name_start, self.name_start + len(self.name))
+
+    @property
     def span(self) -> TextSpan:
-        """All of it, including an entity's members."""
-        closing = self.outline.code.find("}", self.start) + 1 if self.keyword == "entity" else 0
-        return TextSpan(self.start, closing or self.start + len(self.code))
+        """All of it, including an entity's members. An entity without its closing brace ends with the last member."""
+        if self.keyword not in {"entity", "extend"}:
+            return TextSpan(self.start, self.start + len(self.code))
+        last = (self.members or [self])[-1]
+        end = last.start + len(last.code)
+        closing = _CLOSING.match(self.outline.code, end) if last.owner else None
+        return TextSpan(self.start, closing.end() if closing else end)
+
+    @property
+    def members(self) -> list[Declaration]:
+        """Those that an entity or extension declares."""
+        declarations = self.outline.declarations
+        first = bisect_right(declarations, self.start, key=lambda each: each.start)
+        following = (declarations[number] for number in range(first, len(declarations)))
+        return [] if self.owner else list(takewhile(lambda each: each.owner, following))
 
 
 class Outline:

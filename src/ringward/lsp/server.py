@@ -12,7 +12,9 @@ import re
 import sys
 import textwrap
 from bisect import bisect_right
+from collections.abc import Iterable
 from contextlib import suppress
+from functools import cache
 from itertools import accumulate
 
 from lsprotocol import types
@@ -22,7 +24,7 @@ from pygls.uris import to_fs_path
 from ringward.lsp.diagnostics import SchemaChecker, SchemaDiagnostic
 from ringward.lsp.outline import Declaration, Outline
 from ringward.lsp.symbols import SymbolTable
-from ringward.lsp.workspace import SchemaReader
+from ringward.lsp.workspace import SchemaReader, canonical_uri
 from ringward.model.errors import AuthzError, InvalidSchema
 from ringward.schema.composition import SchemaFile
 from ringward.schema.formatter import format_schema
@@ -42,6 +44,9 @@ _ITEM_KINDS = {
     "permission": types.CompletionItemKind.Method,
     "action": types.CompletionItemKind.Method,
 }
+_SYMBOL_KINDS = {"extend": types.SymbolKind.Class} | {
+    key: types.SymbolKind[kind.name] for key, kind in _ITEM_KINDS.items()
+}
 
 
 def serve() -> int:
@@ -55,6 +60,8 @@ def serve() -> int:
     server.feature(types.TEXT_DOCUMENT_DID_CLOSE)(_close)
     server.feature(types.TEXT_DOCUMENT_COMPLETION, types.CompletionOptions(trigger_characters=[*"@#."]))(_complete)
     server.feature(types.TEXT_DOCUMENT_DEFINITION)(_definition)
+    server.feature(types.TEXT_DOCUMENT_REFERENCES)(_references)
+    server.feature(types.TEXT_DOCUMENT_DOCUMENT_SYMBOL)(_document_symbols)
     server.feature(types.TEXT_DOCUMENT_HOVER)(_hover)
     server.feature(types.TEXT_DOCUMENT_FORMATTING)(_format)
     with open(sys.stdout.fileno(), "wb", closefd=False) as output:  # pygls closes it, and the command flushes stdout
@@ -66,23 +73,35 @@ class _SchemaServer(LanguageServer):
     def __init__(self) -> None:
         # pygls misplaces incremental edits after characters such as U+2028, which it takes for line ends.
         super().__init__("ringward", installed_version(), text_document_sync_kind=types.TextDocumentSyncKind.Full)
-        self.buffers: dict[str, SchemaFile] = {}
+        self.buffers: dict[str, SchemaFile] = {}  # by canonical URI
         self.changed = asyncio.Event()
         self.checking: asyncio.Task[None] | None = None
         self.exit_code = 1
         self._checker = SchemaChecker()
         self._outlines: dict[str, Outline] = {}
+        self._spellings: dict[str, str] = {}  # the editor's URI for a canonical one, also after the file is closed
 
     def update(self, uri: str, text: str) -> None:
-        self.buffers[uri] = SchemaFile(to_fs_path(uri) or uri, text)
+        key = canonical_uri(uri)
+        self.buffers[key], self._spellings[key] = SchemaFile(to_fs_path(key) or key, text), uri
         self.changed.set()
+
+    def buffer(self, uri: str) -> SchemaFile | None:
+        return self.buffers.get(canonical_uri(uri))
+
+    def locations(self, spans: Iterable[tuple[Outline, TextSpan]]) -> list[types.Location]:
+        positions = cache(self.positions)
+        return [
+            types.Location(self._spellings.get(each.uri, each.uri), positions(each.original).range(span))
+            for each, span in spans
+        ]
 
     def positions(self, text: str) -> _Positions:
         return _Positions(text, self.workspace.position_encoding or "utf-16")
 
     def locate(self, uri: str, position: types.Position) -> tuple[SymbolTable, Outline, int]:
         """Return the symbols of a file's schema, its outline, and the offset. A file that is not open is empty."""
-        files = self._checker.schemas.get(uri)
+        files = self._checker.schemas.get(uri := canonical_uri(uri))
         if not files and uri in self.buffers:
             with suppress(UnusableFile):  # reported as a diagnostic
                 files = SchemaReader(self.buffers).schema_of(uri)
@@ -110,7 +129,8 @@ class _SchemaServer(LanguageServer):
                 await self.changed.wait()
                 continue
             if not self.changed.is_set():
-                for uri in found.keys() | published.keys():
+                found = {self._spellings.get(uri, uri): each for uri, each in found.items()}
+                for uri in [*published.keys() - found.keys(), *found]:  # clear first: it may be another spelling
                     if found.get(uri) != published.get(uri):
                         self._publish(uri, found.get(uri, []))
                 published = found
@@ -172,7 +192,7 @@ def _change(ls: _SchemaServer, params: types.DidChangeTextDocumentParams) -> Non
 
 
 def _close(ls: _SchemaServer, params: types.DidCloseTextDocumentParams) -> None:
-    ls.buffers.pop(params.text_document.uri, None)
+    ls.buffers.pop(canonical_uri(params.text_document.uri), None)
     ls.changed.set()
 
 
@@ -189,11 +209,26 @@ def _complete(ls: _SchemaServer, params: types.CompletionParams) -> list[types.C
 
 def _definition(ls: _SchemaServer, params: types.DefinitionParams) -> list[types.Location]:
     symbols, outline, offset = ls.locate(params.text_document.uri, params.position)
-    locations = []
-    for each in symbols.definitions(outline, offset):
-        span = TextSpan(each.name_start, each.name_start + len(each.name))
-        locations.append(types.Location(each.outline.uri, ls.positions(each.outline.original).range(span)))
-    return locations
+    return ls.locations((each.outline, each.name_span) for each in symbols.definitions(outline, offset))
+
+
+def _references(ls: _SchemaServer, params: types.ReferenceParams) -> list[types.Location]:
+    symbols, outline, offset = ls.locate(params.text_document.uri, params.position)
+    return ls.locations(symbols.references(outline, offset, with_declarations=params.context.include_declaration))
+
+
+def _document_symbols(ls: _SchemaServer, params: types.DocumentSymbolParams) -> list[types.DocumentSymbol]:
+    _, outline, _ = ls.locate(params.text_document.uri, types.Position(0, 0))
+    positions = ls.positions(outline.original)
+
+    def symbol(each: Declaration) -> types.DocumentSymbol:
+        whole, name = positions.range(each.span), positions.range(each.name_span)
+        children = [symbol(member) for member in each.members if member.name]
+        return types.DocumentSymbol(
+            each.name, _SYMBOL_KINDS[each.keyword], whole, name, detail=each.keyword, children=children
+        )
+
+    return [symbol(each) for each in outline.declarations if each.name and not each.owner]
 
 
 def _hover(ls: _SchemaServer, params: types.HoverParams) -> types.Hover | None:
@@ -215,7 +250,7 @@ def _markdown(declaration: Declaration) -> str:
 
 
 async def _format(ls: _SchemaServer, params: types.DocumentFormattingParams) -> list[types.TextEdit] | None:
-    if not (file := ls.buffers.get(params.text_document.uri)):
+    if not (file := ls.buffer(params.text_document.uri)):
         return None
     try:
         text = await asyncio.to_thread(format_schema, file.text)
@@ -224,6 +259,6 @@ async def _format(ls: _SchemaServer, params: types.DocumentFormattingParams) -> 
     except AuthzError as error:
         ls.warn(f"{file.name}: {error}")
         return None
-    if text == file.text or ls.buffers.get(params.text_document.uri) != file:  # an edit would undo what was typed
+    if text == file.text or ls.buffer(params.text_document.uri) != file:  # an edit would undo what was typed
         return []
     return [types.TextEdit(types.Range(types.Position(0, 0), ls.positions(file.text).position(len(file.text))), text)]

@@ -1,9 +1,9 @@
-"""Finds what may stand at a position. Completion lists these names; definition and hover pick the one that is there."""
+"""Finds what may stand at a position. Completion lists these names; the other requests pick the one that is there."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from ringward.lsp.outline import Declaration, Outline
 from ringward.model.attributes import AttributeKind
@@ -17,6 +17,7 @@ _MEMBERS = ("relation", "attribute", "permission", "action")
 _OPERATORS = ("and", "or", "not")
 _KINDS = tuple(kind.keyword for kind in AttributeKind)
 _BEFORE_OPERAND = {"=", "(", *_OPERATORS}
+_CALL = re.compile(r"[ \t]*\(")
 _TOKEN = re.compile(r"\w+|[^ \t]")
 
 
@@ -31,12 +32,14 @@ def word_at(outline: Outline, offset: int) -> TextSpan:
 
 
 class SymbolTable:
-    """The declarations in all files of a schema."""
+    """The declarations in all files of a schema. only: leave out the entities and rules of other names."""
 
-    def __init__(self, outlines: Iterable[Outline]) -> None:
+    def __init__(self, outlines: Iterable[Outline], *, only: str = "") -> None:
+        self._outlines = list(outlines)
         self._by_owner: dict[str, list[Declaration]] = {}
-        for each in (each for outline in outlines for each in outline.declarations if each.name):
-            self._by_owner.setdefault(each.owner, []).append(each)
+        for each in (each for outline in self._outlines for each in outline.declarations if each.name):
+            if each.owner or only in {"", each.name}:
+                self._by_owner.setdefault(each.owner, []).append(each)
 
     def definitions(self, outline: Outline, offset: int) -> list[Declaration]:
         """Return what the word at the offset names: several if a relation leads to several types."""
@@ -44,9 +47,25 @@ class SymbolTable:
         own = outline.declaration_before(start)
         if own and own.name and own.name_start == start and own.keyword != "extend":
             return [own]
-        name, is_call = outline.code[start:end], outline.code[end:].lstrip(" \t").startswith("(")
+        name, is_call = outline.code[start:end], bool(_CALL.match(outline.code, end))
         declared = (each for each in self.candidates(outline, offset) if isinstance(each, Declaration))
         return [each for each in declared if each.name == name and (each.keyword == "rule") == is_call]
+
+    def references(
+        self, outline: Outline, offset: int, *, with_declarations: bool
+    ) -> Iterator[tuple[Outline, TextSpan]]:
+        """Yield the words in all files that name the same as the word at the offset."""
+        if not (targets := set(self.definitions(outline, offset))):
+            return
+        name = next(iter(targets)).name
+        left_out = set() if with_declarations else {(each.outline, each.name_start) for each in targets}
+        table = SymbolTable(self._outlines, only=name)  # or each word is compared with every entity
+        for other in self._outlines:
+            for word in re.finditer(rf"\b{name}\b", other.code):
+                if (other, word.start()) not in left_out and targets.intersection(
+                    table.definitions(other, word.start())
+                ):
+                    yield other, TextSpan(*word.span())
 
     def candidates(self, outline: Outline, offset: int) -> Candidates:
         """Return what may replace the word at the offset, whichever letters it has."""

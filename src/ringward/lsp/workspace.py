@@ -7,9 +7,11 @@ unless it has a ``schema.perm``. Any other file stands alone. The search stops b
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Mapping
 from itertools import takewhile
 from pathlib import Path
+from urllib.parse import quote, unquote_to_bytes
 
 from ringward.schema.composition import SchemaFile
 from ringward.text.documents import UnusableFile, read_document
@@ -20,7 +22,18 @@ MAX_ENTRIES = 10_000
 """The most files and folders, of any kind, that are searched for one schema."""
 
 Files = Mapping[str, SchemaFile]
-"""Files by URI. The name of each is its absolute path, or its URI if it has none."""
+"""Files by ``canonical_uri``. The name of each is its absolute path, or its URI if it has none."""
+
+_FILE_URI = re.compile(r"file:(?://(?:localhost(?=/)|([^/]*)))?(/.*)", re.IGNORECASE | re.DOTALL)
+_DRIVE = re.compile(rb"^/[A-Z]:")
+
+
+def canonical_uri(uri: str) -> str:
+    """Return one spelling for all URIs of a file. Editors differ in what they escape, and in the case of a drive."""
+    if not (found := _FILE_URI.fullmatch(uri)):
+        return uri
+    path = _DRIVE.sub(lambda drive: drive[0].lower(), unquote_to_bytes(found[2]))
+    return f"file://{(found[1] or '').lower()}{quote(path, safe='/:')}"
 
 
 class SchemaReader:
@@ -46,7 +59,7 @@ class SchemaReader:
             if uri := self._uris.get(os.path.realpath(path)):
                 files[uri] = self._buffers[uri]
             else:
-                files[Path(path).as_uri()] = SchemaFile(path, _text_of(path))
+                files[canonical_uri(Path(path).as_uri())] = SchemaFile(path, _text_of(path))
         return files
 
 
