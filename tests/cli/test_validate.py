@@ -24,6 +24,31 @@ def test_sample_passes() -> None:
     assert "\x1b" not in result.stdout
 
 
+def test_a_folder_stands_for_its_yaml_files(tmp_path: Path) -> None:
+    (tmp_path / "team").mkdir()
+    for name, text in {"a.yaml": SMALL, "team/b.YML": SMALL, ".hidden.yaml": "[", "schema.perm": "["}.items():
+        (tmp_path / name).write_text(text)
+    result = run(tmp_path)
+    assert (result.exit_code, result.stdout.count("SUCCESS")) == (0, 2)
+    (tmp_path / "a.yaml").write_text(SMALL.replace("view: true", "view: false"))
+    result = run(tmp_path)
+    assert result.exit_code == 1
+    assert result.stdout.endswith(f"1 of 2 files pass\n  fails: {tmp_path / 'a.yaml'}\n")
+
+
+def test_an_empty_folder_or_an_unreadable_file_is_no_success(tmp_path: Path) -> None:
+    result = CliRunner().invoke(validate, [str(tmp_path), str(SAMPLE)])
+    assert (result.exit_code, "SUCCESS" in result.stdout) == (2, True)
+    assert "this folder has no .yaml or .yml file" in result.stderr
+    write(tmp_path, SMALL)
+    (tmp_path / "binary.yaml").write_bytes(b"\xff\x00\xfe")
+    result = run(tmp_path)
+    assert (result.exit_code, f"cannot be used: {tmp_path / 'binary.yaml'}" in result.stdout) == (2, True)
+    (tmp_path / "binary.yaml").unlink()
+    (tmp_path / "link.yaml").symlink_to("gone")
+    assert run(tmp_path).exit_code == 2
+
+
 def test_failed_assertion_prints_query_expected_and_actual(tmp_path: Path) -> None:
     result = run(write(tmp_path, SMALL.replace("view: true", "view: false")))
 

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded
 from ringward.schema.ast import Binary, EntityNode, Expression, Path, RuleCallNode, RuleNode, SchemaNode
+from ringward.schema.faults import MAX_FAULTS, Faults
 from ringward.schema.parser import _parser, parse_member, parse_schema
 from ringward.schema.source import MAX_SCHEMA_BYTES
 from ringward.schema.tokens import MAX_NESTING
@@ -288,7 +289,11 @@ WORDS = ["entity", "rule", "relation", "attribute", "permission", "action", "and
 SIGNS = [*"{}()[]@#.,=;:'\"/*\\$&\n\r\0 \t1é", "//", "/*", "*/", "'''", "integer", "boolean[]"]
 
 
-@given(st.lists(st.sampled_from(WORDS + SIGNS), max_size=40).map(" ".join) | st.text(max_size=60))
+STARTS = ["\nentity e {", "\nrule r(", "\nrelation r @e", "\npermission p =", "\n}", "\n\u200b"]
+TEXTS = st.lists(st.sampled_from(WORDS + SIGNS) | st.sampled_from(STARTS), max_size=40).map(" ".join)
+
+
+@given(TEXTS | st.text(max_size=60))
 @example("entity e { permission p = e and }")
 @example("rule r() { '")
 def test_any_text_parses_or_is_a_fault(text: str) -> None:
@@ -298,6 +303,18 @@ def test_any_text_parses_or_is_a_fault(text: str) -> None:
         assert 1 <= tree.column <= len(tree.source_line) + 1
     else:
         assert all(node.span.start < node.span.end for node in tree.definitions)
+
+
+@given(TEXTS)
+def test_recovery_begins_with_the_first_fault_and_always_gives_a_tree(text: str) -> None:
+    first, faults = parsed_or_fault(text), Faults()
+    tree = parse_schema(text, faults)
+    assert len(faults.found) <= MAX_FAULTS
+    assert all(1 <= each.column <= len(each.source_line) + 1 for each in faults.found)
+    if isinstance(first, InvalidSchema):
+        assert faults.found[0].explain() == first.explain()
+    else:
+        assert (tree, faults.found) == (first, [])
 
 
 def test_threads_that_begin_together_build_the_parser_once():

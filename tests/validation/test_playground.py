@@ -52,6 +52,11 @@ async def test_an_explanation_sees_the_changes_and_the_context_of_its_assertion(
     assert (found.error, found.entity, len(found.explanation.evidence)) == ("", entity, facts)
 
 
+async def test_all_errors_of_the_schema_are_returned():
+    response = await run_file(PlaygroundRequest(file=FILE.replace("@user }", "@usr @grp }")))
+    assert [each.message for each in response.faults] == ["entity `usr` is not defined", "entity `grp` is not defined"]
+
+
 async def test_errors_have_their_lines():
     assert (await run_file(PlaygroundRequest(file=FILE.replace("@user }", "@usr }")))).fault.line == 2
     (problem,) = (await run_file(PlaygroundRequest(file=FILE.replace("- doc:a#owner", "- doc:a#boss")))).problems

@@ -6,6 +6,8 @@ definition. Within a phase errors are found in source order. The API stops at th
 
 from __future__ import annotations
 
+import re
+
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded
 from ringward.model.turns import give_way_on_thread
@@ -97,10 +99,18 @@ def _rule(node: RuleNode, parameters: dict[str, AttributeKind], source: SchemaTe
         return Rule.compile(node.name.text, parameters, node.body.text)
     except InvalidSchema as error:
         offset = source.offset(error.line, error.column, within=node.body.span)
-        character, code = source.text[offset : offset + 1], ErrorCode.SCHEMA_COMPILE
-        is_visible = character.isprintable() or character in "\t\n"
-        summary, advice = ("", None) if is_visible else invisible_character(character)
+        summary, advice = _in_plain_words(error, source.text[offset : offset + 1], node)
+        code = ErrorCode.SCHEMA_COMPILE
         raise source.fault(offset, error.message, code=code, hint=error.hint, summary=summary, advice=advice) from error
+
+
+def _in_plain_words(error: InvalidSchema, character: str, rule: RuleNode) -> tuple[str, str]:
+    """Return summary and advice for an error of the CEL library. character: the one that it points at."""
+    if not character.isprintable() and character not in "\t\n":
+        return invisible_character(character)
+    if found := re.match(r"undeclared reference to '(\w+)'", error.message):
+        return f"`{found[1]}` is not defined in rule `{rule.name.text}`", error.hint
+    return error.message.partition(" expecting {")[0], error.hint
 
 
 def _parameters(node: RuleNode, source: SchemaText, faults: Faults) -> dict[str, AttributeKind] | None:

@@ -23,7 +23,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.faults import Faults, combined
 from ringward.schema.parser import parse_module
-from ringward.schema.source import SchemaText, TextSpan, did_you_mean
+from ringward.schema.source import SchemaText, Suggester, TextSpan
 from ringward.schema.tokens import comments_in
 from ringward.schema.warnings import warnings_by_line
 
@@ -180,6 +180,7 @@ def _compose(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str], faul
         return []
     extensions, earlier = _extensions(files, faults), len(faults.found)
     known = {entity.name.text for file in files for entity in file.tree.entities if not entity.is_extension}
+    did_you_mean = Suggester()
     for name in sorted(extensions.keys() - known):
         for file, extension in extensions[name]:
             hint = "; ".join(filter(None, ["give all files of the schema", did_you_mean(name, known)]))

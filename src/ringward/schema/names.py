@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from types import MappingProxyType
 
 from ringward.model.attributes import AttributeKind
@@ -20,7 +20,7 @@ from ringward.schema.ast import (
     TargetNode,
 )
 from ringward.schema.faults import Faults
-from ringward.schema.source import SchemaText, did_you_mean
+from ringward.schema.source import SchemaText, Suggester, did_you_mean
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +31,7 @@ class Names:
     members: Mapping[str, Mapping[str, Member]]
     rules: Mapping[str, RuleNode]
     unread: frozenset[str]
+    did_you_mean: Suggester = field(default_factory=Suggester)
 
     @classmethod
     def of(cls, schema: SchemaNode) -> Names:
@@ -92,7 +93,9 @@ def kind_of(kind: Name) -> AttributeKind | None:
 def _target_fault(target: TargetNode, names: Names) -> InvalidSchema | None:
     entity, relation = target.type.text, target.relation
     if entity not in names.members and not names.is_unread(entity):
-        return _dangling(target.type, names, f"entity `{entity}` is not defined", did_you_mean(entity, names.members))
+        return _dangling(
+            target.type, names, f"entity `{entity}` is not defined", names.did_you_mean(entity, names.members)
+        )
     if relation is None or names.is_unread(entity, relation.text):
         return None
     member = names.member(entity, relation.text)
@@ -102,7 +105,7 @@ def _target_fault(target: TargetNode, names: Names) -> InvalidSchema | None:
         hint = f"{relation.text!r} is an attribute; a userset target names a relation or permission"
     else:
         members = names.members[entity].values()
-        hint = did_you_mean(relation.text, [m.name.text for m in members if not isinstance(m, AttributeNode)])
+        hint = names.did_you_mean(relation.text, [m.name.text for m in members if not isinstance(m, AttributeNode)])
     return _dangling(relation, names, f"entity `{entity}` has no relation or permission `{relation.text}`", hint)
 
 

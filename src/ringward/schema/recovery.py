@@ -40,20 +40,18 @@ class RecoveringParser:
         """Return what the builder makes of the statements that parse. Raises as ``Faults.add``."""
         end = Token("$END", "", len(self._source.text), end_pos=len(self._source.text))
         with self._faults.catching():  # the lexer cannot resume
-            token = next(tokens, end)
-            while token is not end:
+            token: Token | None = next(tokens, end)
+            while token is not None:
                 try:
-                    self._feed(token)
+                    result = self._feed(token)
                 except InvalidSchema as error:
                     if self._entity or not (self._was_closed_early and token.type in _MEMBERS):
                         self._faults.add(error)
-                    if not (resumed := self._skip(token, tokens)):
-                        break
-                    token = resumed
+                    token = self._skip(token, tokens)
                 else:
+                    if token is end:
+                        return result
                     token = next(tokens, end)
-            else:
-                return self._feed(end)
         self._drop_statement()
         if self._entity:
             self._close_entity(end)
@@ -64,7 +62,8 @@ class RecoveringParser:
         try:
             result: object = self._parser.feed_token(token)
         except UnexpectedToken:
-            raise unexpected(self._source, token, self._parser.accepts(), after=self._previous) from None
+            accepts = self._parser.accepts()  # type: ignore[no-untyped-call]
+            raise unexpected(self._source, token, accepts, after=self._previous) from None
         kind, statement = token.type, self._statement
         if kind in _DECLARATIONS:
             self._statement, self._depth = [token], len(self._parser.parser_state.state_stack) - 1
@@ -137,8 +136,10 @@ class RecoveringParser:
 
 def _has_line_of_its_own(kinds: list[str]) -> bool:
     """Whether a line begins with a word, such as a misspelt keyword, and does not continue the line before."""
-    lines = (pair for pair in pairwise(kinds) if pair[0] != "_NEWLINE" or pair[1] != "_NEWLINE")
-    return any(
-        (first, second) == ("_NEWLINE", "IDENT") and before not in {*_BEFORE_LINE_BREAK, "_COMMA"}
-        for (before, _), (first, second) in pairwise(lines)
-    )
+    last = ""  # before the line breaks
+    for previous, kind in pairwise(kinds):
+        if previous != "_NEWLINE":
+            last = previous
+        elif kind == "IDENT" and last not in _BEFORE_LINE_BREAK and last != "_COMMA":
+            return True
+    return False

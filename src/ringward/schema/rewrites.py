@@ -31,7 +31,6 @@ from ringward.schema.compiled import (
 )
 from ringward.schema.faults import Faults
 from ringward.schema.names import Names, kind_of
-from ringward.schema.source import did_you_mean
 
 _UNRESOLVED = ComputedUserset("")  # stands for an operand in a schema that is refused
 _MESSAGES = {
@@ -64,9 +63,11 @@ class Resolver:
             if isinstance(first, SetOperation) and first.operator is operator:
                 return SetOperation(operator, (*first.operands, last))
             return SetOperation(operator, (first, last))
-        with self.faults.catching():
+        try:
             return self._operand(expression)
-        return _UNRESOLVED
+        except InvalidSchema as error:
+            self.faults.add(error)
+            return _UNRESOLVED
 
     def _operand(self, operand: Path | SubjectPath | RuleCallNode) -> Rewrite:
         match operand:
@@ -99,7 +100,7 @@ class Resolver:
 
     def _subject_arrow(self, kind: Name, name: Name) -> Rewrite:
         if kind.text not in self.names.members and not self.names.is_unread(kind.text):
-            advice = did_you_mean(kind.text, self.names.members)
+            advice = self.names.did_you_mean(kind.text, self.names.members)
             hint = f"{kind.text!r} is no entity type; {advice}".rstrip("; ")
             raise self._undefined(kind, f"entity `{kind.text}` is not defined", hint, advice)
         self._leaf(kind.text, name)
@@ -151,7 +152,7 @@ class Resolver:
             return _UNRESOLVED
         rule = self.names.rules.get(name)
         if rule is None:
-            hint = did_you_mean(name, self.names.rules)
+            hint = self.names.did_you_mean(name, self.names.rules)
             raise self._fault(call.rule, ErrorCode.INVALID_RULE_REFERENCE, f"rule `{name}` is not defined", hint)
         if len(call.arguments) != len(rule.parameters):
             summary = (
@@ -175,7 +176,9 @@ class Resolver:
             hint = f"{name.text!r} is no attribute of {self.entity!r}"
             known = (key for key, each in self.names.members[self.entity].items() if isinstance(each, AttributeNode))
             summary = f"entity `{self.entity}` has no attribute `{name.text}`"
-            raise self._fault(name, ErrorCode.INVALID_RULE_REFERENCE, summary, hint, did_you_mean(name.text, known))
+            raise self._fault(
+                name, ErrorCode.INVALID_RULE_REFERENCE, summary, hint, self.names.did_you_mean(name.text, known)
+            )
         parameter = next((p for p in rule.parameters if p.name.text == name.text), None)
         if parameter is None:
             hint = f"arguments bind by name; {rule.name.text!r} takes {_signature(rule)}"
@@ -189,7 +192,7 @@ class Resolver:
 
     def _no_member(self, entity: str, name: Name) -> InvalidSchema:
         known = [member for member in self.names.members.get(entity, {}) if self._is_asked(entity, member)]
-        advice = did_you_mean(name.text, known)
+        advice = self.names.did_you_mean(name.text, known)
         hint = f"{entity!r} has no relation or permission {name.text!r}; {advice}".rstrip("; ")
         return self._undefined(name, f"entity `{entity}` has no relation or permission `{name.text}`", hint, advice)
 

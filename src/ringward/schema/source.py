@@ -16,6 +16,7 @@ Never lower it: stored schemas must open. Nodes limit new texts further, by ``se
 
 _MAX_QUOTED_LINE = 2_000
 _MOST_NAMES_LISTED = 8
+_SUGGESTION_BUDGET = 4_000_000  # pairs of characters; at worst about half a second
 
 
 class TextSpan(NamedTuple):
@@ -118,6 +119,21 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
     if closest := closest_name(name, names):
         return f"did you mean {closest!r}?"
     return f"known here: {', '.join(names)}" if 0 < len(names) <= _MOST_NAMES_LISTED else ""
+
+
+class Suggester:
+    """``did_you_mean`` for the errors of one schema. Once its budget is spent, further errors get no hint."""
+
+    def __init__(self) -> None:
+        self._budget = _SUGGESTION_BUDGET
+
+    def __call__(self, name: str, known: Iterable[str]) -> str:
+        """Return the hint."""
+        if self._budget <= 0:
+            return ""
+        names = list(known)
+        self._budget -= len(name) * sum(map(len, names))
+        return did_you_mean(name, names)
 
 
 def with_line_feeds(text: str) -> str:

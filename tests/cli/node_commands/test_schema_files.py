@@ -1,5 +1,6 @@
 """A folder or a list of files, wherever a command takes a schema."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -55,6 +56,25 @@ def test_every_command_names_the_file_of_an_error(ringward, run, mistake):
     for result in results:
         assert result.exit_code
         assert f"{FILES[0]}: the schema is not valid\n3:32: " in result.stderr
+
+
+@pytest.mark.parametrize("source", ["schema", FILES[1]])
+def test_every_command_reports_all_errors(ringward, run, source):
+    Path(FILES[1]).write_text(CORE.replace("@user", "@usr\n  action a = member\n  or b\n  action c = member +"))
+    Path("test.yaml").write_text(TESTS % source)
+    writes = [], ["--dry-run"], ["--fail-on-gain"]
+    results = [
+        *(ringward("schema", "write", source, *options, code=2) for options in writes),
+        ringward("schema", "diff", source, code=2),
+        ringward("import", "test.yaml", "--schema", "write", code=2),
+        ringward("replay", "-", "--schema", source, code=2),
+        *(run(command, "test.yaml") for command in ("validate", "coverage", "ast")),
+        run("schema", "types", source, "--language", "go"),
+    ]
+    for result in results:
+        assert "3:20: entity `usr` is not defined" in result.stderr
+    for result in (*results, run("schema", "format", source)):
+        assert re.findall(r"^([56]):\d+: ", result.stderr, re.MULTILINE) == ["5", "6"]
 
 
 def test_a_schema_inside_a_validation_file_has_the_lines_of_that_file(run):
