@@ -50,8 +50,9 @@ async def test_a_model_is_built_from_an_empty_tenant(show, page):
     await page.get_by_label("Example").select_option(label="Start empty")
     await expect(page.locator("main")).to_contain_text("Begin with the schema")
     schema = "  entity user {}\nentity doc { relation owner @usr; attribute note string }"
-    await fill(page, "Schema", schema)
-    await expect(page.locator(".cm-lintRange-error")).to_have_text("usr")
+    await fill(page, "Schema", schema.replace("string", "text"))
+    await expect(page.locator(".cm-lintRange-error")).to_have_text(["usr", "text"])
+    await expect(page.locator(".remark")).to_contain_text(["entity `usr` is not defined", "`text` is not a type"])
     await fill(page, "Schema", schema.replace("usr", "user"))
     rows = 'doc:a$note|string:<b>x</b> "y" #z\n\n// people\ndoc:a#ownr@user:ann'
     await fill(page, "Relationships", rows)

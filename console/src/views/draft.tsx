@@ -3,8 +3,16 @@ import { useState } from "preact/hooks";
 import { call, tenantPath } from "../api";
 import { countText, numberText } from "../format";
 import { pause, useLoad, usePages } from "../loading";
-import type { OrphanedRows } from "../messages";
-import { ALLOWED, DENIED, type Decision, type Replayed, type SchemaVersion, type Validation } from "../messages";
+import {
+  ALLOWED,
+  DENIED,
+  type Decision,
+  faultsOf,
+  type OrphanedRows,
+  type Replayed,
+  type SchemaVersion,
+  type Validation,
+} from "../messages";
 import { Editor } from "../parts/editor";
 import { Card, Id, Muted, Pager, Table } from "../parts/layout";
 import { Await, Notice } from "../parts/states";
@@ -50,7 +58,7 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
           label="Draft"
           text={text}
           onChange={edit}
-          marks={validation.value && (validation.value.fault ? [validation.value.fault] : [])}
+          marks={validation.value && faultsOf(validation.value)}
         />
       </Card>
       <div class="stack">
@@ -79,17 +87,20 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
   );
 }
 
-function Findings({ fault, warnings, orphans, revived = [], truncated }: Validation) {
+function Findings(found: Validation) {
+  const { fault, warnings, orphans, revived = [], truncated } = found;
   return (
     <ul class="list" aria-live="polite">
       {fault ? (
-        <li>
-          <span class="badge bad">
-            Line {fault.line}, column {fault.column}
-          </span>{" "}
-          {fault.message}
-          <div class="muted">{fault.hint}</div>
-        </li>
+        faultsOf(found).map(({ line, column, message, hint }) => (
+          <li key={`${line}:${column} ${message}`}>
+            <span class="badge bad">
+              Line {line}, column {column}
+            </span>{" "}
+            {message}
+            <div class="muted">{hint}</div>
+          </li>
+        ))
       ) : orphans.length ? (
         <li>
           <span class="badge bad">Orphans data</span> The draft compiles, but{" "}

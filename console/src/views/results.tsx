@@ -1,7 +1,7 @@
 // The results of the playground: errors, assertions, and the reasons for one of them.
 import { useMemo } from "preact/hooks";
 import { countText, factText } from "../format";
-import type { Explanation, Fact, PlaygroundRun } from "../messages";
+import { type Explanation, type Fact, faultsOf, type PlaygroundRun } from "../messages";
 import type { Mark } from "../parts/codemirror";
 import { Graph } from "../parts/graph";
 import { Card, Muted, Time, Verdict, WithIds } from "../parts/layout";
@@ -21,13 +21,18 @@ export interface Chosen {
 }
 
 /** A run, with the lines of the file translated into those of the panes. */
-export function findingsOf({ fault, problems, warnings, assertions, explained }: PlaygroundRun, lines: FileLine[]) {
+export function findingsOf(run: PlaygroundRun, lines: FileLine[]) {
+  const { fault, problems, warnings, assertions, explained } = run;
   const located = ({ line, message }: Mark): Finding => {
     const found = lines[Math.min(line, lines.length) - 1];
     return { pane: found?.pane, line: found?.line ?? 0, message: message.replace(/^\w+\[\d+\]: /, "") };
   };
   const errors: Finding[] = fault
-    ? [{ ...fault, pane: "Schema", message: [fault.message, fault.hint].filter(Boolean).join("; ") }]
+    ? faultsOf(run).map((each) => ({
+        ...each,
+        pane: "Schema",
+        message: [each.message, each.hint].filter(Boolean).join("; "),
+      }))
     : problems.map(located);
   const remarks = [...errors, ...warnings.map((each): Finding => ({ ...located(each), severity: "warning" }))];
   const results = assertions.map((each) => ({
@@ -67,7 +72,7 @@ export function Results({ run, chosen, onChoose, onGo }: Props & { onGo: (findin
   return (
     <ul class="results">
       {run.remarks.map((each) => (
-        <li key={each.line + each.message} class="remark">
+        <li key={`${each.line}:${each.column} ${each.message}`} class="remark">
           <span class={each.severity ? "badge warn" : "badge bad"}>{each.severity ? "Warning" : "Error"}</span>
           <div>
             {each.pane && (
