@@ -5,6 +5,10 @@ import pytest
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import UnusableFile
 from ringward.transfer.foreign.spicedb import translate_spicedb
+from tests.support.commands import Run
+from tests.transfer.input_files import empty, file
+
+__all__ = ("empty",)
 
 SCHEMA = """
 /** who
@@ -53,7 +57,7 @@ def test_a_translated_schema_keeps_its_semantics() -> None:
         ("relation r: user with at_night", "'at_night' is not defined"),
         ("relation r: acme/team | acme_team", "would both be named 'acme_team'"),
         ("relation r: user permission p = r & r - r", "put one of them in parentheses"),
-        ("relation r: document permission p = r.all(p)", "not supported"),
+        ("relation r: document permission p = r.all(p)", "r.all(p) is recursive"),
         ("relation r user", "expected ':', got 'user'"),
     ],
 )
@@ -62,3 +66,31 @@ def test_unsupported_features_are_reported_with_their_line(member: str, problem:
         translate_spicedb(f"definition user {{}}\ndefinition document {{\n {member}\n}}", "a.yaml", 10)
     assert problem in str(caught.value)
     assert "a.yaml:12: " in str(caught.value)
+
+
+EXPIRING = """schema: |
+  use expiration
+  caveat on(flag bool) { flag }
+  definition acme/user {}
+  definition doc {
+    relation guest: acme/user with expiration | acme/user:* | acme/user with on | doc#guest with on and expiration
+    relation viewer: acme/user | acme/user with expiration
+  }
+"""
+
+
+@pytest.mark.parametrize("choice", ["write", "keep"])
+def test_a_missing_expiration_that_spicedb_requires_is_a_warning(empty: Run, choice: str) -> None:
+    assert "requires an expiration in doc#guest, but" in empty("import", file(EXPIRING, "a.yaml")).stderr
+    rows = """relationships: |
+  doc:1#guest@acme/user:ann[expiration:2099-01-01T00:00:00Z]
+  doc:1#guest@acme/user:ben
+  doc:1#guest@doc:2#guest[on]
+  doc:1#guest@acme/user:*
+  doc:1#guest@acme/user:cy[on]
+  doc:1#viewer@acme/user:dan
+"""
+    printed = empty("import", file(EXPIRING + rows, "a.yaml"), "--schema", choice).stderr
+    (warning,) = (line for line in printed.splitlines() if "expiration" in line)
+    assert "doc#guest is declared `with expiration`, but a relationship has no end" in warning
+    assert "2 times, first in line 11: 'doc:1#guest@acme/user:ben'" in warning

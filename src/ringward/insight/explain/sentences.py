@@ -168,6 +168,8 @@ class Sentences:
                 case AnyOf(operands) if operands:
                     formula = self._steps.shortest(operands)
                 case AllOf(operands) if len(needed := [one for one in operands if not isinstance(one, Not)]) == 1:
+                    if _complemented(formula):
+                        return formula
                     formula = needed[0]
                 case _:
                     return formula
@@ -183,6 +185,8 @@ class Sentences:
                 return [f"{self._subject} is {_role(fact[2])} {_marked(EntityRef(*fact[:2]))}"]
             case RuleResult(call, entity):
                 return [f"{call.rule.name} holds for {_marked(entity)}"]
+            case AllOf((Leaf(formula=RuleResult(entity=entity)), *_)) if names := _complemented(formula):
+                return [f"{self._subject} lacks {name} on {_marked(entity)}" for name in names]
             case AllOf(operands) if nesting < _MOST_NESTED:
                 needed = (one for one in operands if not isinstance(one, Not))
                 return [reason for one in needed for reason in self._why(one, seen, nesting + 1)]
@@ -232,6 +236,15 @@ def _marked(entity: EntityRef) -> str:
 
 def _unmarked(text: str) -> str:
     return text.replace("\0", "")
+
+
+def _complemented(formula: Formula) -> Sequence[str]:
+    """The names after ``not`` in ``always() not allows``, whose rule is constant and so explains nothing."""
+    match formula:
+        case AllOf((Leaf(formula=RuleResult(call)), *others)) if call.rule.body == "true":
+            names = [one.operand.name for one in others if isinstance(one, Not) and isinstance(one.operand, Leaf)]
+            return names if len(names) == len(others) else ()
+    return ()
 
 
 def _false_rule(rule: RuleResult, entity: EntityRef) -> str:

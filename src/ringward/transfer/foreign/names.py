@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Container, Iterable, Mapping
+from hashlib import sha256
 
 from ringward.model.errors import InvalidRequest
+from ringward.model.identifiers import MAX_NAME_LENGTH
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import Arrow, CompiledSchema, ComputedUserset, SubjectArrow, leaves_of
 from ringward.schema.tokens import KEYWORDS
@@ -39,6 +41,14 @@ def unused_name(name: str, taken: Container[str]) -> str:
     while name in taken:
         name += "_"
     return name
+
+
+def generated_name(pattern: str, *parts: str, taken: Container[str]) -> str:
+    """Return the pattern with the parts filled in. A name that is taken or too long ends in a hash instead."""
+    name = pattern.format(*parts)
+    if len(name) > MAX_NAME_LENGTH or name in taken:
+        name = f"{name[: MAX_NAME_LENGTH - 12]}_{sha256(' '.join(parts).encode()).hexdigest()[:8]}"
+    return unused_name(name, taken)
 
 
 class RowNames:

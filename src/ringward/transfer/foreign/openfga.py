@@ -13,10 +13,11 @@ from collections.abc import Sequence
 
 from ringward.schema.source import with_line_feeds
 from ringward.text.documents import SourceDocument
+from ringward.transfer.foreign.expressions import Expression, ForeignTarget, Operation
 from ringward.transfer.foreign.names import local_name, longest_direct_name
 from ringward.transfer.foreign.openfga_json import WORD, json_tokens
 from ringward.transfer.foreign.tokens import Tokens, tokenize
-from ringward.transfer.foreign.translation import Expression, Operation, Translated, Translation
+from ringward.transfer.foreign.translation import Translated, Translation
 
 _COMMENT = re.compile(r"(^|\s)#[^\n]*")
 
@@ -69,7 +70,7 @@ def _define(tokens: Tokens, schema: Translation, type_: str, taken: set[str]) ->
     tokens.take(":")
     longest = longest_direct_name(name, taken)
     direct = f"{longest}_" if longest else f"{name}_direct"
-    targets: list[str] = []
+    targets: list[ForeignTarget] = []
     expression = _expression(tokens, schema, direct, targets)
     if expression == direct:
         schema.relations[type_][name] = targets
@@ -80,7 +81,7 @@ def _define(tokens: Tokens, schema: Translation, type_: str, taken: set[str]) ->
         schema.relations[type_][direct] = targets
 
 
-def _expression(tokens: Tokens, schema: Translation, direct: str, targets: list[str]) -> Expression:
+def _expression(tokens: Tokens, schema: Translation, direct: str, targets: list[ForeignTarget]) -> Expression:
     """Operands with one operator between them, as the language demands. targets: receives what is stored directly."""
     operands = [_operand(tokens, schema, direct, targets)]
     operator = tokens.next
@@ -93,7 +94,7 @@ def _expression(tokens: Tokens, schema: Translation, direct: str, targets: list[
     return Operation("not" if operator == "but" else operator, operands)
 
 
-def _operand(tokens: Tokens, schema: Translation, direct: str, targets: list[str]) -> Expression:
+def _operand(tokens: Tokens, schema: Translation, direct: str, targets: list[ForeignTarget]) -> Expression:
     if tokens.skip("("):
         inner = _expression(tokens, schema, direct, targets)
         tokens.take(")")

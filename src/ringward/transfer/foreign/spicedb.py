@@ -14,6 +14,7 @@ from copy import copy
 from ringward.schema.source import with_line_feeds
 from ringward.text.documents import SourceDocument, UnusableFile, read_document
 from ringward.transfer.foreign.conditions import take_condition
+from ringward.transfer.foreign.expressions import ALL, Expression, ForeignTarget, Operation, leaves
 from ringward.transfer.foreign.spicedb_composition import (
     ImportResolver,
     Inclusion,
@@ -24,7 +25,7 @@ from ringward.transfer.foreign.spicedb_composition import (
     inclusion_note,
 )
 from ringward.transfer.foreign.tokens import Tokens, tokenize
-from ringward.transfer.foreign.translation import Expression, Operation, Translated, Translation, leaves
+from ringward.transfer.foreign.translation import Translated, Translation
 
 SPICEDB_START = (
     r"""(?:definition|caveat|partial)\s+[\w/]+\s*[{(]|import\s*["']"""
@@ -43,6 +44,11 @@ def translate_spicedb(
 
     read: returns an imported file.
     """
+    return read_spicedb(text, place, first_line, read=read).finish(allows_dangling_arrows=True)
+
+
+def read_spicedb(text: str, place: str, first_line: int, *, read: Callable[[str], SourceDocument]) -> Translation:
+    """As ``translate_spicedb``, but return the unfinished translation, which may have unsupported features."""
     blocks = list(ImportResolver(read, _parse).blocks(_parse(SourceDocument(place, text), first_line)))
     partials = Partials(blocks)
     if blocks and all(block.keyword == "partial" for block in blocks):
@@ -57,7 +63,7 @@ def translate_spicedb(
                 schema.complain(tokens.line, "caveat expiration: the name stands for a relationship's end; rename it")
             schema.take_condition(tokens, "caveat", needs_all_values=False)
     schema.place = place
-    return schema.finish(allows_dangling_arrows=True)
+    return schema
 
 
 def _parse(document: SourceDocument, first_line: int = 1) -> ZedFile:
@@ -116,18 +122,24 @@ def _member(tokens: Tokens, schema: Translation, *, type_: str, note: str = "") 
     schema.begin_member(type_, member, line, note=note)
     if kind == "relation":
         tokens.take(":")
-        schema.relations[type_][member] = _targets(tokens, schema)
+        schema.relations[type_][member], expiring = _targets(tokens, schema)
+        if expiring:
+            schema.expiring[type_, member] = expiring
     else:
         tokens.take("=")
         schema.permissions[type_][member] = _expression(tokens, schema)
 
 
-def _targets(tokens: Tokens, schema: Translation) -> list[str]:
-    targets: list[str] = []
+def _targets(tokens: Tokens, schema: Translation) -> tuple[list[ForeignTarget], Set[ForeignTarget]]:
+    """Return the targets of a relation, and those of them that it takes only with an expiration."""
+    targets: list[ForeignTarget] = []
+    permanent = set()
     while True:
-        schema.take_target(tokens, targets, has_expiration=True)
+        start, target = copy(tokens), schema.take_target(tokens, targets, has_expiration=True)
+        if tokens.taken_since(start)[-2:] not in (["with", "expiration"], ["and", "expiration"]):
+            permanent.add(target)
         if not tokens.skip("|"):
-            return targets
+            return targets, set(targets) - permanent
 
 
 def _expression(tokens: Tokens, schema: Translation) -> Expression:
@@ -152,7 +164,6 @@ def _union(tokens: Tokens, schema: Translation) -> Expression:
 
 
 def _operand(tokens: Tokens, schema: Translation) -> Expression:
-    line = tokens.line
     if tokens.skip("("):
         inner = _expression(tokens, schema)
         tokens.take(")")
@@ -161,9 +172,9 @@ def _operand(tokens: Tokens, schema: Translation) -> Expression:
     if tokens.skip("->"):
         return f"{name}.{schema.take_member(tokens)}"
     if tokens.skip("."):
-        if tokens.take("any", "all") == "all":
-            schema.complain(line, f"{name}.all(…): not supported; an arrow holds if any entity allows")
+        function = tokens.take("any", "all")
         tokens.take("(")
-        name = f"{name}.{schema.take_member(tokens)}"
+        arrow = f"{name}.{schema.take_member(tokens)}"
         tokens.take(")")
+        return Operation(ALL, (arrow,)) if function == "all" else arrow
     return name

@@ -4,22 +4,27 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 
 from ringward.model.errors import InvalidRequest
+from ringward.model.periods import Relationship
+from ringward.model.tuples import WILDCARD
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, place_beside, read_document
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
 from ringward.text.text_file import TextFile
 from ringward.transfer.condition_cells import parse_limited_item
+from ringward.transfer.foreign.expressions import ForeignTarget
+from ringward.transfer.foreign.names import local_name
 from ringward.transfer.foreign.openfga import translate_modules, translate_openfga
-from ringward.transfer.foreign.spicedb import SPICEDB_START, translate_spicedb
-from ringward.transfer.foreign.translation import Translated
+from ringward.transfer.foreign.spicedb import SPICEDB_START, read_spicedb
+from ringward.transfer.foreign.translation import Translated, Translation
 from ringward.transfer.json_file import JsonMapper
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
-from ringward.transfer.source import Rejected, Row, RowItem
+from ringward.transfer.source import Conditional, Rejected, Row, RowItem
 
 OpenFile = Callable[[str], FileReader]
+_Expiring = Mapping[tuple[str, str], Set[ForeignTarget]]
 
 _SPICEDB_SCHEMA = re.compile(
     r"^\s*(/\*.*\*/\s*)?(definition|caveat|use)\s+[\w/]+"
@@ -30,6 +35,10 @@ _SPICEDB_KEYS = ("schema", "schemaFile", "relationships", "attributes")
 _OPENFGA_KEYS = ("model", "model_file", "tuples", "tuple_file", "tuple_files")
 _KEYS_WITHOUT_DATA = ("name", "tests", "assertions", "validation", "scenarios")
 _FGA_EXPORT_LIMIT = 100
+_NO_END = (
+    "{} is declared `with expiration`, but a relationship has no end; SpiceDB would refuse it, and here it is"
+    " permanent; add [expiration:TIME]"
+)
 
 
 class _StoreFile(FileReader):
@@ -74,28 +83,53 @@ class _StoreFile(FileReader):
 class SpiceDbFile(_StoreFile):
     """A file as of ``zed import``, or one with data and no schema, as a Source."""
 
+    _expiring: _Expiring | None = None  # as of Translation, once the schema is read
+
     def schemas(self) -> Sequence[str]:
         """Return the translated schema. Raises UnusableFile for what is not supported."""
+        translation = self._read_schema()
+        if translation is None:
+            return []
+        schemas = self._reported(translation.finish(allows_dangling_arrows=True))
+        expiring = ", ".join(map("#".join, translation.expiring))
+        if expiring and "relationships" not in self._entries:  # later imports see only the translated schema
+            self._context.warnings.add(
+                f"SpiceDB requires an expiration in {expiring}, but here a relationship that is imported or written"
+                " without an end is accepted, and permanent"
+            )
+        return schemas
+
+    def _read_schema(self) -> Translation | None:
         found = self._schema("schema", "schemaFile")
         if found is None:
-            return []
+            return None
         document, line = found
         if re.search(r"^schema:", document.text, re.MULTILINE):  # schemaFile may name another YAML file
             node = _required(document, "schema")
             document, line = SourceDocument(document.place, _text(document, node, "schema")), node.line + 1
-        return self._reported(translate_spicedb(document.text, document.place, line, read=self._read))
+        translation = read_spicedb(document.text, document.place, line, read=self._read)
+        self._expiring = translation.expiring
+        return translation
 
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says."""
         return with_unique_positions(self._rows(), after)
 
     def _rows(self) -> Iterator[Row]:
+        if self._expiring is None:  # the tenant keeps its own schema
+            try:
+                self._read_schema()
+            except UnusableFile as error:
+                self._context.warnings.add(f"required expirations are not checked: {error.problems[0]}")
         for key in ("relationships", "attributes"):
             for node in _items(self._entries.get(key)):
                 block = _text(self._document, node, key)
                 for number, line in enumerate(block.split("\n"), node.line + ("\n" in block)):
                     if (text := line.strip()) and not text.startswith("//"):
-                        yield Row(number, [_item_of(text)], [text])
+                        item = _item_of(text)
+                        if self._expiring and (relation := _lacks_required_end(item, self._expiring)):
+                            self._context.warnings.add(_NO_END.format(relation), number, text)
+                        yield Row(number, [item], [text])
 
 
 class OpenFgaFile(_StoreFile):
@@ -192,6 +226,18 @@ def _item_of(text: str) -> RowItem:
         return parse_limited_item(text)
     except InvalidRequest as error:
         return Rejected(str(error))
+
+
+def _lacks_required_end(item: RowItem, expiring: _Expiring) -> str:
+    """Return the relation of an item, as ``type#relation``, if that requires an end which the item lacks."""
+    item, condition = (item.relationship, item.condition) if isinstance(item, Conditional) else (item, "")
+    if not isinstance(item, Relationship) or item.period.ends_at is not None:
+        return ""
+    row = item.key
+    names = (row.entity_type, row.relation, row.subject_type, row.subject_relation, condition)
+    type_, relation, subject_type, subject_relation, condition = map(local_name, names)
+    target = ForeignTarget(subject_type, subject_relation, row.subject_id == WILDCARD, condition)
+    return f"{row.entity_type}#{row.relation}" if target in expiring.get((type_, relation), ()) else ""
 
 
 def _required(document: SourceDocument, key: str) -> YamlNode:

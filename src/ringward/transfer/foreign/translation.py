@@ -14,35 +14,25 @@ An arrow over such a relation arrives at the grant, which passes it on: ``view =
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from hashlib import sha256
 from typing import NamedTuple
 
 from ringward.model.errors import InvalidSchema
-from ringward.model.identifiers import MAX_NAME_LENGTH, name_fault
+from ringward.model.identifiers import name_fault
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import UnusableFile
+from ringward.transfer.foreign.all_arrows import AllArrows
 from ringward.transfer.foreign.conditions import ForeignCondition, rule_body, take_condition
-from ringward.transfer.foreign.names import local_name, rule_name, unused_name
+from ringward.transfer.foreign.expressions import Expression, ForeignTarget, Operation, leaves, print_expression
+from ringward.transfer.foreign.names import generated_name, local_name, rule_name, unused_name
 from ringward.transfer.foreign.tokens import Tokens
 
 _ADVICE = (
     "the schema cannot be translated; write a schema of your own with `ringward schema write`, then import with"
     " --schema keep"
 )
-_WITH = " with "
-
-
-class Operation(NamedTuple):
-    """Members combined by ``or``, ``and`` or ``not``, from left to right."""
-
-    operator: str
-    operands: Sequence[Expression]
-
-
-Expression = str | Operation
-"""A member, an arrow such as ``parent.view``, or an operation."""
+_CONDITIONS = " with "  # a scope of names that is no type
 
 
 class Translated(NamedTuple):
@@ -67,11 +57,15 @@ class _Definition(NamedTuple):
 
 @dataclass(slots=True)
 class Translation:
-    """The types of a schema with their relations and permissions, by name. problems: what is not supported."""
+    """The types of a schema with their relations and permissions, by name. problems: what is not supported.
+
+    expiring: by type and relation, the targets that SpiceDB takes only with an expiration.
+    """
 
     place: str
-    relations: dict[str, dict[str, list[str]]] = field(default_factory=dict)
+    relations: dict[str, dict[str, list[ForeignTarget]]] = field(default_factory=dict)
     permissions: dict[str, dict[str, Expression]] = field(default_factory=dict)
+    expiring: dict[tuple[str, str], Set[ForeignTarget]] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     _warnings: list[str] = field(default_factory=list)
     _conditions: dict[str, ForeignCondition] = field(default_factory=dict)
@@ -88,30 +82,33 @@ class Translation:
         """Take the name of a relation or permission, and return it as it is spelt here."""
         return self._take_name(tokens, "member")
 
-    def take_target(self, tokens: Tokens, targets: list[str], *, has_expiration: bool = False) -> None:
-        """Take a target of a relation, such as ``group#member`` or ``user:* with at_night``, and add it to targets.
+    def take_target(
+        self, tokens: Tokens, targets: list[ForeignTarget], *, has_expiration: bool = False
+    ) -> ForeignTarget:
+        """Take a target of a relation, add it to targets, and return it.
 
         has_expiration: ``with expiration`` is no condition. Any relationship may have an end here.
         """
-        line, target = tokens.line, self.take_type(tokens)
+        line, target = tokens.line, ForeignTarget(self.take_type(tokens))
         if tokens.skip(":"):
-            target += f":{tokens.take('*')}"
+            target = target._replace(is_wildcard=bool(tokens.take("*")))
         elif tokens.skip("#"):
-            target += f"#{self.take_member(tokens)}"
+            target = target._replace(relation=self.take_member(tokens))
         if tokens.skip("with") and not (has_expiration and tokens.skip("expiration")):
             if tokens.skip("$"):
                 self.complain(line, f"{target} with ${tokens.take()}: conditions must be defined in the model")
-                return
-            target += _WITH + self._take_name(tokens, "condition")
+                return target
+            target = target._replace(condition=self._take_name(tokens, "condition"))
             if has_expiration and tokens.skip("and"):
                 tokens.take("expiration")
         if target not in targets:
             targets.append(target)
+        return target
 
     def take_condition(self, tokens: Tokens, keyword: str, *, needs_all_values: bool) -> None:
         """Take the definition that follows the keyword of a condition. needs_all_values: see conditions.py."""
         line, title, name = tokens.line, f"{keyword} {tokens.next}", self._take_name(tokens, "condition")
-        self.begin_member(_WITH, name, line)  # a scope that is no type
+        self.begin_member(_CONDITIONS, name, line)
         self._conditions[name] = take_condition(tokens, title, needs_all_values=needs_all_values)
 
     def _take_name(self, tokens: Tokens, kind: str) -> str:
@@ -164,7 +161,7 @@ class Translation:
                 self.problems.append(f"{self.place}: type {type_!r} is extended, but no module defines it")
             self._complete_arrows(type_, allows_dangling=allows_dangling_arrows)
         stored = unused_name("stored", {name for type_ in self.relations for _, _, name in self._arrows(type_)})
-        rules = list(self._rules(stored))
+        rules = [*self._rules(stored), *self._replace_all_arrows()]
         for type_, relation in [(type_, name) for type_, relations in self.relations.items() for name in relations]:
             self._add_grant_types(type_, relation, stored=stored)
         if self.problems:
@@ -186,7 +183,7 @@ class Translation:
     def _complete_arrows(self, type_: str, *, allows_dangling: bool) -> None:
         """Add an arrow's name to the types that lack it: other systems skip those, and our compiler refuses them."""
         for permission, relation, name in self._arrows(type_):
-            owners = [re.split("[# ]", target)[0] for target in self.relations[type_].get(relation, ())]
+            owners = [target.type for target in self.relations[type_].get(relation, ()) if not target.is_wildcard]
             owners = [owner for owner in owners if owner in self.relations]
             if owners and not any((owner, name) in self._defined for owner in owners):
                 origin = self._defined[type_, permission]
@@ -195,6 +192,14 @@ class Translation:
                 reports.append(f"{origin.place_of(name)}: {problem}, so this arrow never holds{origin.note}")
             for owner in owners:
                 self.add_empty(owner, name)
+
+    def _replace_all_arrows(self) -> list[str]:
+        """Translate each ``.all()``, and return the rules that this needs."""
+        arrows = AllArrows(self.relations, self.permissions)
+        for permission, relation, problem in arrows.refusals(self._original):
+            origin = self._defined[permission]
+            self.problems.append(f"{origin.place_of(relation)}: {problem}{origin.note}")
+        return arrows.replace({local for _, local in self._originals})
 
     def _rules(self, stored: str) -> Iterator[str]:
         for name, condition in self._conditions.items():
@@ -208,9 +213,9 @@ class Translation:
 
     def _add_grant_types(self, type_: str, relation: str, *, stored: str) -> None:
         """Replace the targets of a relation that have a condition by a type of grants for each condition."""
-        by_condition: dict[str, list[str]] = {}
-        for target, _, condition in (each.partition(_WITH) for each in self.relations[type_][relation]):
-            by_condition.setdefault(condition, []).append(target)
+        by_condition: dict[str, list[ForeignTarget]] = {}
+        for target in self.relations[type_][relation]:
+            by_condition.setdefault(target.condition, []).append(target._replace(condition=""))
         targets = self.relations[type_][relation] = by_condition.pop("", [])
         origin = self._defined[type_, relation]
         for condition, holders in by_condition.items():
@@ -220,25 +225,21 @@ class Translation:
             holder, holds = unused_name("holder", passed), unused_name("holds", passed)
             call = f"{rule_name(condition, self.relations)}({stored})"
             operands = {holds: holder} | {name: f"{holder}.{name}" for name in passed}
-            grant = self._grant_type_name(type_, origin.name, condition)
+            taken = {*self.relations, *(rule_name(each, self.relations) for each in self._conditions)}
+            grant = generated_name("{}_{}_with_{}", type_, origin.name, condition, taken=taken)
             self.relations[grant], self._attributes[grant] = {holder: holders}, stored
             self.permissions[grant] = {name: Operation("and", (each, call)) for name, each in operands.items()}
             self._defined["", grant] = origin
-            targets.append(f"{grant}#{holds}")
-
-    def _grant_type_name(self, *parts: str) -> str:
-        name = "{}_{}_with_{}".format(*parts)
-        taken = {*self.relations, *(rule_name(each, self.relations) for each in self._conditions)}
-        if len(name) > MAX_NAME_LENGTH or name in taken:
-            name = f"{name[: MAX_NAME_LENGTH - 12]}_{sha256(' '.join(parts).encode()).hexdigest()[:8]}"
-        return unused_name(name, taken)
+            targets.append(ForeignTarget(grant, holds))
 
     def _entity(self, type_: str) -> list[tuple[str, _Definition]]:
         """Return the lines of a type, each with the definition that it comes from."""
-        members = {key: f"relation {key} @{' @'.join(targets)}" for key, targets in self.relations[type_].items()}
+        members = {key: f"relation {key} @{' @'.join(map(str, each))}" for key, each in self.relations[type_].items()}
         if stored := self._attributes.get(type_):
             members[stored] = f"attribute {stored} string"
-        members |= {key: f"permission {key} = {_print(each)}" for key, each in self.permissions[type_].items()}
+        members |= {
+            key: f"permission {key} = {print_expression(each)}" for key, each in self.permissions[type_].items()
+        }
         own = self._defined["", type_]
         lines = [(f"  {text}", self._defined.get((type_, key), own)) for key, text in members.items()]
         return [(f"entity {type_} {{", own), *lines, ("}", own), ("", own)]
@@ -255,22 +256,3 @@ class Translation:
 
     def _original(self, local: str) -> str:
         return next((name for (_, each), name in self._originals.items() if each == local), local)
-
-
-def leaves(expression: Expression) -> Iterator[str]:
-    """Yield the members and arrows of an expression."""
-    if isinstance(expression, str):
-        yield expression
-    else:
-        for operand in expression.operands:
-            yield from leaves(operand)
-
-
-def _print(expression: Expression) -> str:
-    if isinstance(expression, str):
-        return expression
-    operands = [each if isinstance(each, str) else f"({_print(each)})" for each in expression.operands]
-    first = expression.operands[0]
-    if not isinstance(first, str) and first.operator == expression.operator:  # chains associate to the left
-        operands[0] = operands[0][1:-1]
-    return f" {expression.operator} ".join(operands)
