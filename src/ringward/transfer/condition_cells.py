@@ -60,7 +60,13 @@ class ConditionColumns:
         if not isinstance(item, Relationship):
             raise InvalidRequest(f"has a condition, {found['name']!r}, which an attribute cannot have")
         others = tuple((self._columns[place], cells[place]) for place in unused if cells[place].lower() not in _UNSET)
-        return Conditional(item, found["name"], found.get("context", "{}"), others)
+        has_values = any(_holds_values(column, cells[place]) for place, column in self.parts.items())
+        return Conditional(item, found["name"], found.get("context", "{}"), others, may_lack_values=not has_values)
+
+
+def _holds_values(column: str | None, cell: str) -> bool:
+    """Whether a cell is where a condition's values belong, even if it has none."""
+    return column == "context" or (column is None and cell.startswith("{"))
 
 
 def _parts_of(column: str | None, cell: str) -> list[tuple[str, str]]:

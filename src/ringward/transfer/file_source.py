@@ -12,6 +12,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import CompiledSchema
+from ringward.transfer.condition_cells import VALUES_ADVICE
 from ringward.transfer.foreign.grants import Grants
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.reading import FileReader, ReadContext
@@ -26,6 +27,10 @@ _SUSPECT_CHARACTERS = re.compile(
     r"(?P<misread>[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac)|(?P<typographic>[\u2010-\u2015\u2018-\u201f])"
 ).search
 _ENDED = "a relationship has ended, and is skipped"
+_NO_VALUES = (
+    "a row has the condition {!r} but no column for its values, so each request may choose all of them, limits too;"
+    f" {VALUES_ADVICE}"
+)
 _REJECTIONS = {
     "wildcard": "is a wildcard only as a subject whose relation declares it, as in @user:*",
     "shortened": "is a number that a spreadsheet has shortened",
@@ -85,7 +90,7 @@ class FileSource(FileReader):
             if (checked := self.checked(row)).position > after:
                 yield checked
         if row is None and not after:
-            content = "has only a schema" if self._has_schema else "is empty"
+            content = "has only a schema" if self._has_schema or self._is_native else "is empty"
             self.warnings.add(f"{self.files[0].place} {content}: no relationships or attributes were found")
 
     def checked(self, row: Row) -> Row:
@@ -118,6 +123,8 @@ class FileSource(FileReader):
         if isinstance(change, Relationship):
             self.warnings.add(_ENDED, line, str(item.relationship))
             return change
+        if item.may_lack_values:
+            self.warnings.add(_NO_VALUES.format(item.condition), line, str(item.relationship))
         rejections = (self._check_ids(each.key, line) for each in change.write if isinstance(each, Relationship))
         return next(filter(None, rejections), change)
 

@@ -15,14 +15,12 @@ from ringward.text.limits import parse_json
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import column_name, references_in
 from ringward.transfer.condition_cells import parse_limited_item
+from ringward.transfer.json_pages import has_next_page, listed_rows
 from ringward.transfer.json_values import json_texts
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
 from ringward.transfer.row_mapping import FirstRow, RowMapper, restriction_of
 from ringward.transfer.source import Rejected, Row, RowItem
 
-_PAGE_LISTS = ("tuples", "relation_tuples", "attributes")
-_PAGE_TOKENS = ("continuous_token", "continuation_token", "next_page_token")
-_PAGE_KEYS = frozenset(_PAGE_LISTS + _PAGE_TOKENS)
 _MAX_NAME_LENGTH = 200  # of a nested column, which bounds the depth
 _MAX_SHAPES = 1000  # sets of keys whose mappers are cached
 
@@ -69,18 +67,19 @@ class JsonMapper:
         self._mapper_for = lru_cache(_MAX_SHAPES)(self._new_mapper)
 
     def rows(self, text: str, line: int) -> Sequence[Row]:
-        """Return the row of a JSON text, or all rows of a response page such as ``{"tuples": [...]}``."""
+        """Return the row of a JSON text, or all rows that it lists, as in ``{"tuples": [...]}``."""
         try:
             value = parse_json(text, self._decode)
+            listed = listed_rows(value)
         except InvalidRequest as error:
             return [Row(line, [Rejected(str(error))], [text])]
         except ValueError as error:
             return [Row(line, [Rejected(f"is no JSON: {error}; each line holds one value")], [text])]
-        if not _is_page(value):
+        if listed is None:
             return [Row(line, self._items(value, line), [text])]
-        if any(value.get(key) for key in _PAGE_TOKENS):
+        if has_next_page(value):
             self._context.warnings.add("a response has a token for a next page; make sure to import all pages", line)
-        return [self.row(each, line) for key in _PAGE_LISTS for each in value.get(key, ())]
+        return [self.row(each, line) for each in listed]
 
     def row(self, value: object, line: int) -> Row:
         """Return the row of a decoded value."""
@@ -107,6 +106,8 @@ class JsonMapper:
                 return [parse_limited_item(value) if is_text(value) else Rejected(NO_TEXT)]
             if not isinstance(value, dict):
                 return [Rejected("expected a text or an object")]
+            if _is_deletion(value):
+                self._context.warnings.add("a deletion is not imported, so what it removes still counts", line)
             mapper, cells = self._mapper_and_cells(value)
             return mapper.items(cells, line) if is_text("".join(cells)) else [Rejected(NO_TEXT)]
         except UnusableFile:
@@ -147,14 +148,13 @@ class JsonMapper:
 
 
 def _objects_in(text: str) -> Sequence[Mapping[str, Any]]:
-    """Return the object of a JSON text, or those of a response page."""
+    """Return the object of a JSON text, or those that it lists."""
     try:
         value = parse_json(text)
-    except ValueError:
+        listed = listed_rows(value)
+    except (InvalidRequest, ValueError):
         return ()
-    if _is_page(value):
-        return [each for key in _PAGE_LISTS for each in value.get(key, ()) if isinstance(each, dict)]
-    return [value] if isinstance(value, dict) else ()
+    return [each for each in ([value] if listed is None else listed) if isinstance(each, dict)]
 
 
 def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -166,20 +166,18 @@ def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return value
 
 
-def _is_page(value: object) -> bool:
-    if not (isinstance(value, dict) and value.keys() <= _PAGE_KEYS):
-        return False
-    return {type(value[key]) for key in _PAGE_LISTS if key in value} == {list}
+def _is_deletion(value: Mapping[str, Any]) -> bool:
+    return "operation" in value and value["operation"] not in ("OPERATION_CREATE", "OPERATION_SCHEDULE")
 
 
 def _flatten(value: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
     """Yield a column and a value for each key: ``{"entity": {"type": …}}`` has the column ``entity_type``.
 
-    Raises InvalidRequest for a deletion from a change feed.
+    Raises InvalidRequest for a deletion.
     """
+    if _is_deletion(value):
+        raise InvalidRequest("is a deletion, which cannot be imported; delete it with `ringward data delete`")
     if "operation" in value:
-        if value["operation"] not in ("OPERATION_CREATE", "OPERATION_SCHEDULE"):
-            raise InvalidRequest("is a deletion, which cannot be imported")
         value = {key: item for key, item in value.items() if key not in ("operation", "snap_token")}
     for key, item in value.items():
         if not isinstance(item, dict):

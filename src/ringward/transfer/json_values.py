@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import TextIO
 
 from ringward.text.documents import UnusableFile
-from ringward.text.limits import TOO_DEEP
+from ringward.text.limits import TOO_DEEP, parse_json
 from ringward.text.text_file import TextFile
 
 _CHUNK = 1 << 16
@@ -17,22 +17,35 @@ _MAX_TOKEN = 16  # an error this close to the end of the buffer may be a literal
 _SEPARATORS = re.compile(r"[\s,]*")
 _LINE_BREAK = re.compile(r"[\r\n]\s*")
 _SPANS_LINES = re.compile(r"\s*(\[|[^\n]*[{\[][ \t\r]*\n|[^\n]*[^}\s],\r?\n[ \t]+\")")
+_WRITE_CALL = re.compile(r'"(writes|deletes)"\s*:\s*[{\[]')
 
 
 def json_texts(file: TextFile) -> Iterator[tuple[int, str]]:
     """Yield the first line and the text of each value; the items of an outermost list count as values.
 
     A malformed line of JSON lines is yielded as it is. Other malformed JSON raises UnusableFile, because the start of
-    the next value is unknown.
+    the next value is unknown. That includes a Write call of OpenFGA: line by line, its deletions would read as writes.
     """
-    spans_lines = _SPANS_LINES.match(file.head())
+    spans_lines = _SPANS_LINES.match(head := file.head()) or _WRITE_CALL.search(head)
     with file.opened() as text:
         if spans_lines:
             yield from _Scanner(text, file.place).values()
             return
         for number, line in enumerate(file.lines(text), 1):
             if value := line.strip().removesuffix(","):
+                if '"deletes"' in value and not _is_json(value):
+                    raise UnusableFile(
+                        f"{file.place}:{number}: invalid JSON with 'deletes'; put each value on one line"
+                    )
                 yield number, value
+
+
+def _is_json(text: str) -> bool:
+    try:
+        parse_json(text)
+    except ValueError:
+        return False
+    return True
 
 
 class _Scanner:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.data_text import DataItem
+from ringward.schema.composition import ComposedSchema, SchemaFile
+from ringward.schema.faults import schema_problems
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
@@ -21,6 +23,7 @@ from ringward.transfer.json_file import JsonFile
 from ringward.transfer.reading import FileReader, ReadContext, ReadOptions
 from ringward.transfer.source import Row
 from ringward.transfer.table_file import TableFile
+from ringward.validation.file import ValidationFile
 from ringward.validation.reader import read_validation_file
 
 _YAML = re.compile(
@@ -30,8 +33,11 @@ _YAML = re.compile(
 )
 _JSON = re.compile(r'\s*(\{|\[\s*($|[\[\]{"])|"[^"]*[#$][^"]*"\s*$)', re.MULTILINE)
 _SCHEMA_KEYS = {".fga": "model", ".openfga": "model", ".mod": "model_file", ".zed": "schemaFile"}
+_COMMENTS = r"(?:\s|#[^\n]*|//[^\n]*|/\*.*?\*/)*+"
+_DEFINITION = r"(?:extend\s+)?entity[ \t]+\w+\s*\{|rule[ \t]+\w+\s*\([^()]*\)\s*\{"
+_OWN_SCHEMA_START = re.compile(rf"{_COMMENTS}(?:{_DEFINITION})", re.DOTALL)
 _SCHEMA_START = re.compile(
-    r"(?:\s|#[^\n]*|//[^\n]*|/\*.*?\*/)*+"
+    rf"{_COMMENTS}"
     r"(?:(?P<model>model(?:\s|#[^\n]*)++schema\s|module[ \t]+[\w-]+\s+(?:type|extend|condition|#)"
     r'|\{.*?"type_?[dD]efinitions"\s*:\s*\[)'
     rf"|(?P<schema>{SPICEDB_START}))",
@@ -73,7 +79,8 @@ def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) 
     context.files.append(file)
     suffix = Path(file.place.lower().removesuffix(".gz")).suffix
     key = _SCHEMA_KEYS.get(suffix) or schema_key(head)
-    if not key and suffix not in (".yaml", ".yml"):
+    is_schema = not key and _is_own_schema(file, head, suffix)
+    if not (key or is_schema) and suffix not in (".yaml", ".yml"):
         if _JSON.match(head):
             return JsonFile(file, context)
         if context.options.templates or context.options.columns or not _YAML.search(head):
@@ -81,20 +88,42 @@ def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) 
     document = SourceDocument(file.place, file.read())
     if not is_text(document.text):
         raise UnusableFile(f"{file.place} {NO_TEXT}")
+    if is_schema:
+        return ScenarioFile(document, context, is_schema=True)
     root = store_of_schema(document, key) if key else parse_yaml(document)
     return open_store(document, root, context, encoding=encoding) or ScenarioFile(document, context)
 
 
-class ScenarioFile(FileReader):
-    """The schema and data of a validation file, as a Source; a position is the number of an item."""
+def _is_own_schema(file: TextFile, head: str, suffix: str) -> bool:
+    """Whether a file begins like a schema. A ``.perm`` file may begin with a mistake, or with a long comment."""
+    if _OWN_SCHEMA_START.match(head):
+        return True
+    if suffix != ".perm" or _YAML.search(head):
+        return False
+    with file.reading_ahead(), file.opened() as text:
+        return any(re.search(r"\bentity\s+\w+\s*\{", line) for line in file.lines(text))
 
-    def __init__(self, document: SourceDocument, context: ReadContext) -> None:
+
+def _schema_alone(document: SourceDocument) -> ValidationFile:
+    """Return a file of schema text as a validation file without data. Raises as ``ComposedSchema.compile``."""
+    composed = ComposedSchema([SchemaFile(document.place, document.text)])
+    warnings = tuple(map(str, composed.warnings(composed.compile())))
+    return ValidationFile(composed.text, (), (), (), warnings=warnings, composed=composed)
+
+
+class ScenarioFile(FileReader):
+    """The schema and data of a validation file, as a Source; a position is the number of an item.
+
+    is_schema: the document is nothing but a schema.
+    """
+
+    def __init__(self, document: SourceDocument, context: ReadContext, *, is_schema: bool = False) -> None:
         try:
-            self._file = read_validation_file(document)
+            self._file = _schema_alone(document) if is_schema else read_validation_file(document)
             if self._file.composed and not self._file.composed.is_verbatim:
                 self._file.composed.compile()  # later, an error would name a line of the composed text
         except InvalidSchema as error:
-            raise UnusableFile(f"{error.file}: the schema is not valid\n{error.explain()}") from error
+            raise UnusableFile(*schema_problems(error)) from error
         except LimitExceeded as error:
             raise UnusableFile(f"{document.place}: {error}") from error
         named = {each.name for each in self._file.composed.files} if self._file.composed else set()

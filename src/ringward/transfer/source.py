@@ -27,13 +27,15 @@ class Rejected(NamedTuple):
 class Conditional(NamedTuple):
     """A relationship with the name of a condition, and with its stored values as a JSON object.
 
-    unused: the columns of its row that are not imported, with their cells.
+    unused: the columns of its row that are not imported, with their cells. may_lack_values: the row has no place for
+    values, so any that its source had are lost.
     """
 
     relationship: Relationship
     condition: str = ""
     values: str = "{}"
     unused: Sequence[tuple[str, str]] = ()
+    may_lack_values: bool = False
 
     @property
     def reason(self) -> str:

@@ -265,3 +265,19 @@ def test_reconcile_keeps_conditions(vans: Run, template: str, code: int) -> None
     options = ("--query", "SELECT u FROM t", "--row", template, "--settle", "0s", "--repair")
     assert ("takes conditions" in vans("reconcile", "app.db", *options, code=code).stderr) == bool(code)
     assert before <= set(stored(vans))
+
+
+@pytest.mark.parametrize(
+    ("content", "warns"),
+    [
+        ("object,relation,user,condition_name\nvan:a,driver,person:kim,below\n", True),
+        ("object,relation,user,caveat\nvan:a,driver,person:kim,below\n", True),
+        (json.dumps(TUPLE | {"condition": "below"}), True),
+        ("object,relation,user,condition_name\nvan:a,driver,person:kim,\n", False),
+        (HEADER + "van:a,driver,person:kim,below,\n", False),
+        (json.dumps({"writes": {"tuple_keys": [TUPLE | {"condition": {"name": "below"}}]}}), False),
+        (KIM + "[below]", False),
+    ],
+)
+def test_a_condition_without_a_place_for_its_values_is_a_warning(vans: Run, content: str, warns: bool) -> None:
+    assert ("'below' but no column for its values" in vans("import", file(content)).stderr) == warns

@@ -35,7 +35,8 @@ def read_folder(folder: str, *, only: str | None = None) -> ExportFolder:
         export = ExportFile(TextFile(str(path)))
         found.append((str(path), export.state.id, export.run))
     if not found:
-        raise UnusableFile(f"{folder}: the folder has no export files")
+        advice = "; for its .perm files, use `ringward schema write`" if any(Path(folder).glob("*.perm")) else ""
+        raise UnusableFile(f"{folder}: the folder has no export files{advice}")
     newest = max((run for _, _, run in found if run), default=None)
     files: dict[str, str] = {}
     for file, tenant, run in found:
