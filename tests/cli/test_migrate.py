@@ -78,7 +78,7 @@ def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
 
     down = run("migrate", "down", at)
     assert (down.exit_code, down.stdout) == (0, said("taken back", LAST))
-    assert "removed with the data" in down.stderr
+    assert "removed with the data of all tenants" in down.stderr
     assert run("migrate", "up", at, "--target", str(len(STEPS))).stdout == said("applied", LAST)
     reset = run("migrate", "reset", at, "--yes")
     assert (reset.exit_code, reset.stdout) == (0, said("taken back", *reversed(STEPS)))
@@ -238,3 +238,19 @@ def test_repair_fails_without_tables(uri: str) -> None:
     result = run("repair", "datastore", f"--database-uri={uri}")
     assert result.exit_code == 1
     assert "run `ringward migrate up`" in result.stderr
+
+
+@pytest.mark.parametrize("step", ["down", "reset"])
+@pytest.mark.parametrize(
+    ("address", "name"),
+    [
+        ("postgres://ann:secret@localhost:1/live?password=secret", "the database 'live' at localhost:1"),
+        ("host=/no/such/folder password=secret dbname=live", "the database 'live' at /no/such/folder"),
+    ],
+)
+def test_prompt_names_the_database_without_its_password(
+    step: str, address: str, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ringward.cli.database._run", lambda _work: [])
+    warning = run("migrate", step, f"--database-uri={address}").stderr
+    assert (name in warning, "secret" in warning) == (True, False), warning

@@ -17,7 +17,7 @@ import click
 from ringward.cli.terminal import confirm, give_up, say
 from ringward.config.loading import Configuration, InvalidConfiguration, ValueSource, load_configuration, node_settings
 from ringward.model.errors import AuthzError, Misconfigured
-from ringward.node.maintenance import migrations_of, postgres_of, repair_of
+from ringward.node.maintenance import migrations_of, name_of, postgres_of, repair_of
 from ringward.node.settings import DatabaseSettings
 
 if TYPE_CHECKING:
@@ -108,9 +108,10 @@ def down(config: Path | None, database_engine: str | None, database_uri: str | N
 
     Exit code: 0 on success, 1 on error.
     """
-    migrations = migrations_of(database_of(config, database_engine, database_uri))
-    confirm("Tables are removed with the data in them, and nodes that run on them fail.", is_confirmed=yes)
-    _tell(_run(lambda: migrations.down(target)), "taken back")
+    database = database_of(config, database_engine, database_uri)
+    warning = f"Tables of {name_of(database)} are removed with the data of all tenants, and nodes that use them fail."
+    confirm(warning, is_confirmed=yes)
+    _tell(_run(lambda: migrations_of(database).down(target)), "taken back")
 
 
 @migrate.command(short_help="Revert all migrations, with all data.")
@@ -121,9 +122,10 @@ def reset(config: Path | None, database_engine: str | None, database_uri: str | 
 
     Exit code: 0 on success, 1 on error.
     """
-    migrations = migrations_of(database_of(config, database_engine, database_uri))
-    confirm("All relationships, attributes, schemas, bundles and tenants are removed.", is_confirmed=yes)
-    _tell(_run(migrations.reset), "taken back")
+    database = database_of(config, database_engine, database_uri)
+    warning = f"All relationships, attributes, schemas, bundles and tenants are removed from {name_of(database)}."
+    confirm(warning, is_confirmed=yes)
+    _tell(_run(migrations_of(database).reset), "taken back")
 
 
 @migrate.command(short_help="Show which migrations are applied, and since when.")

@@ -6,18 +6,20 @@ Alembic and SQLAlchemy take longer to load than the rest of the program, so they
 
 from __future__ import annotations
 
+import os
 from functools import partial
 from typing import TYPE_CHECKING
+from urllib.parse import parse_qsl, unquote
 
 from ringward.model.errors import Misconfigured
 from ringward.node.settings import DatabaseSettings
-from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 if TYPE_CHECKING:
     from ringward.storage.postgres.migrating import Migrations, MigrationStep
     from ringward.storage.postgres.repair import Counter, Repair
 
-__all__ = ["Counter", "MigrationStep", "Migrations", "Repair", "migrations_of", "postgres_of", "repair_of"]
+__all__ = ["Counter", "MigrationStep", "Migrations", "Repair", "migrations_of", "name_of", "postgres_of", "repair_of"]
 
 
 def migrations_of(settings: DatabaseSettings) -> Migrations:
@@ -33,6 +35,17 @@ def repair_of(settings: DatabaseSettings, *, batch_size: int, retries: int) -> R
     from ringward.storage.postgres.repair import Repair
 
     return Repair(postgres_of(settings), batch_size=batch_size, retries=retries)
+
+
+def name_of(settings: DatabaseSettings) -> str:
+    """A PostgreSQL database in words, without user and password. The driver takes what an address lacks from PG*."""
+    uri = postgres_of(settings).writer_uri
+    options = dict(parse_qsl(uri.partition("?")[2]))
+    hosts, _, path = place_of(uri).partition("/")
+    host, port = (options.get(key) or os.environ.get(f"PG{key.upper()}") for key in ("host", "port"))
+    hosts = hosts or f"{host or 'localhost'}{f':{port}' if port else ''}"
+    name = unquote(path) or options.get("dbname") or os.environ.get("PGDATABASE")
+    return f"the database {name!r} at {hosts}" if name else f"the default database at {hosts}"
 
 
 def postgres_of(settings: DatabaseSettings) -> PostgresSettings:
