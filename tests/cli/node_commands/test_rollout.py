@@ -135,6 +135,18 @@ def test_skipping_the_schema_of_most_tenants_is_no_success(cli, tmp_path):
     assert written(cli, V2, f"--tenants ? --skip-different --previous {tmp_path}/old.perm") == ["a", "b", "c"]
 
 
+def test_many_different_tenants_get_a_short_list_and_a_command_that_helps(cli, tmp_path):
+    for tenant in "defghijkl":
+        cli(f"schema write - --tenant {tenant}", V1)
+    cli("schema write - --tenant signup", V2)
+    result = cli("schema diff - --all-tenants", V2, 4)
+    assert "'i', 'j' and 2 more: no current tenant ever had this schema\n--output json names all" in result.stdout
+    assert "most of these tenants (12) share a schema" in result.stderr
+    command, _, name = result.stderr.splitlines()[-1].removeprefix("  ringward ").partition(" > ")
+    (tmp_path / name).write_text(cli(command).stdout)
+    assert written(cli, V2, f"--tenants ? --previous {tmp_path / name}") == list("abcdefghijkl")
+
+
 def test_previous_names_the_only_schemas_to_replace(cli, tmp_path):
     cli("schema write - --tenant b", CUSTOM)
     (tmp_path / "old.perm").write_text(CUSTOM)

@@ -28,13 +28,13 @@ def by_schema(tenants: Tenants) -> list[list[TenantRollout]]:
     return sorted(groups.values(), key=lambda group: (not group[0].history, -len(group)))
 
 
-def lines_of(tenants: Tenants, texts: Callable[[TenantRollout], Iterable[str]], *, in_full: bool = False) -> list[str]:
-    """A line for each distinct text that is not empty, after the tenants that have it. in_full: name them all."""
+def lines_of(tenants: Tenants, texts: Callable[[TenantRollout], Iterable[str]]) -> list[str]:
+    """A line for each distinct text that is not empty, after the tenants that have it."""
     groups: dict[str, list[TenantRollout]] = {}
     for tenant in tenants:
         for text in filter(None, texts(tenant)):
             groups.setdefault(text, []).append(tenant)
-    return [f"{_names(group, in_full=in_full)}: {text}" for text, group in groups.items()]
+    return [f"{_names(group)}: {text}" for text, group in groups.items()]
 
 
 def print_summary(tenants: Tenants, *, is_error: bool) -> None:
@@ -42,8 +42,10 @@ def print_summary(tenants: Tenants, *, is_error: bool) -> None:
     counts = ", ".join(f"{count} {_LABELS.get(status, status)}" for status, count in _counts(tenants).items())
     scope = " visible to this key" if tenants[0].node.access.token else ""
     say(f"{_counted(tenants)}{scope}: {counts}", is_error=is_error)
-    for line in lines_of(tenants, lambda one: [one.reason], in_full=True):
+    for line in lines_of(tenants, lambda one: [one.reason]):
         say_line(f"different: {line}", style="yellow", is_error=is_error)
+    if max(Counter(one.reason for one in tenants if one.reason).values(), default=0) > _MAX_NAMED:
+        say("--output json names all different tenants", is_error=is_error)
 
 
 def print_statements(tenants: Tenants, draft: CompiledSchema) -> None:
@@ -113,7 +115,7 @@ def _counted(tenants: Tenants) -> str:
     return f"{len(tenants)} tenant{'s' * (len(tenants) != 1)}"
 
 
-def _names(tenants: Tenants, *, in_full: bool = False) -> str:
-    named = tenants if in_full else tenants[:_MAX_NAMED]
+def _names(tenants: Tenants) -> str:
+    named = tenants[:_MAX_NAMED]
     more = f" and {len(tenants) - len(named)} more" if len(named) < len(tenants) else ""
     return f"tenant{'s' * (len(tenants) != 1)} {', '.join(repr(one.id) for one in named)}{more}"

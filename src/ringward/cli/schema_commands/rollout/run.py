@@ -5,6 +5,7 @@ It keeps no state of its own, so any later run finishes an interrupted one.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -73,10 +74,12 @@ class Rollout:
         finally:
             if self.output != "text":
                 print_one(report.report_value(tenants, pending, draft), "", self.output)
-        if left_out and self.options.skip_different and not self.options.previous and _most_are_skipped(tenants):
+        if left_out and not self.options.previous and (most := _skipped_majority(tenants)):
             give_up(
-                "most of these tenants share a schema that was left out, which --skip-different does not cover;"
-                " name the schemas to replace with --previous",
+                f"most of these tenants ({len(most)}) share a schema that was left out"
+                f"{', which --skip-different does not cover' if self.options.skip_different else ''}.\n"
+                "If that is the schema to replace, give its file with --previous. To get the file:\n"
+                f"  ringward schema read --tenant {shlex.quote(most[0].id)} > previous.perm",
                 code=DIFFERENT_TENANTS,
             )
         if left_out and not self.options.skip_different:
@@ -156,10 +159,11 @@ class Rollout:
         _require_success(tenants, "once that is fixed, run the command again to finish")
 
 
-def _most_are_skipped(tenants: Tenants) -> bool:
+def _skipped_majority(tenants: Tenants) -> Tenants:
+    """The different tenants that share one schema, if they are more than half of those with a schema; else none."""
     with_schema = [one for one in tenants if one.history]
     groups = report.by_schema([one for one in with_schema if one.status is SchemaStatus.DIFFERENT])
-    return bool(groups) and 2 * len(groups[0]) > len(with_schema)
+    return groups[0] if groups and 2 * len(groups[0]) > len(with_schema) else ()
 
 
 def _matching(ids: Sequence[str], patterns: Sequence[str]) -> list[str]:
