@@ -59,7 +59,7 @@ WORKDIR /etc/ringward
 VOLUME ["/data"]
 # gRPC, REST, peers, and metrics with probes
 EXPOSE 3478 3476 5000 9464
-HEALTHCHECK --interval=10s --timeout=5s --start-period=90s --retries=3 CMD ["ringward", "health"]
+HEALTHCHECK --interval=10s --timeout=5s --start-period=90s --retries=3 CMD ["ringward", "health", "--address="]
 # The first process of a container hears no signal it has no answer to, as Python has none while it loads.
 ENTRYPOINT ["tini", "--", "ringward"]
 CMD ["serve"]

@@ -28,7 +28,7 @@ x-node: &node
     postgres: {condition: service_healthy}
     redis: {condition: service_healthy}
   healthcheck:
-    test: [CMD, ringward, health]
+    test: [CMD, ringward, health, --address=] # this node, whatever RINGWARD_ADDRESS says
     interval: 5s
     timeout: 5s
     retries: 3

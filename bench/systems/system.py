@@ -38,6 +38,7 @@ from ringward.bench.operations import (
 from ringward.bench.postgres_server import PostgresServer, postgres_server
 from ringward.bench.processes import free_port, port_open
 from ringward.bench.results import CheckCounts, Parameter
+from ringward.config.sources import TARGET_VARIABLES
 
 _CALLERS = 4
 _BATCHES_BEFORE_ANALYSIS = 4
@@ -249,13 +250,15 @@ async def run_program(
 async def _start(command: Command, log: Path, environment: Mapping[str, str] | None) -> asyncio.subprocess.Process:
     if not (program := shutil.which(os.fspath(command[0]))):
         raise NotStarted(f"{command[0]} is not an executable program")
+    # These name other nodes than the benchmark's, and a baseline of 0.4.0 refuses to start with them.
+    inherited = {name: text for name, text in os.environ.items() if name not in TARGET_VARIABLES.values()}
     with log.open("wb") as output:
         return await asyncio.create_subprocess_exec(
             *(*die_with_parent.command_prefix(), program, *command[1:]),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=output,
             stderr=output,
-            env={**os.environ, **(environment or {})},
+            env={**inherited, **(environment or {})},
             start_new_session=True,  # Ctrl-C on the terminal interrupts the benchmark, which then stops its programs
         )
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import click
 import pytest
 from click.testing import CliRunner
 
 from ringward.cli.main import main
 from ringward.version import installed_version
+from tests.support.commands import leaves
 from tests.support.programs import ROOT
 
 COMMANDS = ["serve", "health", "quickstart", "validate", "ast", "config", "version", "completion"]
@@ -28,19 +31,34 @@ def test_every_command_has_help(command: str) -> None:
     assert result.output.startswith(f"Usage: main {command} ")
 
 
-def leaves(command, words=()):
-    if not isinstance(command, click.Group):
-        yield words
-        return
-    context = click.Context(command)
-    for name in command.list_commands(context):
-        yield from leaves(command.get_command(context, name), (*words, name))
-
-
 def test_the_help_of_every_command_lists_its_exit_codes():
-    helps = {" ".join(words): CliRunner().invoke(main, [*words, "--help"]).output for words in leaves(main)}
+    helps = {" ".join(words): CliRunner().invoke(main, [*words, "--help"]).output for words, _ in leaves(main)}
     assert "migrate up" in helps
     assert [name for name, text in helps.items() if "exit code" not in " ".join(text.lower().split())] == []
+
+
+def test_every_choice_of_format_has_its_short_forms() -> None:
+    with_formats = {
+        words: {name for each in command.params for name in each.opts}
+        for words, command in leaves(main)
+        if any(each.name == "output" and isinstance(each.type, click.Choice) for each in command.params)
+    }
+    assert {("check",), ("health",), ("cluster", "status")} <= with_formats.keys()
+    assert [words for words, names in with_formats.items() if not {"-o", "--json"} <= names] == []
+
+
+@pytest.mark.parametrize(
+    ("options", "code", "text"),
+    [
+        ("--json", 0, "[\n]\n"),
+        ("-o json", 0, "[\n]\n"),
+        ("--output json --json", 0, "[\n]\n"),
+        ("-o text --json", 2, "--json and --output text cannot be combined"),
+    ],
+)
+def test_short_forms_of_output(options: str, code: int, text: str, tmp_path: Path) -> None:
+    result = CliRunner().invoke(main, f"context list {options}", env={"XDG_CONFIG_HOME": str(tmp_path)})
+    assert (result.exit_code, text in result.output) == (code, True)
 
 
 def test_every_listed_command_loads_under_its_name() -> None:

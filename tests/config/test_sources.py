@@ -24,6 +24,13 @@ def test_the_last_of_repeated_flags_counts_but_lists_add_up() -> None:
     }
 
 
+@pytest.mark.parametrize("name", ["RINGWARD_ADDRESS", "RINGWARD_TENANT", "RINGWARD_CONTEXT", "RINGWARD_TOKEN"])
+def test_variables_of_the_commands_are_no_settings_and_no_problem(name: str) -> None:
+    read = from_environment({name: "staging"})
+
+    assert (read.given, read.problems, read.warnings) == ({}, [], [])
+
+
 def test_our_prefix_wins_over_the_compatible_one() -> None:
     given = from_environment({"RINGWARD_GRPC_PORT": "1", "PERMIFY_GRPC_PORT": "2", "PERMIFY_RATE_LIMIT": "3"}).given
 

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 import click
 from click.core import ParameterSource
 
-from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.command import ClientCommand, refuse_urls
 from ringward.cli.terminal import give_up, require_unix
 from ringward.node_access.connection import NodeClient
 from ringward.text.limits import read_limited
@@ -67,7 +67,7 @@ class _RunByDefault(click.Group):
         return super().parse_args(context, args)
 
 
-@click.group(cls=_RunByDefault, epilog=_EPILOG, short_help="Measure how fast it is.")
+@click.group(cls=_RunByDefault, no_args_is_help=False, epilog=_EPILOG, short_help="Measure how fast it is.")
 def bench() -> None:
     """Measure how fast Ringward is on this machine, alone or compared with other systems.
 
@@ -263,7 +263,9 @@ def application(*, rows: int, baseline: Path | None) -> None:
     raise click.exceptions.Exit(run_application(rows=rows, baseline=baseline))
 
 
-@bench.command(cls=ClientCommand, takes_tenant=False, epilog=_LOAD_EPILOG, short_help="Load a running cluster.")
+@bench.command(
+    cls=ClientCommand, takes_tenant=False, changes=True, epilog=_LOAD_EPILOG, short_help="Load a running cluster."
+)
 @click.option(
     "-w",
     "--workload",
@@ -292,6 +294,7 @@ def load(
     """
     if given["rate"] and given["callers"]:
         raise click.UsageError("--rate and --callers exclude each other")
+    refuse_urls(*more_addresses)
     try:
         from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
         from ringward.bench.systems.running_cluster import RunningCluster  # noqa: PLC0415 - see above

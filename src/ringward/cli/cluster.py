@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 import click
 
+from ringward.cli.addresses import url_fault
 from ringward.cli.cluster_report import (
     members_json,
     members_table,
@@ -22,8 +23,10 @@ from ringward.cli.cluster_report import (
     zones_json,
     zones_table,
 )
+from ringward.cli.node_commands.output import format_options
+from ringward.cli.node_commands.target import describe_variables, read_variables
 from ringward.cli.setting_options import setting_option
-from ringward.cli.terminal import TextTable, give_up, say, say_json
+from ringward.cli.terminal import TextTable, give_up, say, say_json, warn
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.peers.admin import RemoteClusterAdmin
 from ringward.config.loading import InvalidConfiguration, cluster_access, load_configuration
@@ -46,6 +49,7 @@ One node is asked, by its peer port; it asks the others. The cluster's key and c
 them: flags, RINGWARD_… variables, its configuration file."""
 
 
+_PEER_PORT = int(SETTINGS_BY_KEY["distributed.port"].default)
 _SETTINGS = (
     "distributed.cluster_key",
     "authn.enabled",
@@ -62,16 +66,15 @@ _SETTINGS = (
 class ClusterCommand(click.Command):
     """A command with ``--address``, ``--output``, ``--config``, and the settings that a connection to a node needs.
 
-    Its callback receives ``output``, and the rest as the argument of ``access_of``.
+    Its callback receives ``output``, and the rest as the argument of ``access_of``. changes: True if it changes the
+    cluster.
     """
 
-    def __init__(self, *args: object, **kwargs: object) -> None:
-        super().__init__(*args, **kwargs)  # type: ignore[arg-type]  # handed on as click passes them
+    def __init__(self, *args: Any, changes: bool = False, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._changes = changes
         self.params += [
             click.Option(["--address"], default="", metavar="HOST:PORT", help="Peer port of any node; else localhost."),
-            click.Option(
-                ["--output"], type=click.Choice(("table", "json")), default="table", help="For people or for programs."
-            ),
             click.Option(
                 ["-c", "--config"],
                 type=click.Path(path_type=Path),
@@ -80,6 +83,20 @@ class ClusterCommand(click.Command):
             ),
             *(setting_option(SETTINGS_BY_KEY[key]) for key in _SETTINGS),
         ]
+        format_options(["table", "json"], "For people or for programs.")(self)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command. Variables name a gRPC port, from which the peer port cannot be told."""
+        if fault := url_fault(ctx.params["address"], port="peer", default=_PEER_PORT):
+            give_up(fault)
+        variables = {} if ctx.params["address"] else read_variables()
+        if names := [name for name in ("address", "context") if name in variables]:
+            conflict = f"{describe_variables(names)}, but this command calls the peer port on localhost"
+            advice = "choose a node with --address HOST:PEER_PORT"
+            if self._changes:
+                give_up(f"{conflict}. Nothing was changed; {advice}")
+            warn(f"{conflict}; {advice}")
+        return super().invoke(ctx)
 
 
 def access_of(given: dict[str, Any]) -> ClusterAccess:
@@ -145,7 +162,8 @@ def owner(
 def status(output: str, **given: Any) -> None:
     """Show for each node what it has cached, how often that helps, and how it stands with its peers.
 
-    Tenants that do not fit in a node's index are listed with their held and missing entity types.
+    Tenants that do not fit in a node's index are listed with their held and missing entity types. The last
+    table has each node's calls, errors, CPU and memory in the last minute; the other counts are since its start.
 
     Exit code: 0 on success, 1 on error.
     """
@@ -156,7 +174,7 @@ def status(output: str, **given: Any) -> None:
     _print(*status_tables(found))
 
 
-@cluster.command(cls=ClusterCommand, short_help="Have a node leave the cluster and stop.")
+@cluster.command(cls=ClusterCommand, changes=True, short_help="Have a node leave the cluster and stop.")
 @click.argument("member")
 def drain(output: str, member: str, **given: Any) -> None:
     """Have the node at MEMBER, as `members` shows it, leave: it turns not ready, hands its keys over, and stops.

@@ -9,10 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import click
-from click.core import ParameterSource
 
 from ringward.cli.arguments import DOCUMENT_PATH
-from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to
+from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to, tenant_in_folder
 from ringward.cli.terminal import give_up, say_line
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
@@ -75,9 +74,7 @@ def compare_node(node: NodeClient, place: str | None, other: str | None, all_ten
                 listed = list_tenant_ids(second) if all_tenants else ([node.tenant], True)
                 source = _Source(*listed, lambda tenant: read_state(client_for(second, tenant)))
             elif Path(place).is_dir():
-                all_tenants |= (
-                    click.get_current_context().get_parameter_source("tenant") is not ParameterSource.COMMANDLINE
-                )
+                all_tenants = all_tenants or tenant_in_folder(node) is None
                 files, is_complete = read_folder(place, only=None if all_tenants else node.tenant)
                 source = _Source(files, is_complete or not all_tenants, lambda tenant: _read_file(files[tenant]))
             elif all_tenants:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.node_commands.output import format_options
 from ringward.cli.terminal import say, say_json, say_line
 from ringward.cli.validate import UNUSABLE, outcomes_of, print_problems, print_summary
 from ringward.model.errors import AuthzError
@@ -38,9 +39,7 @@ Exit code: 0 all assertions hold and enough is covered, 1 not so, 2 the file can
 @click.option(
     "--coverage-assertions", type=_PERCENT, default=0, help="Least percentage of permissions asserted, by scenario."
 )
-@click.option(
-    "--output", type=click.Choice(["text", "json"]), default="text", help="Lines for people, or JSON for machines."
-)
+@format_options(["text", "json"], "Lines for people, or JSON for machines.")
 def coverage(
     source: str, coverage_relationships: int, coverage_attributes: int, coverage_assertions: int, output: str
 ) -> None:

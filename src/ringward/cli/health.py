@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import os
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NoReturn
@@ -15,6 +16,9 @@ from typing import Any, NoReturn
 import click
 import grpc
 
+from ringward.cli.addresses import url_fault
+from ringward.cli.node_commands.output import format_options
+from ringward.cli.node_commands.target import read_variables, target_options
 from ringward.config.setting import Value
 from ringward.config.settings_table import SETTINGS_BY_KEY
 from ringward.config.sources import default_file, from_environment, from_file
@@ -24,6 +28,7 @@ from ringward.text.value_forms import parse_duration
 NOT_SERVING = 1
 UNKNOWN = 2  # the exit code if no node was reached or its address is not known
 
+_USUAL_ADDRESS = f"localhost:{SETTINGS_BY_KEY['server.grpc.port'].default}"  # the client's constant would load protobuf
 _CHECK = "/grpc.health.v1.Health/Check"
 _STATES = {b"\x08\x01": "serving", b"\x08\x02": "not serving"}  # HealthCheckResponse, too small to load protobuf for
 _EVERYWHERE = ("", "0.0.0.0", "::")  # noqa: S104  (compared, not bound)
@@ -34,8 +39,11 @@ Examples:
   ringward health --address 10.0.0.1:3478
   ringward health --address ringward.example.com:443 --tls --output json
 
-Without --address the node is found by RINGWARD_… variables and its configuration file; one that was given its port by a
-flag is not. Exit code: 0 it takes requests, 1 it does not, 2 it was not reached."""
+Without --address or --config, the node is the one that --context, RINGWARD_ADDRESS or RINGWARD_CONTEXT names; the
+context in use does not count. Else, and always with `--address=`, it is the one on this machine. That is found by its
+RINGWARD_… settings and its configuration file; one that was given its port by a flag is not.
+
+Exit code: 0 it takes requests, 1 it does not, 2 it was not reached."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +65,20 @@ class _Tls:
     key: Path | None
     server_name: str
 
+    def completed(self, saved: Mapping[str, str | bool]) -> _Tls:
+        """With the options of a saved context in the place of those that are not given."""
+
+        def file(name: str) -> Path | None:
+            return Path(str(saved[name])) if name in saved else None
+
+        return _Tls(
+            self.tls or click.BOOL(saved.get("tls", False)),
+            self.ca or file("tls_ca"),
+            self.cert or file("tls_cert"),
+            self.key or file("tls_key"),
+            self.server_name or str(saved.get("tls_name", "")),
+        )
+
     def shown(self) -> tuple[bytes | None, bytes | None]:
         """The key and the certificate to show, if there are any."""
         return (_read(self.key), _read(self.cert)) if self.key and self.cert else (None, None)
@@ -74,22 +96,34 @@ _FILE = click.Path(path_type=Path)
 
 
 @click.command(epilog=_EPILOG, short_help="Check whether a node is ready.")
-@click.option("--address", default="", metavar="HOST:PORT", help="gRPC port of a node; else the one on this machine.")
+@click.option("--context", default="", metavar="NAME", help="A saved connection; else $RINGWARD_CONTEXT.")
+@click.option("--address", metavar="HOST:PORT", help="gRPC port of a node; else $RINGWARD_ADDRESS, or the one here.")
 @click.option("--tls", is_flag=True, help="The node at --address encrypts gRPC.")
-@click.option("--ca", type=_FILE, metavar="FILE", help="CA that signed its certificate; else one this system trusts.")
-@click.option("--cert", type=_FILE, metavar="FILE", help="Certificate to show, for a node that asks for one.")
-@click.option("--key", type=_FILE, metavar="FILE", help="Key of that certificate.")
-@click.option("--server-name", default="", metavar="NAME", help="Whom its certificate is made out to, if not to HOST.")
+@click.option(
+    "--ca", "--tls-ca", type=_FILE, metavar="FILE", help="CA of its certificate; else one this system trusts."
+)
+@click.option("--cert", "--tls-cert", type=_FILE, metavar="FILE", help="Certificate to show, if the node asks for one.")
+@click.option("--key", "--tls-key", type=_FILE, metavar="FILE", help="Key of that certificate.")
+@click.option("--server-name", "--tls-name", default="", metavar="NAME", help="Name in its certificate, if not HOST.")
 @click.option(
     "--timeout", callback=_seconds, default="3s", metavar="DURATION", help="How long it may take. [default: 3s]"
 )
-@click.option("--output", type=click.Choice(["text", "json"]), default="text", help="A line for people, or JSON.")
+@format_options(["text", "json"], "A line for people, or JSON.")
 @click.option(
     "-c", "--config", type=_FILE, metavar="FILE", help="The node's configuration file; else ./config/config.yaml."
 )
-def health(address: str, timeout: float, output: str, config: Path | None, **given: Any) -> None:
+def health(context: str, address: str | None, timeout: float, output: str, config: Path | None, **given: Any) -> None:
     """Ask a node over gRPC whether it takes requests, and say so in one line."""
-    tls = _Tls(**given)
+    overridden = ("address", "context") if address is not None or config else ()
+    saved = target_options(
+        context=context, overridden=overridden, changes=False, default_address=_USUAL_ADDRESS, uses_current=False
+    )
+    if address is None:
+        is_named = context or ("context" in read_variables() and not overridden)
+        address = str(saved.get("address", _USUAL_ADDRESS if is_named else ""))
+    if fault := url_fault(address or ""):
+        raise click.UsageError(fault)
+    tls = _Tls(**given).completed(saved)
     if bool(tls.cert) != bool(tls.key):
         raise click.UsageError("--cert and --key go together")
     if not address and (tls.tls or tls.ca or tls.server_name):

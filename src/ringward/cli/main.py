@@ -13,6 +13,7 @@ import click
 
 from ringward.cli.exit_codes import ended_by_code
 from ringward.cli.hangup import ignore_hangup
+from ringward.cli.leading_options import with_options_moved
 from ringward.model.errors import RulesUnavailable
 from ringward.model.suggestions import closest_name
 
@@ -21,6 +22,9 @@ First steps:
   ringward quickstart                     a node with sample data, and a first answer
   ringward validate schema.test.yaml      test a schema
   ringward serve                          a node of your own
+
+Commands that call a node take --address, --tenant, --context, --token, --timeout and the --tls options, also before
+their name, and read RINGWARD_ADDRESS, RINGWARD_TENANT, RINGWARD_CONTEXT and RINGWARD_TOKEN.
 
 `ringward COMMAND --help` explains a command. Exit codes of all: 130 for Ctrl-C, 141 if what reads the output has ended,
 74 if the output cannot be written, 2 for a wrong command line."""
@@ -74,6 +78,10 @@ class _LazyGroup(click.Group):
         """As click does it; with --help and --version all is done here."""
         with ended_by_code():
             return super().make_context(*args, **extra)
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """As click does it, but connection options may stand before the command."""
+        return super().parse_args(ctx, with_options_moved(ctx, args))
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command."""

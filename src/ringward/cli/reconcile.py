@@ -46,7 +46,13 @@ Examples:
 Exit code: 0 all is equal or repaired, 1 something differs or was refused, 2 it failed."""
 
 
-@click.command(cls=ClientCommand, epilog=_EPILOG, writes=True, short_help="Compare with an application's database.")
+@click.command(
+    cls=ClientCommand,
+    epilog=_EPILOG,
+    writes=True,
+    changes="repair",
+    short_help="Compare with an application's database.",
+)
 @click.argument("places", nargs=-1, type=DOCUMENT_PATH, metavar="postgres://…|SQLITE_FILE")
 @click.option("--queries", type=DOCUMENT_PATH, metavar="FILE", help="A YAML file of queries and their templates.")
 @click.option("--query", multiple=True, metavar="SQL", help="One SELECT statement, in place of a file.")

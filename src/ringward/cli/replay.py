@@ -12,6 +12,7 @@ import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to
+from ringward.cli.node_commands.output import format_options
 from ringward.cli.progress import progress_shown
 from ringward.cli.schema_commands.sources import compiled_in, schema_in
 from ringward.cli.terminal import give_up, say
@@ -49,7 +50,7 @@ Exit code: 0 nobody gains or loses access, 1 somebody does, 2 it failed, or reco
 )
 @click.option("--against", default="", metavar="NODE", help="Another node to ask: HOST:PORT, or a saved connection.")
 @click.option("--tenant", "wanted_tenant", default="", help="Only its records; else those of all.")
-@click.option("--output", type=click.Choice([*REPORTS]), default="text", show_default=True, help="What to print.")
+@format_options([*REPORTS], "What to print.")
 @click.option(
     "--report", "files", multiple=True, metavar="FILE", help="A report to write, by its name: .html, .json, …"
 )

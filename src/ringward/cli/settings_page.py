@@ -33,8 +33,9 @@ database:
 ```
 
 - **File**: `--config FILE`, or `config/config.yaml` in the working directory. An unknown key is an error.
-- **Environment**: an unknown `{ENV_PREFIX}` variable is an error, and an empty one counts as not set. The prefix
-  `{COMPATIBLE_ENV_PREFIX}` works too, with lower priority. Telemetry also reads
+- **Environment**: an unknown `{ENV_PREFIX}` variable is an error, and an empty one counts as not set. A node ignores
+  [the variables of the commands](commands.md#choose-the-node); nodes of 0.4.0 refuse all but `{ENV_PREFIX}TOKEN`.
+  The prefix `{COMPATIBLE_ENV_PREFIX}` works too, with lower priority. Telemetry also reads
   [the `OTEL_*` variables](../guides/tracing.md#the-otel_-variables).
 - **Durations** have units: `30s`, `15m`, `1h30m`.
 - **Sizes** are `10MiB`, `512kB` or a number of bytes; `5%` is a share of the memory that the process may use.

@@ -16,6 +16,7 @@ import click
 import msgpack
 
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
+from ringward.cli.node_commands.output import format_options
 from ringward.cli.running import open_many_files, output_without_waiting, run_until_signal
 from ringward.cli.shadow_process import DIFFERENT
 from ringward.cli.terminal import give_up, require_unix, say_line
@@ -46,7 +47,7 @@ def _address(_context: click.Context, _option: click.Parameter, text: str) -> Ad
     host, _, port = text.rpartition(":")
     if not text:
         return None
-    if not (host and port.isdecimal() and 0 < int(port) < 2**16):
+    if "://" in text or not (host and port.isdecimal() and 0 < int(port) < 2**16):
         raise click.BadParameter(f"expected HOST:PORT, got {text!r}")
     return host.strip("[]"), int(port)
 
@@ -87,10 +88,7 @@ def _address(_context: click.Context, _option: click.Parameter, text: str) -> Ad
     "--save", default="differences", show_default=True, type=click.Path(file_okay=False), metavar="FOLDER",
     help="Where differences are saved, as files for `ringward validate`.",
 )  # fmt: skip
-@click.option(
-    "--output", type=click.Choice(["text", "json"]), default="text", show_default=True,
-    help="Lines for people, or a JSON value on each line.",
-)  # fmt: skip
+@format_options(["text", "json"], "Lines for people, or a JSON value on each line.")
 def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **given: Any) -> None:
     """Pass calls on to a running system, and compare its answers with those of a second one.
 

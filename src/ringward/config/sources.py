@@ -24,7 +24,12 @@ _DEFAULT_FILE = Path("config/config.yaml")
 
 ENV_PREFIX = "RINGWARD_"
 COMPATIBLE_ENV_PREFIX = "PERMIFY_"
-_CLIENT_VARIABLES = ("RINGWARD_TOKEN",)  # of the commands that call a node; see node_access/connection.py
+
+TOKEN_VARIABLE = "RINGWARD_TOKEN"  # noqa: S105 - a name; a token on the command line shows in the list of processes
+TARGET_VARIABLES = {"address": "RINGWARD_ADDRESS", "tenant": "RINGWARD_TENANT", "context": "RINGWARD_CONTEXT"}
+"""The variables that choose whom a command calls, by the option that each stands for."""
+
+_CLIENT_VARIABLES = (TOKEN_VARIABLE, *TARGET_VARIABLES.values())  # no settings, so a node ignores them
 
 
 class RawSetting(NamedTuple):

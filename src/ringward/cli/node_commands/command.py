@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
 from typing import Any
@@ -11,9 +11,12 @@ import click
 import grpc
 from click.core import ParameterSource
 
+from ringward.cli.addresses import url_fault
 from ringward.cli.node_commands.contexts import load_contexts
+from ringward.cli.node_commands.target import read_variables, target_options
 from ringward.cli.progress import elapsed_shown
 from ringward.cli.terminal import give_up, print_library_logs, warn
+from ringward.config.sources import TARGET_VARIABLES, TOKEN_VARIABLE
 from ringward.model.errors import InvalidRequest
 from ringward.model.history import encode_reason
 from ringward.node_access.connection import (
@@ -31,19 +34,27 @@ FAILED = 2
 
 ALL_OR_NOTHING = "is either complete or has not happened"
 
-TOKEN_VARIABLE = "RINGWARD_TOKEN"  # noqa: S105 - a name; a token on the command line shows in the list of processes
 _FILE = click.Path(path_type=Path, dir_okay=False)
 
 
 class ClientCommand(click.Command):
     """A command with the options for a connection. Its callback gets ``node``, a NodeClient, in their place.
 
-    takes_tenant: False for a command that is about no single tenant. writes: True for one that takes --reason. If a
-    call fails, the command ends with a line on the error stream and the exit code FAILED.
+    takes_tenant: False for a command that is about no single tenant. writes: True for one that takes --reason. changes:
+    whether it changes data, unless --dry-run is given, or the parameter with which it does; by default as ``writes``.
+    If a call fails, the command ends with a line on the error stream and the exit code FAILED.
     """
 
-    def __init__(self, *args: Any, takes_tenant: bool = True, writes: bool = False, **kwargs: Any) -> None:
+    def __init__(
+        self,
+        *args: Any,
+        takes_tenant: bool = True,
+        writes: bool = False,
+        changes: bool | str | None = None,
+        **kwargs: Any,
+    ) -> None:
         super().__init__(*args, **kwargs)
+        self._changes = writes if changes is None else changes
         if writes:
             explanation = "Why this is changed; recorded in the history."
             self.params.append(click.Option(["--reason"], default="", callback=_read_reason, help=explanation))
@@ -52,6 +63,8 @@ class ClientCommand(click.Command):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, connected."""
         print_library_logs()
+        changes = ctx.params[self._changes] if isinstance(self._changes, str) else self._changes
+        _fill_options(ctx, overridden=_overridden(ctx), changes=bool(changes) and not ctx.params.get("dry_run"))
         given = {name: ctx.params.pop(name) for name in (*_OPTION_NAMES, "reason") if name in ctx.params}
         try:
             with connected(_access_of(given)) as node:
@@ -65,16 +78,27 @@ class ClientCommand(click.Command):
 def connected_to(name: str, *, reason: str = "") -> Iterator[NodeClient]:
     """A client of a second node while the context lasts. name: of a saved connection, or ``HOST:PORT``.
 
-    What the command says of its own node, such as a token, does not count for this one.
+    What flags and variables say of the command's own node, such as a token, does not count for this one.
     """
     is_saved = ":" not in name or name in load_contexts().named
     options = _options()
     for option in options:
         option.envvar = None
     words = ["--context" if is_saved else "--address", name]
-    given = click.Command(name, params=options).make_context(name, words).params
-    with connected(_access_of({**given, "reason": reason})) as node:
+    context = click.Command(name, params=options).make_context(name, words)
+    _fill_options(context, overridden=TARGET_VARIABLES, changes=False)
+    with connected(_access_of({**context.params, "reason": reason})) as node:
         yield node
+
+
+def tenant_in_folder(node: NodeClient) -> str | None:
+    """The tenant of an export folder that --tenant names; None for all. A default tenant never narrows a folder."""
+    context = click.get_current_context()
+    if context.get_parameter_source("tenant") is ParameterSource.COMMANDLINE:
+        return node.tenant
+    if read_variables().get("tenant") == node.tenant:
+        warn(f"this covers all tenants of the folder; {TARGET_VARIABLES['tenant']} does not choose one, --tenant does")
+    return None
 
 
 @contextmanager
@@ -109,6 +133,12 @@ def read_duration(_context: click.Context, _option: click.Parameter, text: str) 
         raise click.BadParameter(f"{error}, got {text!r}") from error
 
 
+def refuse_urls(*addresses: str) -> None:
+    """Raise click.UsageError, saying which port is meant, if the address of a node is a URL."""
+    for fault in filter(None, map(url_fault, addresses)):
+        raise click.UsageError(fault)
+
+
 def _read_reason(_context: click.Context, _option: click.Parameter, text: str) -> str:
     try:
         encode_reason(text)
@@ -117,14 +147,30 @@ def _read_reason(_context: click.Context, _option: click.Parameter, text: str) -
     return text
 
 
-def _use_context(context: click.Context, _option: click.Parameter, name: str) -> str:
-    """Make the values of a saved context the defaults of the options.
+def _overridden(context: click.Context) -> set[str]:
+    """The keys of the variables that flags override, or that do not apply to the command.
 
-    With an address and no name, no context counts: a token goes only to the node it was saved for.
+    With --address, no context counts unless --context names one: a token goes only to the node it was saved for.
     """
-    if name or context.get_parameter_source("address") is not ParameterSource.COMMANDLINE:
-        context.default_map = dict(load_contexts().options_of(name))
-    return name
+    flags = {name for name in context.params if context.get_parameter_source(name) is ParameterSource.COMMANDLINE}
+    overridden = {"address", "context"} if "address" in flags else set()
+    if "nodes" in flags:
+        overridden.add("address")
+    if "tenant" not in context.params or flags & {"tenant", "tenants", "all_tenants"}:
+        overridden.add("tenant")
+    return overridden
+
+
+def _fill_options(context: click.Context, *, overridden: Collection[str], changes: bool) -> None:
+    """Give the connection options that are still at their defaults the values of variables and a saved context."""
+    values = target_options(
+        context=context.params["context"], overridden=overridden, changes=changes, default_address=DEFAULT_ADDRESS
+    )
+    for option in context.command.params:
+        name = str(option.name)
+        if name in values and context.get_parameter_source(name) is ParameterSource.DEFAULT:
+            context.params[name] = option.process_value(context, values[name])
+            context.set_parameter_source(name, ParameterSource.DEFAULT_MAP)
 
 
 def _options() -> list[click.Parameter]:
@@ -135,22 +181,20 @@ def _options() -> list[click.Parameter]:
         return click.Option([name], help=explanation, **{"default": "", **more})
 
     return [
-        text_option(
-            "--context",
-            "A saved connection; else the one in use.",
-            is_eager=True,
-            callback=_use_context,
-            metavar="NAME",
-        ),
+        text_option("--context", "A saved connection; else $RINGWARD_CONTEXT, or the one in use.", metavar="NAME"),
         text_option(
             "--address",
-            "gRPC port of a node.",
+            "gRPC port of a node; else $RINGWARD_ADDRESS, or that of the context.",
             default=DEFAULT_ADDRESS,
             show_default=True,
             metavar="HOST:PORT",
-            is_eager=True,
         ),
-        text_option("--tenant", "Whose data it is about.", default=DEFAULT_TENANT, show_default=True),
+        text_option(
+            "--tenant",
+            "Whose data it is about; else $RINGWARD_TENANT, or that of the context.",
+            default=DEFAULT_TENANT,
+            show_default=True,
+        ),
         text_option("--token", "Preshared key or OIDC token, if the node asks for one.", envvar=TOKEN_VARIABLE),
         click.Option(["--tls"], is_flag=True, help="The node encrypts gRPC. Every other --tls option says so, too."),
         file_option("--tls-ca", "CA that signed its certificate; else one this system trusts."),
@@ -172,6 +216,7 @@ _OPTION_NAMES = ("context", "address", "tenant", "token", "tls", "tls_ca", "tls_
 
 
 def _access_of(given: dict[str, Any]) -> NodeAccess:
+    refuse_urls(given["address"])
     if bool(given["tls_cert"]) != bool(given["tls_key"]):
         raise click.UsageError("--tls-cert and --tls-key go together")
     if not (given["token"].isascii() and given["token"].isprintable()):

@@ -13,8 +13,10 @@ from typing import Any
 import click
 import yaml
 
+from ringward.cli.addresses import url_fault
 from ringward.cli.node_commands.output import output_option, print_each
-from ringward.cli.terminal import give_up, say
+from ringward.cli.terminal import give_up, say, warn
+from ringward.config.sources import TARGET_VARIABLES
 from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import closest_name
 from ringward.text.encoding import decode_text
@@ -35,7 +37,9 @@ Examples:
   ringward check document:plan#view@user:ann --context staging
 
 Options of a command win over the context. With --address and no --context, no context counts, so that a token goes only
-where it belongs. The file is $XDG_CONFIG_HOME/ringward/contexts.yaml, else ~/.config/ringward/contexts.yaml."""
+where it belongs. RINGWARD_CONTEXT selects a context for one shell.
+
+The file is $XDG_CONFIG_HOME/ringward/contexts.yaml, else ~/.config/ringward/contexts.yaml."""
 
 
 @dataclass(slots=True)
@@ -45,15 +49,16 @@ class SavedContexts:
     named: dict[str, dict[str, str | bool]] = field(default_factory=dict)
     current: str = ""
 
-    def options_of(self, name: str) -> Mapping[str, str | bool]:
+    def options_of(self, name: str, *, source: str = "") -> Mapping[str, str | bool]:
         """The options of the context, as parameters are named; of the one in use if the name is empty.
 
-        Ends the command if there is none of this name.
+        Ends the command if there is none of this name. source: where the name is from, for that error.
         """
         name = name or self.current
         if name and name not in self.named:
             near = closest_name(name, self.named)
-            give_up(f"there is no context {name!r}{f'; did you mean {near!r}?' if near else ''}", code=UNUSABLE)
+            problem = f"there is no context {name!r}{f'; did you mean {near!r}?' if near else ''}"
+            give_up(f"{source}: {problem}" if source else problem, code=UNUSABLE)
         return {key.replace("-", "_"): value for key, value in self.named.get(name, {}).items()}
 
 
@@ -124,6 +129,8 @@ def set_context(name: str, **given: Any) -> None:
 
     Exit code: 0 on success, 2 on error.
     """
+    if fault := url_fault(given["address"] or ""):
+        warn(f"--address: {fault}")
     if given["token"] == "-":  # noqa: S105 - asks for one
         given["token"] = _ask_for_token()
     contexts = load_contexts()
@@ -151,6 +158,8 @@ def use(name: str) -> None:
     contexts.current = name
     save_contexts(contexts)
     say(f"{name} is in use")
+    if (selected := os.environ.get(TARGET_VARIABLES["context"], "").strip()) not in ("", name):
+        warn(f"{TARGET_VARIABLES['context']} is set, so commands in this shell use {selected!r}")
 
 
 @context.command("list", short_help="List the contexts.")

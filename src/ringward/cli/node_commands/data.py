@@ -206,7 +206,8 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
         if pattern.is_relationship and not pattern.subject_relation and not yes:
             _require_no_userset(node, pattern)
     if wide := [str(pattern) for pattern in patterns if not (pattern.is_relationship or pattern.is_attribute)]:
-        confirm(f"Everything that matches {', '.join(wide)} is deleted; --dry-run shows it.", is_confirmed=yes)
+        place = f"from tenant {node.tenant!r} at {node.address}"
+        confirm(f"Everything that matches {', '.join(wide)} is deleted {place}; --dry-run shows it.", is_confirmed=yes)
     parts = [patterns[start : start + _PATTERNS_PER_CALL] for start in range(0, len(patterns), _PATTERNS_PER_CALL)]
     unit = "the deletion" if len(parts) == 1 else f"the deletion of each batch of {_PATTERNS_PER_CALL} patterns"
     try:
@@ -225,7 +226,7 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
     print_one({"snap_token": token, "deleted": count}, f"deleted: {count}, snap token {token}", output)
 
 
-@data.command(cls=ClientCommand, writes=True, short_help="Print changes as they are committed.")
+@data.command(cls=ClientCommand, writes=True, changes="other", short_help="Print changes as they are committed.")
 @click.option(
     "--since", "snap_token", callback=_given_token, metavar="TOKEN", help="Begin behind this state; else now."
 )

@@ -10,7 +10,7 @@ import click
 import grpc
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.node_commands.command import FAILED, ClientCommand, long_running
+from ringward.cli.node_commands.command import FAILED, ClientCommand, long_running, refuse_urls
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.terminal import confirm, give_up
 from ringward.model.erasure import OTHER_NODES, REDACTED
@@ -64,6 +64,7 @@ def erase(
     addresses = " ".join(nodes).replace(",", " ").split()
     if nodes and not addresses:
         raise click.UsageError("--nodes has no address")
+    refuse_urls(*addresses)
     request = pb.EraseSubjectRequest(
         tenant_id=node.tenant,
         subject={"type": type_, "id": id_},
@@ -74,7 +75,7 @@ def erase(
     addresses = addresses or [node.address]
     erased = _erase_at(node, addresses, request)
     if not dry_run:
-        warning = f"{subject} is erased from {node.tenant!r} at {', '.join(addresses)}, with its history."
+        warning = f"{subject} is erased from tenant {node.tenant!r} at {', '.join(addresses)}, with its history."
         confirm(printable("\n".join([warning, *_ban_lines(erased, request)])), is_confirmed=yes)
         request.dry_run = False
         erased = _erase_at(node, addresses, request)

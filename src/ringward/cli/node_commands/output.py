@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
 import click
+from click.core import ParameterSource
 
 from ringward.text.escapes import one_line, printable, printable_json
 
@@ -14,15 +15,26 @@ _T = TypeVar("_T")
 _F = TypeVar("_F", bound=Callable[..., Any])
 
 
-def output_option(command: _F) -> _F:
-    """Give a command the option --output."""
-    return click.option(
+def format_options(formats: Sequence[str], explanation: str) -> Callable[[_F], _F]:
+    """A decorator that adds --output with its short forms -o and --json. formats: the first is the default."""
+    output = click.option(
+        "-o",
         "--output",
-        type=click.Choice(["text", "json", "jsonl"]),
-        default="text",
+        type=click.Choice(formats),
+        default=formats[0],
         show_default=True,
-        help="Lines for people, one JSON value, or one on each line.",
-    )(command)
+        callback=_read_format,
+        help=explanation,
+    )
+    as_json = click.option(
+        "--json", is_flag=True, is_eager=True, expose_value=False, callback=_note_json, help="Same as --output json."
+    )
+    return lambda command: output(as_json(command))
+
+
+def output_option(command: _F) -> _F:
+    """Give a command the formats of ``print_one`` and ``print_each``."""
+    return format_options(["text", "json", "jsonl"], "Lines for people, one JSON value, or one on each line.")(command)
 
 
 def print_one(value: object, text: str, output: str) -> None:
@@ -42,6 +54,18 @@ def print_each(items: Iterable[_T], *, text: Callable[[_T], str], value: Callabl
     for count, line in enumerate(lines, 1):  # noqa: B007 - the last is returned
         click.echo(line)
     return count - 2 if output == "json" else count
+
+
+def _note_json(context: click.Context, _option: click.Parameter, is_given: bool) -> None:
+    context.meta[__name__] = is_given
+
+
+def _read_format(context: click.Context, _option: click.Parameter, name: str) -> str:
+    if not context.meta.get(__name__):
+        return name
+    if name != "json" and context.get_parameter_source("output") is ParameterSource.COMMANDLINE:
+        raise click.UsageError(f"--json and --output {name} cannot be combined")
+    return "json"
 
 
 def _json_lines(values: Iterable[object], output: str) -> Iterator[str]:

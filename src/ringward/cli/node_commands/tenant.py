@@ -50,7 +50,7 @@ def delete(node: NodeClient, tenant_id: str, yes: bool, output: str) -> None:
 
     Exit code: 0 on success, 1 if you decline at the prompt, 2 on error.
     """
-    confirm(f"All schemas and data of {tenant_id!r} at {node.address} are deleted.", is_confirmed=yes)
+    confirm(f"All schemas and data of tenant {tenant_id!r} at {node.address} are deleted.", is_confirmed=yes)
     request = pb.TenantDeleteRequest(id=tenant_id)
     with long_running(node, "deleting", if_cancelled=f"the deletion {ALL_OR_NOTHING}") as client:
         client.call("/base.v1.Tenancy/Delete", request, pb.TenantDeleteResponse)

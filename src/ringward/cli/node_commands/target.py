@@ -1,0 +1,68 @@
+"""Chooses the node and the tenant of a command from environment variables and saved contexts. Flags win over both."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Mapping, Sequence
+
+from ringward.cli.addresses import is_same_address, url_fault
+from ringward.cli.node_commands.contexts import UNUSABLE, load_contexts
+from ringward.cli.terminal import give_up, warn
+from ringward.config.sources import TARGET_VARIABLES
+
+_CREDENTIALS = ("token", "tls_cert", "tls_key")
+
+
+def read_variables() -> dict[str, str]:
+    """The values of ``TARGET_VARIABLES`` by option. An empty variable counts as not set."""
+    return {name: text for name, variable in TARGET_VARIABLES.items() if (text := os.environ.get(variable, "").strip())}
+
+
+def describe_variables(names: Sequence[str]) -> str:
+    """Variables that are set, with their values, for a message. names: keys of ``TARGET_VARIABLES``."""
+    return " and ".join(f"{TARGET_VARIABLES[name]} is {read_variables()[name]!r}" for name in names)
+
+
+def target_options(
+    *, context: str, overridden: Collection[str], changes: bool, default_address: str, uses_current: bool = True
+) -> Mapping[str, str | bool]:
+    """The values of the connection options that the command line leaves open, by parameter name.
+
+    context: of --context, which overrides all variables. overridden: the keys of ``TARGET_VARIABLES`` that other flags
+    override; "context" turns off the context in use too. changes: whether the command changes data, so that it must end
+    if a variable contradicts the context. default_address: that of a context without one. uses_current: False for a
+    command that ignores the context in use.
+    """
+    if context:
+        return load_contexts().options_of(context)
+    variables = {name: text for name, text in read_variables().items() if name not in overridden}
+    selected = variables.pop("context", "")
+    if "context" in overridden or not (selected or uses_current):
+        return _checked(variables)
+    contexts = load_contexts()
+    saved = dict(contexts.options_of(selected, source=TARGET_VARIABLES["context"] if selected else ""))
+    if "address" in variables and is_same_address(variables["address"], str(saved.get("address", default_address))):
+        del variables["address"]  # so the call goes to the saved address, with what was saved for it
+    compared = ("address",) if selected else ("address", "tenant")
+    if names := [
+        name for name in compared if name in variables and saved.get(name, variables[name]) != variables[name]
+    ]:
+        origin = f"of {TARGET_VARIABLES['context']}" if selected else "in use"
+        conflict = (
+            f"{describe_variables(names)}, but the context {origin}, {selected or contexts.current!r},"
+            f" has {' and '.join(f'the {name} {saved[name]!r}' for name in names)}"
+        )
+        advice = f"choose with --context or {' and '.join(f'--{name}' for name in names)}"
+        if changes:
+            give_up(f"{conflict}. Nothing was changed; {advice}", code=UNUSABLE)
+        warn(f"{conflict}. The context is used; {advice}")
+        return saved
+    if "address" in variables:
+        saved = {name: value for name, value in saved.items() if name not in _CREDENTIALS}
+    return {**saved, **_checked(variables)}
+
+
+def _checked(variables: dict[str, str]) -> dict[str, str]:
+    if fault := url_fault(variables.get("address", "")):
+        give_up(f"{TARGET_VARIABLES['address']}: {fault}", code=UNUSABLE)
+    return variables
