@@ -15,7 +15,7 @@ from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.arguments import DOCUMENT_PATH, TextForm
 from ringward.cli.import_report import rejected_path, report_rows
 from ringward.cli.memory import collect_garbage_rarely
-from ringward.cli.node_commands.command import FAILED, ClientCommand
+from ringward.cli.node_commands.command import FAILED, ClientCommand, tenant_in_folder
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, warn
 from ringward.config.postgres_uri import is_postgres_address
@@ -127,10 +127,10 @@ def import_file(
 ) -> None:
     """Import relationships and attributes from a file into a tenant, or all that a Permify has from its database.
 
-    FILE is CSV, TSV, JSON, a validation file, a store of SpiceDB or OpenFGA, or what `ringward export` wrote; `-` is
-    standard input. Rows that cannot be stored go to FILE.rejected.csv, each with its line and the reason. An import
-    only adds: it never shortens or removes a relationship, except one that can have a condition, which it replaces.
-    An export does not replace even those, so restore it into a new tenant.
+    FILE is CSV, TSV, JSON, a schema, a validation file, a store of SpiceDB or OpenFGA, or what `ringward export` wrote;
+    `-` is standard input. Rows that cannot be stored go to FILE.rejected.csv, each with its line and the reason. An
+    import only adds: it never shortens or removes a relationship, except one that can have a condition, which it
+    replaces. An export does not replace even those, so restore it into a new tenant.
 
     From Permify's database come all tenants, or the one that --tenant names, with schemas and bundles.
     """
@@ -156,9 +156,8 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
     """Restore each tenant of an export folder, or the one that --tenant names. One that fails stops no other."""
     if given["rejected"]:
         raise click.UsageError("--rejected is for a single file; in a folder, rejected rows go beside each file")
-    is_chosen = click.get_current_context().get_parameter_source("tenant") is ParameterSource.COMMANDLINE
     try:
-        folder = read_folder(place, only=node.tenant if is_chosen else None)
+        folder = read_folder(place, only=tenant_in_folder(node))
         if not given["dry_run"]:
             remove_example_tenant(node, folder)
     except UnusableFile as error:
@@ -295,6 +294,9 @@ class _Target:
                     report_orphans(self._node, _compiled(replaced.text), latest, may_refuse=choice == "write")
                 self._write_schemas([] if is_dry_run else schemas)
                 self.schema = latest
+                say(f"schema: {'would be written' if is_dry_run else 'written'}", is_error=True)
+            else:
+                say("schema: unchanged", is_error=True)
         if not (self.schema or stored.entity_definitions):
             give_up(f"tenant {self._node.tenant!r} has no schema; `ringward schema write` gives it one", code=FAILED)
         if text and self.schema is None:
@@ -308,8 +310,11 @@ class _Target:
 
 def _compiled(text: str) -> CompiledSchema:
     try:
-        return compile_schema(text)
-    except (InvalidSchema, LimitExceeded) as error:
+        return compile_schema(text, all_errors=True)
+    except InvalidSchema as error:
+        reports = (each.explain(plainly=True) for each in error.faults)
+        give_up("\n".join(["the schema does not compile:", *reports]), code=FAILED)
+    except LimitExceeded as error:
         give_up(f"the schema does not compile: {error}", code=FAILED)
 
 
