@@ -85,8 +85,14 @@ def _containers(**more: Schema) -> Schema:
 _SECRET = _object(("name", "key"), name={"type": "string", "minLength": 1}, key={"type": "string", "minLength": 1})
 _RESOURCES = _object(limits=_AMOUNTS, requests=_AMOUNTS)
 _ROUTE_PARENT = {"type": "object", "required": ["name"], "properties": {"name": _TEXT}}
+_VARIABLE = _object(("name",), name={"type": "string", "minLength": 1}, value=_TEXT, valueFrom={"type": "object"})
+_VARIABLE_SOURCE = _object(prefix=_TEXT, configMapRef={"type": "object"}, secretRef={"type": "object"})
+_POD_TERMS = _object(
+    preferredDuringSchedulingIgnoredDuringExecution=_OBJECTS, requiredDuringSchedulingIgnoredDuringExecution=_OBJECTS
+)
 
 BOUNDS: Mapping[str, Schema] = {
+    "affinity": _object(nodeAffinity={"type": "object"}, podAffinity=_POD_TERMS, podAntiAffinity=_POD_TERMS),
     "authn.method": _one_of("none", "preshared", "oidc"),
     "authn.oidc.clientIds": _NAMES,
     "autoscaling.callsInProgress": _whole(0, 100_000),
@@ -101,8 +107,12 @@ BOUNDS: Mapping[str, Schema] = {
     "cluster.membership.serf.profile": _one_of("lan", "wan"),
     "cluster.membership.serf.resources": _RESOURCES,
     "cluster.scope": _one_of("cluster", "zone"),
+    "commonLabels": _TEXTS,
     "database.engine": _one_of("postgres", "sqlite", "memory"),
+    "deploymentAnnotations": _TEXTS,
+    "deploymentLabels": _TEXTS,
     "disruptionBudget.maxUnavailable": {"type": ["integer", "string"], "pattern": "^[0-9]{1,2}%$|^100%$", "minimum": 1},
+    "envFrom": {"type": "array", "items": _VARIABLE_SOURCE},
     "externalSecrets.refreshInterval": _TIME,
     "externalSecrets.secrets": {
         "type": "object",
@@ -114,6 +124,7 @@ BOUNDS: Mapping[str, Schema] = {
     },
     "externalSecrets.store": _object(name=_TEXT, kind=_one_of("SecretStore", "ClusterSecretStore")),
     "extraContainers": _containers(),
+    "extraEnv": {"type": "array", "items": _VARIABLE},
     "extraInitContainers": _containers(),
     "extraSidecars": _containers(restartPolicy=_one_of("Always")),
     "extraVolumeMounts": {"type": "array", "items": {"type": "object", "required": ["name", "mountPath"]}},
@@ -132,7 +143,11 @@ BOUNDS: Mapping[str, Schema] = {
     "ingress.http.annotations": _TEXTS,
     "log.level": _one_of("debug", "info", "warn", "error"),
     "log.output": _one_of("json", "text"),
+    "migrations.annotations": _TEXTS,
     "migrations.by": _one_of("node", "job"),
+    "migrations.podAnnotations": _TEXTS,
+    "migrations.podLabels": _TEXTS,
+    "migrations.resources": _RESOURCES,
     "migrations.timeoutSeconds": _whole(10, 86_400),
     "monitoring.dashboards.annotations": _TEXTS,
     "monitoring.dashboards.labels": _TEXTS,
@@ -169,6 +184,8 @@ BOUNDS: Mapping[str, Schema] = {
     "spread.minZones": _whole(0, 100),
     "spread.zones": _one_of("ScheduleAnyway", "DoNotSchedule"),
     "startup.seconds": _whole(10, 86_400),
+    "test.podAnnotations": _TEXTS,
+    "test.podLabels": _TEXTS,
     "tls.public.dnsNames": _NAMES,
     "tls.public.issuer.kind": _one_of("Issuer", "ClusterIssuer"),
     "tolerations": _OBJECTS,

@@ -3,6 +3,8 @@
 
 # Name of all objects; empty combines the names of the release and the chart.
 fullnameOverride: ""
+# Labels of all objects and pods; never part of a selector ([details](#labels-and-annotations)).
+commonLabels: {}
 
 image:
   # Repository of the image, with its registry. A published chart names the image published with it; the chart in the
@@ -186,6 +188,14 @@ migrations:
     key: uri
   # Time limit of one attempt to migrate. The job then tries again, and nodes keep waiting.
   timeoutSeconds: 600
+  # CPU and memory of the job; empty requests 50m and 96Mi, with a limit of 192Mi.
+  resources: {}
+  # Annotations of the Job.
+  annotations: {}
+  # Labels of the job's pod.
+  podLabels: {}
+  # Annotations of the job's pod.
+  podAnnotations: {}
 
 authn:
   # How callers authenticate: none, preshared (keys) or oidc (tokens).
@@ -418,10 +428,21 @@ extraContainers: []
 extraVolumes: []
 # Their mounts in the containers that run Ringward (VolumeMount each).
 extraVolumeMounts: []
-# Labels of the pods.
+# Environment variables for the containers that run Ringward (EnvVar each; [details](#environment-variables)).
+extraEnv: []
+# ConfigMaps and Secrets whose keys become variables of the same containers (EnvFromSource each).
+envFrom: []
+# Labels of the Deployment.
+deploymentLabels: {}
+# Annotations of the Deployment.
+deploymentAnnotations: {}
+# Labels of the nodes' pods.
 podLabels: {}
-# Annotations of the pods.
+# Annotations of the nodes' pods.
 podAnnotations: {}
+# Affinity of the nodes' pods, to which `spread.hosts` adds its term. `nodeAffinity` also applies to the pods of
+# migrations and `helm test`.
+affinity: {}
 # Labels of the machines to run on.
 nodeSelector: {}
 # Taints to tolerate.
@@ -435,3 +456,7 @@ test:
   # Tenant that `helm test` creates, writes to and deletes; empty only asks for health, as it does with oidc or
   # with named keys alone.
   tenant: helm-test
+  # Labels of the pod of `helm test`.
+  podLabels: {}
+  # Annotations of that pod.
+  podAnnotations: {}

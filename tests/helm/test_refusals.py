@@ -19,6 +19,8 @@ SQLITE: dict[str, Any] = {"database__engine": "sqlite", "cluster__enabled": Fals
     [
         ({"replica": 3}, "at '': additional properties 'replica' not allowed"),
         ({"size": "huge"}, "at '/size': value must be one of 'small', 'medium', 'large'"),
+        ({"extraEnv": [{"name": "A", "value": 1}]}, "at '/extraEnv/0/value': got number, want string"),
+        ({"affinity": {"podAntiaffinity": {}}}, "at '/affinity': additional properties 'podAntiaffinity' not allowed"),
         ({"replicas": "3"}, "at '/replicas': got string, want integer"),
         ({"ports": {"grpc": 70000}}, "at '/ports/grpc': maximum: got 70,000, want 65,535"),
         ({"cluster": {"membership": {"engine": "etcd"}}}, "at '/cluster/membership/engine': value must be one of"),
@@ -82,6 +84,23 @@ def test_an_invalid_value_is_reported_with_its_path(values: dict[str, Any], said
         (
             {**DATABASE, "authn": {"method": "oidc", "oidc": {"issuer": "https://i", "audience": "a"}}},
             "cluster.keySecret.name: must be given, or tls.peers.enabled be true",
+        ),
+        ({**DATABASE, "commonLabels": {"app.kubernetes.io/name": "a"}}, "commonLabels: the chart selects by the label"),
+        (
+            {**DATABASE, "podLabels": {"app.kubernetes.io/component": "test"}},
+            'component, so it can\'t be set to "test"',
+        ),
+        ({**DATABASE, "migrations__podLabels": {"app.kubernetes.io/component": "node"}}, "migrations.podLabels: the"),
+        ({**DATABASE, "test__podLabels": {"ringward/nodes-of": "a"}}, "test.podLabels: the chart selects by the label"),
+        ({**DATABASE, "extraEnv": [{"name": "POD_IP"}]}, "extraEnv: POD_IP is already set by the chart"),
+        ({**DATABASE, "extraEnv": [{"name": "A"}, {"name": "A"}]}, "extraEnv: A is already set by an earlier entry"),
+        (
+            {
+                "database__uri": "postgres://app@db/ringward",
+                "migrations": {"by": "job", "uriSecret": {"name": "owner"}},
+                "extraEnv": [{"name": "RINGWARD_DATABASE_URI"}],
+            },
+            "extraEnv: RINGWARD_DATABASE_URI is already set by the chart",
         ),
         ({**DATABASE, "tls__public__enabled": True}, "tls.public: give secretName, or issuer.name"),
         ({**DATABASE, "tls__public__secretName": "x"}, "tls.public: is set up, but tls.public.enabled is false"),

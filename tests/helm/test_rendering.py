@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.support.chart import CHART, VALUE_FILES, Refused, copied, helm, rendered, values_file
+from tests.support.chart import (
+    CHART,
+    NAMESPACE,
+    RELEASE,
+    VALUE_FILES,
+    Refused,
+    copied,
+    helm,
+    rendered,
+    rendered_with,
+    values_file,
+)
 
 pytestmark = pytest.mark.extended
 
@@ -76,13 +88,44 @@ def test_notes_say_that_extra_containers_miss_the_migration(tmp_path: Path) -> N
     assert "A database proxy belongs in extraSidecars" in notes
 
 
-def notes_of(file: str, folder: Path, **values: Any) -> str:
+@pytest.mark.parametrize(("version", "warns"), [("1.30.4-gke.1", True), ("1.31.0-gke.1", False)])
+def test_notes_say_when_a_rollout_needs_a_spare_machine(version: str, warns: bool, tmp_path: Path) -> None:
+    notes = notes_of("aurora", tmp_path, f"--kube-version={version}", spread__hosts="required")
+    assert ("need a machine without a node" in notes) == warns
+
+
+@pytest.mark.parametrize("word", ["2024", "no"])
+@pytest.mark.parametrize("file", ["three-az", "gossip", "one-node", "sidecar"])
+def test_names_that_look_like_numbers_or_booleans_stay_strings(file: str, word: str) -> None:
+    def objects(name: str) -> str:
+        secret, issuer = {"name": name, "key": name}, {"name": name}
+        names = {
+            "cluster": {"keySecret": secret, "membership": {"serf": {"image": name, "keyringSecret": secret}}},
+            "externalSecrets": {"store": issuer, "secrets": {name: {name: {"key": name}}}},
+            "fullnameOverride": name,
+            "ingress": {"className": name, "http": {"host": name, "tlsSecret": name}},
+            "persistence__storageClass": name,
+            "priorityClassName": name,
+            "serviceAccount__name": name,
+            "tls__peers": {"enabled": True, "secretName": name, "certManager": True},
+            "tls__public": {"enabled": True, "secretName": name, "issuer": issuer},
+            **({"zone__from": "node"} if file == "gossip" else {}),
+        }
+        made = rendered_with((name, CHART, "--namespace", name), file, **names)
+        lines = json.dumps([it | {"data": None} if it["kind"] == "ConfigMap" else it for it in made.objects], indent=0)
+        return re.sub(r"-(config|migrate)-[0-9a-f]+", "", lines)
+
+    assert sorted(objects(word).splitlines()) == sorted(objects("plainword").replace("plainword", word).splitlines())
+
+
+def notes_of(file: str, folder: Path, *flags: str, **values: Any) -> str:
     """What Helm says after an installation, which a template cannot be asked for."""
     chart = copied(CHART, folder / "ringward")
     text = (chart / "templates" / "NOTES.txt").read_text(encoding="utf-8")
     shown = f'{{{{- define "notes" }}}}{text}{{{{- end }}}}\nkind: Notes\nmetadata: {{name: notes}}\n'
     shown += 'text: {{ include "notes" . | quote }}\n'
     (chart / "templates" / "notes.yaml").write_text(shown, encoding="utf-8")
-    notes = str(rendered(file, chart=chart, **values).one("Notes")["text"])
+    arguments = (RELEASE, chart, "--namespace", NAMESPACE, *flags)
+    notes = str(rendered_with(arguments, file, **values).one("Notes")["text"])
     assert "%!" not in notes
     return notes

@@ -20,8 +20,9 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def release(cluster: Cluster) -> Iterator[Release]:
-    made = Release(cluster, f"test{next(_NUMBERS)}")
+def release(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[Release]:
+    """An indirect parameter names its namespace."""
+    made = Release(cluster, getattr(request, "param", f"test{next(_NUMBERS)}"))
     yield made
     print(made.describe())  # noqa: T201 - pytest shows it if the test has failed
     made.remove()

@@ -228,6 +228,8 @@ class _PodWorker:
         fields |= {"metadata.name": self._name, "spec.nodeName": self._spec["nodeName"]}
         fields |= {"status.hostIP": host, "status.podIP": self._sandbox.address}
         environment = {"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": str(API_PORT)}
+        for source in spec.get("envFrom", ()):
+            environment |= {name: it.decode() for name, it in self._files({"secret": source["secretRef"]}).items()}
         for variable in spec.get("env", ()):
             match variable:
                 case {"valueFrom": {"secretKeyRef": secret}}:

@@ -25,7 +25,7 @@ class Release:
     def __init__(self, cluster: Cluster, namespace: str) -> None:
         self.cluster, self.namespace = cluster, namespace
         cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace, "labels": RESTRICTED}})
-        cluster.postgres.execute(f"CREATE DATABASE {namespace}")
+        cluster.postgres.execute(f'CREATE DATABASE "{namespace}"')
         self.connect_as("postgres", owner="postgres")
 
     def connect_as(self, user: str, *, owner: str, place: str = "") -> None:

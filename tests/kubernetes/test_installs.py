@@ -8,6 +8,7 @@ import json
 import re
 from pathlib import Path
 
+import pytest
 import trustme
 import yaml
 
@@ -93,6 +94,30 @@ def test_extra_volumes_and_a_password_reach_the_node_and_the_migrations(release:
         extraVolumeMounts=[{"name": "files", "mountPath": "/files", "readOnly": True}],
     )
     Load(release).write_data()
+
+
+@pytest.mark.parametrize("release", ["2024"], indirect=True)
+def test_variables_and_labels_reach_the_pods_in_a_namespace_of_digits(release: Release) -> None:
+    release.put_secret("ca", {"ca.crt": release.cluster.ca.cert_pem.bytes().decode()})
+    release.put_secret("variables", {"PGSSLROOTCERT": "/ca/ca.crt"})  # without it, no container could connect
+    release.deploy(
+        "--wait",
+        replicas=2,
+        shutdown__drainSeconds=3,
+        database__uriSecret__name="ringward",
+        commonLabels={"year": "2024"},
+        migrations={"by": "job", "podLabels": {"sidecar.istio.io/inject": "false"}},
+        extraEnv=[{"name": "PGSSLMODE", "value": "verify-full"}],
+        envFrom=[{"secretRef": {"name": "variables"}}],
+        extraVolumes=[{"name": "ca", "secret": {"secretName": "ca"}}],
+        extraVolumeMounts=[{"name": "ca", "mountPath": "/ca", "readOnly": True}],
+    )
+    pods = release.wait_for_pods(2)
+    until(lambda: all(re.search(r'"members": ?2', release.output(it, "ringward.log")) for it in pods), "a ring forms")
+    assert len(release.pods("year=2024")) == 3
+    (unmeshed,) = release.pods("sidecar.istio.io/inject=false")
+    assert unmeshed["metadata"]["ownerReferences"][0]["kind"] == "Job"
+    assert release.passes_helm_test()
 
 
 def test_serf_agents_find_each_other_and_leave_when_their_pod_stops(release: Release) -> None:

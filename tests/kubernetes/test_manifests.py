@@ -19,14 +19,25 @@ BALANCER = {
     "loadBalancerSourceRanges": ["10.0.0.0/8"],
 }
 EVERYTHING: dict[str, Any] = {
+    "affinity__podAntiAffinity__requiredDuringSchedulingIgnoredDuringExecution": [
+        {"topologyKey": "rack", "labelSelector": {"matchLabels": {"app": "database"}}}
+    ],
+    "affinity__nodeAffinity__requiredDuringSchedulingIgnoredDuringExecution__nodeSelectorTerms": [
+        {"matchExpressions": [{"key": "pool", "operator": "Exists"}]}
+    ],
     "autoscaling__callsInProgress": 50,
     "autoscaling__enabled": True,
     "autoscaling__queueWaitMilliseconds": 20,
     "cluster__membership": {"engine": "serf", "serf": {"image": "serf:0.10", "keyringSecret": {"name": "gossip"}}},
+    "commonLabels": {"year": "2024"},
     "database": {"writer": {"uri": "postgres://app@w/db"}, "reader": {"uri": "postgres://app@r/db"}},
     "database__passwordSecret__name": "password",
     "database__caSecret__name": "ca",
+    "deploymentAnnotations": {"a/b": "true"},
+    "deploymentLabels": {"tier": "1"},
+    "envFrom": [{"configMapRef": {"name": "proxy"}}],
     "extraContainers": [{"name": "logs", "image": "logs:1"}],
+    "extraEnv": [{"name": "LEVEL", "value": "1"}],
     "extraInitContainers": [{"name": "setup", "image": "setup:1"}],
     "extraSidecars": [{"name": "proxy", "image": "proxy:1", "securityContext": {"runAsNonRoot": True}}],
     "extraVolumeMounts": [{"name": "more", "mountPath": "/more"}],
@@ -40,7 +51,11 @@ EVERYTHING: dict[str, Any] = {
         "grpc": {"host": "g.example.com", "annotations": {"a.example/b": "GRPC"}, "tlsSecret": "g"},
         "http": {"host": "h.example.com"},
     },
+    "migrations__annotations": {"a/b": "1"},
     "migrations__by": "job",
+    "migrations__podAnnotations": {"a/b": "false"},
+    "migrations__podLabels": {"a/b": "false"},
+    "migrations__resources": {"limits": {"cpu": 1, "memory": "1Gi"}},
     "networkPolicy__clients": [{"podSelector": {}}],
     "networkPolicy__egress": {"restricted": True, "rules": [{"to": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]}]},
     "networkPolicy__peers": [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "consul"}}}],
@@ -52,6 +67,7 @@ EVERYTHING: dict[str, Any] = {
     "secretEnv": {"RINGWARD_TRACER_HEADERS": {"name": "collector", "key": "headers"}},
     "service": {"type": "LoadBalancer", "annotations": {"x/y": "z"}, "trafficDistribution": "PreferClose", **BALANCER},
     "spread": {"zones": "DoNotSchedule", "minZones": 2, "hosts": "required"},
+    "test": {"podAnnotations": {"a/b": "false"}, "podLabels": {"a/b": "false"}},
     "tls__public": {"enabled": True, "secretName": "given", "clientCertificates": True},
     "tolerations": [{"key": "dedicated", "operator": "Exists"}],
     "zone__from": "node",

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
+
 import pytest
 
 from ringward.version import installed_version
-from tests.kubernetes.cluster import MARKS, until
+from tests.kubernetes.cluster import MARKS, PATIENCE_S, until
 from tests.kubernetes.load import Load
 from tests.kubernetes.release import Release
-from tests.support.chart import CHART
+from tests.support.chart import CHART, RELEASE, rendered_with
+from tests.support.releases import RELEASE_0_4, source_of
 
 pytestmark = MARKS
 
@@ -106,6 +109,32 @@ def test_an_upgrade_may_reuse_the_values_of_the_first_chart(release: Release) ->
     assert len(release.get("backendtlspolicies")) == 1
     (spread,) = release.get("deployments")[0]["spec"]["template"]["spec"]["topologySpreadConstraints"]
     assert spread["minDomains"] == 2
+
+
+def test_an_upgrade_from_0_4_keeps_the_pod_template_and_may_add_labels(release: Release) -> None:
+    old = source_of(RELEASE_0_4) / "helm" / "ringward"
+    release.deploy(chart=old, **UNSCHEDULED, migrations__by="job", podLabels={"team": "a"}, image__tag="first")
+    before = release.get("deployments")[0]["spec"]
+    release.deploy("--reuse-values")
+    assert release.get("deployments")[0]["spec"] == before
+    release.deploy("--reuse-values", commonLabels={"year": "2024"}, migrations__podAnnotations={"proxy": "false"})
+    assert release.get("deployments")[0]["spec"]["selector"] == before["selector"]
+    (job,) = release.get("jobs")
+    assert job["spec"]["template"]["metadata"]["annotations"] == {"proxy": "false"}
+
+
+def test_an_upgrade_on_kubernetes_1_30_needs_no_spare_machine(release: Release) -> None:
+    arguments = (RELEASE, CHART, "--namespace", release.namespace, "--kube-version=1.30.0", "--no-hooks")
+    values = SMALL | {"replicas": 1, "spread__hosts": "required", "nodeSelector": {"kubernetes.io/hostname": "a1"}}
+    for level in ("info", "warn"):
+        made = deepcopy(rendered_with(arguments, **values, log__level=level))
+        (term,) = made.pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        del term["matchLabelKeys"]  # as the API server of 1.30 does
+        release.cluster.apply(*made.objects, namespace=release.namespace)
+        release.kubectl("rollout", "status", "deployment/ringward", f"--timeout={PATIENCE_S}s")
+
+    release.kubectl("scale", "deployment/ringward", "--replicas=2")
+    until(lambda: any("anti-affinity" in it for it in release.events("reason=FailedScheduling")), "a pod is refused")
 
 
 def replicas(release: Release) -> int:

@@ -109,12 +109,17 @@ def environment(of: Object) -> dict[str, Object]:
 
 def rendered(*files: str, chart: Path = CHART, **values: Any) -> Rendered:
     """The chart with files of values and single ones; in the names of those ``__`` stands for a dot."""
-    return _rendered(files, chart, yaml.safe_dump(nested(values)))
+    return rendered_with((RELEASE, chart, "--namespace", NAMESPACE), *files, **values)
+
+
+def rendered_with(arguments: tuple[str | Path, ...], *files: str, **values: Any) -> Rendered:
+    """Like ``rendered``, with the release's name, the chart and the flags of ``helm template`` given."""
+    return _rendered(arguments, files, yaml.safe_dump(nested(values)))
 
 
 @cache
-def _rendered(files: Sequence[str], chart: Path, values: str) -> Rendered:
-    arguments: list[str | Path] = ["template", RELEASE, chart, "--namespace", NAMESPACE]
+def _rendered(given: Sequence[str | Path], files: Sequence[str], values: str) -> Rendered:
+    arguments = ["template", *given]
     for file in files:
         arguments += ["--values", values_file(file)]
     done = subprocess.run(

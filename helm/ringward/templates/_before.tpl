@@ -2,10 +2,10 @@
 {{- define "ringward.containers-before" -}}
 {{- if eq .Values.migrations.by "job" -}}
 - name: migrated
-  image: {{ include "ringward.image" . }}
+  image: {{ include "ringward.image" . | toYaml }}
   imagePullPolicy: {{ .Values.image.pullPolicy }}
   args: [migrate, wait, --config, /etc/ringward/database.yaml, --timeout, "{{ .Values.migrations.timeoutSeconds }}"]
-  env: {{- include "ringward.database-environment" . | trim | nindent 4 }}
+  {{- include "ringward.variables" (list . (include "ringward.database-environment" .)) | nindent 2 }}
   {{- include "ringward.small-container" . | nindent 2 }}
   volumeMounts:
     - {name: ringward-config, mountPath: /etc/ringward, readOnly: true}
@@ -16,7 +16,7 @@
 {{ end -}}
 {{- if eq .Values.zone.from "node" -}}
 - name: zone
-  image: {{ include "ringward.image" . }}
+  image: {{ include "ringward.image" . | toYaml }}
   imagePullPolicy: {{ .Values.image.pullPolicy }}
   command: [python, /given/zone.py, /given/config.yaml, /etc/ringward/config.yaml]
   env:
@@ -58,8 +58,8 @@ securityContext: {{- include "ringward.container-security" . | nindent 2 }}
 {{- if and .Values.cluster.enabled (eq .Values.cluster.membership.engine "serf") .Values.cluster.membership.serf.keyringSecret.name -}}
 - name: keyring
   secret:
-    secretName: {{ .Values.cluster.membership.serf.keyringSecret.name }}
-    items: [{key: {{ .Values.cluster.membership.serf.keyringSecret.key }}, path: keyring.json}]
+    secretName: {{ .Values.cluster.membership.serf.keyringSecret.name | toYaml }}
+    items: [{key: {{ .Values.cluster.membership.serf.keyringSecret.key | toYaml }}, path: keyring.json}]
     defaultMode: 0440
 {{ end -}}
 {{- end }}
@@ -73,7 +73,7 @@ nobody but itself in DNS: so the probe joins again and again, which brings toget
 {{- $serf := .Values.cluster.membership.serf -}}
 {{- $all := printf "%s.%s.svc:%d" (include "ringward.peers-name" .) .Release.Namespace (.Values.ports.gossip | int) -}}
 - name: serf
-  image: {{ $serf.image | default (include "ringward.image" .) }}
+  image: {{ $serf.image | default (include "ringward.image" .) | toYaml }}
   imagePullPolicy: {{ .Values.image.pullPolicy }}
   restartPolicy: Always
   command: [serf, agent]

@@ -142,6 +142,7 @@
 {{- if or .Values.extraSidecars .Values.extraInitContainers .Values.extraContainers -}}
   {{- $problems = concat $problems (include "ringward.extra-problems" . | fromJsonArray) -}}
 {{- end -}}
+{{- $problems = concat $problems (include "ringward.label-problems" . | fromJsonArray) (include "ringward.variable-problems" . | fromJsonArray) -}}
 {{- with $problems -}}
 {{- printf "\n\nThese values do not go together:\n  - %s\n" (join "\n  - " .) | fail -}}
 {{- end -}}

@@ -1,3 +1,41 @@
+{{/*
+The fields env and envFrom of a container that runs Ringward. Given: the root context, and the chart's own variables.
+The user's come last, so that they can refer to those as $(NAME).
+*/}}
+{{- define "ringward.variables" -}}
+{{- $values := (first .).Values -}}
+{{- $env := last . -}}
+{{- with $values.extraEnv -}}
+  {{- $env = print $env (toYaml .) -}}
+{{- end -}}
+{{- with $env -}}
+env: {{- . | trim | nindent 2 }}
+{{- end }}
+{{- with $values.envFrom }}
+envFrom: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* The variables that a container would have twice, as a JSON list of problems. */}}
+{{- define "ringward.variable-problems" -}}
+{{- $problems := list -}}
+{{- $own := include "ringward.environment" . -}}
+{{- if eq .Values.migrations.by "job" -}}
+  {{- $own = print $own (include "ringward.migration-environment" .) -}}
+{{- end -}}
+{{- $setters := dict -}}
+{{- range fromYamlArray $own -}}
+  {{- $_ := set $setters .name "the chart" -}}
+{{- end -}}
+{{- range $variable := .Values.extraEnv -}}
+  {{- with get $setters .name -}}
+    {{- $problems = append $problems (printf "extraEnv: %s is already set by %s; remove it" $variable.name .) -}}
+  {{- end -}}
+  {{- $_ := set $setters .name "an earlier entry" -}}
+{{- end -}}
+{{- toJson $problems -}}
+{{- end }}
+
 {{/* What differs from pod to pod, and secrets; all else is in the configuration file. */}}
 {{- define "ringward.environment" -}}
 {{- if .Values.cluster.enabled -}}
@@ -45,6 +83,15 @@
 {{- include "ringward.database-ca-environment" . -}}
 {{- end }}
 
+{{- define "ringward.migration-environment" -}}
+{{- if .Values.migrations.uriSecret.name -}}
+{{- include "ringward.secret" (list "RINGWARD_DATABASE_URI" .Values.migrations.uriSecret) -}}
+{{- include "ringward.database-ca-environment" . -}}
+{{- else -}}
+{{- include "ringward.database-environment" . -}}
+{{- end -}}
+{{- end }}
+
 {{- define "ringward.database-ca-environment" -}}
 {{- if or (.Values.database.caSecret).name (.Values.database.caConfigMap).name -}}
 - {name: PGSSLMODE, value: verify-full}
@@ -57,6 +104,6 @@
 {{- $secret := index . 1 -}}
 {{- if $secret.name -}}
 - name: {{ index . 0 }}
-  valueFrom: {secretKeyRef: {name: {{ $secret.name }}, key: {{ $secret.key }}}}
+  valueFrom: {secretKeyRef: {name: {{ $secret.name | toYaml }}, key: {{ $secret.key | toYaml }}}}
 {{ end -}}
 {{- end }}

@@ -1,6 +1,6 @@
 {{/* Values newer than the first release are read as `(.section).name`: helm upgrade --reuse-values leaves them out. */}}
 
-{{/* What things are called. */}}
+{{/* What things are called. A name is written with toYaml, which quotes one such as 2024 or true. */}}
 
 {{- define "ringward.name" -}}
 {{- if .Values.fullnameOverride -}}
@@ -10,34 +10,6 @@
 {{- else -}}
 {{- printf "%s-%s" .Release.Name .Chart.Name | trunc 40 | trimSuffix "-" -}}
 {{- end -}}
-{{- end }}
-
-{{- define "ringward.namespaced" -}}
-namespace: {{ .Release.Namespace }}
-labels:
-  {{- include "ringward.labels" . | nindent 2 }}
-{{- end }}
-
-{{- define "ringward.labels" -}}
-{{ include "ringward.release-labels" . }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
-{{- end }}
-
-{{- define "ringward.release-labels" -}}
-app.kubernetes.io/instance: {{ .Release.Name }}
-app.kubernetes.io/name: {{ .Chart.Name }}
-{{- end }}
-
-{{/* Which pods are nodes. As sidecars they carry the application's labels, and one of ours. */}}
-{{- define "ringward.node-labels" -}}
-{{- if .Values.sidecar.enabled -}}
-ringward/nodes-of: {{ include "ringward.name" . }}
-{{- else -}}
-app.kubernetes.io/component: node
-{{ include "ringward.release-labels" . }}
-{{- end }}
 {{- end }}
 
 {{/* Named after its content: each revision keeps its own configuration, and a change makes new pods. */}}

@@ -3,12 +3,10 @@
 {{- /* Port names are shared by a pod's containers, and an application is likely to use http and grpc. */ -}}
 {{- $prefix := .Values.sidecar.enabled | ternary "rw-" "" -}}
 name: ringward
-image: {{ include "ringward.image" . }}
+image: {{ include "ringward.image" . | toYaml }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 args: [serve, --config, /etc/ringward/config.yaml]
-{{- with include "ringward.environment" . }}
-env: {{- . | trim | nindent 2 }}
-{{- end }}
+{{ include "ringward.variables" (list . (include "ringward.environment" .)) }}
 ports:
   - {name: {{ $prefix }}grpc, containerPort: {{ .Values.ports.grpc }}}
   - {name: {{ $prefix }}http, containerPort: {{ .Values.ports.http }}}
@@ -95,11 +93,11 @@ volumeMounts:
 {{- end }}
 {{- if .Values.tls.public.enabled }}
 - name: ringward-public-tls
-  secret: {secretName: {{ include "ringward.public-tls-secret" . }}, defaultMode: 0440}
+  secret: {secretName: {{ include "ringward.public-tls-secret" . | toYaml }}, defaultMode: 0440}
 {{- end }}
 {{- if and .Values.cluster.enabled .Values.tls.peers.enabled }}
 - name: ringward-peers-tls
-  secret: {secretName: {{ include "ringward.peers-tls-secret" . }}, defaultMode: 0440}
+  secret: {secretName: {{ include "ringward.peers-tls-secret" . | toYaml }}, defaultMode: 0440}
 {{- end }}
 {{- end }}
 
@@ -122,7 +120,7 @@ readOnlyRootFilesystem: true
 
 {{/* What pods of ours have in common, whatever they do. */}}
 {{- define "ringward.pod-basics" -}}
-serviceAccountName: {{ include "ringward.account-name" . }}
+serviceAccountName: {{ include "ringward.account-name" . | toYaml }}
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext: {{- include "ringward.pod-security" . | nindent 2 }}
@@ -130,7 +128,7 @@ securityContext: {{- include "ringward.pod-security" . | nindent 2 }}
 imagePullSecrets: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- with .Values.priorityClassName }}
-priorityClassName: {{ . }}
+priorityClassName: {{ toYaml . }}
 {{- end }}
 {{- with .Values.nodeSelector }}
 nodeSelector: {{- toYaml . | nindent 2 }}

@@ -21,7 +21,7 @@ stops after them.
 
 {{/* For the annotations of the pod: a changed configuration starts it anew. */}}
 {{- define "ringward.sidecar.annotations" -}}
-checksum/ringward: {{ include "ringward.config" . | sha256sum }}
+checksum/ringward: {{ include "ringward.config" . | sha256sum | toYaml }}
 {{- end }}
 
 {{/* For terminationGracePeriodSeconds of the pod, added to what the application needs. */}}

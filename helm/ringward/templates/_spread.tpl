@@ -14,23 +14,33 @@ topologySpreadConstraints:
     labelSelector:
       matchLabels: {{- include "ringward.node-labels" . | nindent 8 }}
     matchLabelKeys: [pod-template-hash]
-{{- if ne .Values.spread.hosts "ignored" }}
-affinity:
-  podAntiAffinity:
-    {{- if eq .Values.spread.hosts "required" }}
-    requiredDuringSchedulingIgnoredDuringExecution:
-      - {{ include "ringward.same-host" . | nindent 8 | trim }}
-    {{- else }}
-    preferredDuringSchedulingIgnoredDuringExecution:
-      - weight: 100
-        podAffinityTerm: {{- include "ringward.same-host" . | nindent 10 }}
-    {{- end }}
-{{- end }}
 {{- end }}
 
-{{- define "ringward.same-host" -}}
-topologyKey: kubernetes.io/hostname
-labelSelector:
-  matchLabels: {{- include "ringward.node-labels" . | nindent 4 }}
-matchLabelKeys: [pod-template-hash]
+{{/* The user's affinity, with the term of spread.hosts added. Given: the root context, and the revision's labels. */}}
+{{- define "ringward.affinity" -}}
+{{- $root := first . -}}
+{{- $affinity := $root.Values.affinity | default dict | deepCopy -}}
+{{- if ne $root.Values.spread.hosts "ignored" -}}
+  {{- $labels := merge (include "ringward.node-labels" $root | fromYaml) (last .) -}}
+  {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $labels) "matchLabelKeys" (list "pod-template-hash") -}}
+  {{- if eq $root.Values.spread.hosts "preferred" -}}
+    {{- $term = dict "weight" 100 "podAffinityTerm" $term -}}
+  {{- end -}}
+  {{- $field := print $root.Values.spread.hosts "DuringSchedulingIgnoredDuringExecution" -}}
+  {{- $anti := $affinity.podAntiAffinity | default dict -}}
+  {{- $_ := set $affinity "podAntiAffinity" (set $anti $field (append (get $anti $field | default list) $term)) -}}
+{{- end -}}
+{{- with $affinity -}}
+{{- toYaml . -}}
+{{- end -}}
+{{- end }}
+
+{{/*
+Not empty if pods need a label of ours that names their revision. Kubernetes 1.30 drops matchLabelKeys from an affinity
+term, so a new pod would wait for a machine without an old one.
+*/}}
+{{- define "ringward.needs-revision-label" -}}
+{{- if and (eq .Values.spread.hosts "required") (semverCompare "<1.31.0-0" .Capabilities.KubeVersion.Version) -}}
+true
+{{- end -}}
 {{- end }}

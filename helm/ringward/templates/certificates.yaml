@@ -6,14 +6,14 @@ metadata:
   name: {{ $name }}-public
   {{- include "ringward.namespaced" . | nindent 2 }}
 spec:
-  secretName: {{ include "ringward.public-tls-secret" . }}
-  issuerRef: {group: cert-manager.io, kind: {{ .Values.tls.public.issuer.kind }}, name: {{ .Values.tls.public.issuer.name }}}
+  secretName: {{ include "ringward.public-tls-secret" . | toYaml }}
+  issuerRef: {group: cert-manager.io, kind: {{ .Values.tls.public.issuer.kind }}, name: {{ .Values.tls.public.issuer.name | toYaml }}}
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
   usages: [digital signature, server auth]
   dnsNames:
     {{- range $service := list $name (printf "%s-clients" $name) }}
-    - {{ $service }}
-    - {{ $service }}.{{ $.Release.Namespace }}
+    - {{ $service | toYaml }}
+    - {{ printf "%s.%s" $service $.Release.Namespace | toYaml }}
     - {{ $service }}.{{ $.Release.Namespace }}.svc
     - {{ $service }}.{{ $.Release.Namespace }}.svc.cluster.local
     {{- end }}
@@ -58,7 +58,7 @@ metadata:
   name: {{ $name }}-peers
   {{- include "ringward.namespaced" . | nindent 2 }}
 spec:
-  secretName: {{ include "ringward.peers-tls-secret" . }}
+  secretName: {{ include "ringward.peers-tls-secret" . | toYaml }}
   issuerRef: {group: cert-manager.io, kind: Issuer, name: {{ $name }}-peers}
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
   usages: [digital signature, server auth, client auth]

@@ -29,7 +29,7 @@ are rendered, unchanged, for as long as a pod mounts them: their ReplicaSets mus
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ index . 1 }}
+  name: {{ index . 1 | toYaml }}
   {{- include "ringward.namespaced" (index . 0) | nindent 2 }}
   annotations:
     argocd.argoproj.io/sync-options: PruneLast=true # Argo CD has no lookup; it then deletes it once the rollout is done

@@ -5,10 +5,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "ringward.name" $ }}-dashboard-{{ base $path | trimSuffix ".json" }}
-  {{- include "ringward.namespaced" $ | nindent 2 }}
-    {{- with $.Values.monitoring.dashboards.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  {{- include "ringward.namespaced-with" (list $ $.Values.monitoring.dashboards.labels) | nindent 2 }}
   {{- with $.Values.monitoring.dashboards.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}

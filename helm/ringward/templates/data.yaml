@@ -2,14 +2,14 @@
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: {{ include "ringward.name" . }}
+  name: {{ include "ringward.name" . | toYaml }}
   {{- include "ringward.namespaced" . | nindent 2 }}
   annotations:
     helm.sh/resource-policy: keep
 spec:
   accessModes: [{{ .Values.persistence.accessMode }}]
   {{- with .Values.persistence.storageClass }}
-  storageClassName: {{ . }}
+  storageClassName: {{ toYaml . }}
   {{- end }}
   resources:
     requests: {storage: {{ .Values.persistence.size }}}

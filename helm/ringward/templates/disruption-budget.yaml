@@ -2,7 +2,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "ringward.name" . }}
+  name: {{ include "ringward.name" . | toYaml }}
   {{- include "ringward.namespaced" . | nindent 2 }}
 spec:
   maxUnavailable: {{ .Values.disruptionBudget.maxUnavailable }}

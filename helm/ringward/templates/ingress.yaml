@@ -13,10 +13,10 @@ metadata:
   {{- end }}
 spec:
   {{- with $.Values.ingress.className }}
-  ingressClassName: {{ . }}
+  ingressClassName: {{ toYaml . }}
   {{- end }}
   {{- with $way.tlsSecret }}
-  tls: [{hosts: [{{ $way.host | quote }}], secretName: {{ . }}}]
+  tls: [{hosts: [{{ $way.host | quote }}], secretName: {{ toYaml . }}}]
   {{- end }}
   rules:
     - host: {{ $way.host | quote }}
@@ -24,7 +24,7 @@ spec:
         paths:
           - path: /
             pathType: Prefix
-            backend: {service: {name: {{ include "ringward.name" $ }}, port: {name: {{ $protocol }}}}}
+            backend: {service: {name: {{ include "ringward.name" $ | toYaml }}, port: {name: {{ $protocol }}}}}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -9,6 +9,9 @@ kind: Job
 metadata:
   name: {{ include "ringward.name" . }}-migrate-{{ printf "%d %s" .Release.Revision $spec | sha256sum | trunc 8 }}
   {{- include "ringward.namespaced" . | nindent 2 }}
+  {{- with .Values.migrations.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   {{- $spec | nindent 2 }}
 {{- end }}
@@ -21,8 +24,17 @@ template:
     labels:
       {{- include "ringward.release-labels" . | nindent 6 }}
       app.kubernetes.io/component: migration
+      {{- with include "ringward.merged" (list .Values.commonLabels .Values.migrations.podLabels) }}
+      {{- . | nindent 6 }}
+      {{- end }}
+    {{- with .Values.migrations.podAnnotations }}
+    annotations: {{- toYaml . | nindent 6 }}
+    {{- end }}
   spec:
     {{- include "ringward.pod-basics" . | nindent 4 }}
+    {{- with (.Values.affinity).nodeAffinity }}
+    affinity: {{- dict "nodeAffinity" . | toYaml | nindent 6 }}
+    {{- end }}
     restartPolicy: OnFailure
     activeDeadlineSeconds: {{ .Values.migrations.timeoutSeconds }}
     {{- with include "ringward.extra-init-containers" . }}
@@ -30,19 +42,16 @@ template:
     {{- end }}
     containers:
       - name: migrate
-        image: {{ include "ringward.image" . }}
+        image: {{ include "ringward.image" . | toYaml }}
         imagePullPolicy: {{ .Values.image.pullPolicy }}
         args: [migrate, up, --config, /etc/ringward/database.yaml]
-        env:
-          {{- if .Values.migrations.uriSecret.name }}
-          {{- include "ringward.secret" (list "RINGWARD_DATABASE_URI" .Values.migrations.uriSecret) | trim | nindent 10 }}
-          {{- with include "ringward.database-ca-environment" . }}
-          {{- . | trim | nindent 10 }}
-          {{- end }}
-          {{- else }}
-          {{- include "ringward.database-environment" . | trim | nindent 10 }}
-          {{- end }}
+        {{- include "ringward.variables" (list . (include "ringward.migration-environment" .)) | nindent 8 }}
+        {{- with .Values.migrations.resources }}
+        resources: {{- toYaml . | nindent 10 }}
+        securityContext: {{- include "ringward.container-security" . | nindent 10 }}
+        {{- else }}
         {{- include "ringward.small-container" . | nindent 8 }}
+        {{- end }}
         volumeMounts:
           - {name: ringward-config, mountPath: /etc/ringward, readOnly: true}
           - {name: ringward-tmp, mountPath: /tmp}

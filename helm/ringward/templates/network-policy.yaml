@@ -3,7 +3,7 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ include "ringward.name" . }}
+  name: {{ include "ringward.name" . | toYaml }}
   {{- include "ringward.namespaced" . | nindent 2 }}
 spec:
   podSelector:

@@ -16,7 +16,7 @@ spec:
   hostnames: {{- toYaml $hostnames | nindent 4 }}
   rules:
     - backendRefs:
-        - {name: {{ $name }}, port: {{ index $.Values.ports $protocol }}}
+        - {name: {{ $name | toYaml }}, port: {{ index $.Values.ports $protocol }}}
     {{- if and $gateway.streamTimeout (not $isGke) (eq (index $kinds $protocol) "HTTPRoute") }}
     {{- /* A rule, not a route, of their own: policies that target the route apply to streams too. */}}
     - matches:
@@ -31,7 +31,7 @@ spec:
         {{- end }}
       timeouts: {request: {{ $gateway.streamTimeout | quote }}}
       backendRefs:
-        - {name: {{ $name }}, port: {{ index $.Values.ports $protocol }}}
+        - {name: {{ $name | toYaml }}, port: {{ index $.Values.ports $protocol }}}
     {{- end }}
 {{- end }}
 {{- end }}
@@ -45,7 +45,7 @@ metadata:
   name: {{ $name }}-gateway
   {{- include "ringward.namespaced" . | nindent 2 }}
 spec:
-  targetRef: {group: "", kind: Service, name: {{ $name }}}
+  targetRef: {group: "", kind: Service, name: {{ $name | toYaml }}}
   default:
     config:
       type: {{ upper $scheme }}
@@ -56,11 +56,11 @@ spec:
 apiVersion: gateway.networking.k8s.io/v1
 kind: BackendTLSPolicy
 metadata:
-  name: {{ $name }}
+  name: {{ $name | toYaml }}
   {{- include "ringward.namespaced" . | nindent 2 }}
 spec:
   targetRefs:
-    - {group: "", kind: Service, name: {{ $name }}}
+    - {group: "", kind: Service, name: {{ $name | toYaml }}}
   validation:
     hostname: {{ ($gateway.backendTLS).hostname | default (printf "%s.%s.svc" $name .Release.Namespace) | quote }}
     {{- if ($gateway.backendTLS).systemCAs }}
@@ -70,7 +70,7 @@ spec:
       - {group: "", kind: ConfigMap, name: {{ ($gateway.backendTLS).caConfigMap | quote }}}
     {{- else }}
     caCertificateRefs:
-      - {group: "", kind: Secret, name: {{ include "ringward.public-tls-secret" . }}}
+      - {group: "", kind: Secret, name: {{ include "ringward.public-tls-secret" . | toYaml }}}
     {{- end }}
 {{- end }}
 {{- end }}

@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ include "ringward.account-name" . }}
+  name: {{ include "ringward.account-name" . | toYaml }}
   {{- include "ringward.namespaced" . | nindent 2 }}
   {{- with .Values.serviceAccount.annotations }}
   annotations: {{- toYaml . | nindent 4 }}

@@ -2,11 +2,8 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ include "ringward.name" . }}
-  {{- include "ringward.namespaced" . | nindent 2 }}
-    {{- with .Values.monitoring.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  name: {{ include "ringward.name" . | toYaml }}
+  {{- include "ringward.namespaced-with" (list . .Values.monitoring.serviceMonitor.labels) | nindent 2 }}
 spec:
   jobLabel: app.kubernetes.io/name
   selector:

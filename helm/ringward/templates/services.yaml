@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "ringward.name" . }}
+  name: {{ include "ringward.name" . | toYaml }}
   {{- include "ringward.namespaced" . | nindent 2 }}
   {{- with .Values.service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
@@ -41,10 +41,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "ringward.peers-name" . }}
-  namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "ringward.labels" . | nindent 4 }}
-    app.kubernetes.io/component: peers
+  {{- include "ringward.namespaced-with" (list . (dict "app.kubernetes.io/component" "peers")) | nindent 2 }}
 spec:
   clusterIP: None
   {{- if eq .Values.cluster.ipFamily "IPv6" }}

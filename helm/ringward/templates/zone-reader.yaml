@@ -16,5 +16,5 @@ metadata:
   labels: {{- include "ringward.labels" . | nindent 4 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ include "ringward.zone-reader-name" . }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ include "ringward.account-name" . }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ include "ringward.account-name" . | toYaml }}, namespace: {{ .Release.Namespace | toYaml }}}
 {{- end }}

@@ -19,19 +19,18 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "ringward.name" . }}-test
-  namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "ringward.labels" . | nindent 4 }}
-    app.kubernetes.io/component: test
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- include "ringward.namespaced-with" (list . .Values.test.podLabels (dict "app.kubernetes.io/component" "test")) | nindent 2 }}
+  {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+  annotations: {{- include "ringward.merged" (list $hook .Values.test.podAnnotations) | nindent 4 }}
 spec:
   {{- include "ringward.pod-basics" . | nindent 2 }}
+  {{- with (.Values.affinity).nodeAffinity }}
+  affinity: {{- dict "nodeAffinity" . | toYaml | nindent 4 }}
+  {{- end }}
   restartPolicy: Never
   containers:
     - name: ask
-      image: {{ include "ringward.image" . }}
+      image: {{ include "ringward.image" . | toYaml }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       command: [python, /test/ask.py, "{{ $scheme }}://{{ $place }}:{{ .Values.ports.http }}"]
       {{- if or $mayWrite .Values.tls.public.enabled }}
@@ -60,6 +59,6 @@ spec:
       emptyDir: {sizeLimit: 16Mi}
     {{- if .Values.tls.public.enabled }}
     - name: tls
-      secret: {secretName: {{ include "ringward.public-tls-secret" . }}, defaultMode: 0440}
+      secret: {secretName: {{ include "ringward.public-tls-secret" . | toYaml }}, defaultMode: 0440}
     {{- end }}
 {{- end }}
