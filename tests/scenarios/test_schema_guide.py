@@ -10,7 +10,8 @@ import pytest
 from ringward.model.errors import InvalidSchema
 from ringward.node.node import open_services
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
-from ringward.schema.compiler import compile_schema
+from ringward.schema.composition import ComposedSchema, SchemaFile
+from ringward.schema.faults import schema_problems
 from ringward.text.documents import read_document
 from ringward.validation.clients import InProcessClient
 from ringward.validation.reader import read_validation_file
@@ -32,8 +33,11 @@ async def test_every_example_is_a_file_whose_assertions_hold(example: str, tmp_p
     assert [outcome for outcome in outcomes if outcome.result is not Result.PASSED] == []
 
 
-def test_the_fault_is_reported_as_shown() -> None:
-    schema = "entity user {}\nentity doc {\n  relation owner @user\n  permission view = ownr\n}"
-    with pytest.raises(InvalidSchema) as fault:
-        compile_schema(schema)
-    assert f"```text\n{fault.value}\n```" in GUIDE
+def test_errors_are_reported_as_shown() -> None:
+    schema = "entity user {}\nentity doc {\n  relation owner @usr\n  permission view = owner\n    or viewer\n}"
+    with pytest.raises(InvalidSchema) as caught:
+        ComposedSchema([SchemaFile("schema.perm", schema)]).compile()
+    assert f"```text\nerror: {schema_problems(caught.value)[0]}\n```" in GUIDE
+    with pytest.raises(InvalidSchema) as caught:
+        ComposedSchema([SchemaFile("schema.perm", schema.replace("or viewer", ""))]).compile()
+    assert f"`{caught.value}`" in GUIDE
