@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 # The image of Ringward. From the root of the repository: docker build -f deploy/Dockerfile -t ringward .
-# What it is, and how it is run: deploy/README.md. Its steps are in deploy/image/build, which deploy/rehearse runs too.
+# What it is, and how it is run: deploy/README.md. Its steps are in deploy/image/build.
 
 FROM debian:trixie-slim AS base
 # Debian's newest, with its fixes: hence no versions of packages.

@@ -103,7 +103,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
     def rank(item: pytest.Item) -> tuple[bool, ...]:
         is_alone = item.get_closest_marker("alone") is not None
-        return not is_alone, item.path.parent.name != "kubernetes", item.path.name != "test_rehearsal.py"
+        return not is_alone, item.path.parent.name != "kubernetes", item.path.name != "test_image.py"
 
     items.sort(key=rank)
 
