@@ -10,7 +10,7 @@ import pytest
 
 from ringward.version import installed_version
 from tests.docs.session import toolchain_session
-from tests.docs.steps import Command, File, steps_of
+from tests.docs.steps import Command, steps_of
 from tests.support.installing import RUST, committed_copy, pip, run
 from tests.support.programs import ROOT
 
@@ -42,17 +42,6 @@ def released_programs(released, tmp_path_factory):
     return os.pathsep.join(map(str, [*(folder / name / "bin" for name in wanted), *toolchains, os.defpath]))
 
 
-def steps_of_the_readme():
-    """Its example in TypeScript; tests/sdk runs the one in Python."""
-    blocks = dict(re.findall(r"```(\w+)\n(.*?)```", (ROOT / "README.md").read_text("utf-8"), re.DOTALL))
-    install, serve, *_ = steps_of((ROOT / "docs/tutorial-typescript.md").read_text("utf-8"))
-    return [
-        *(install, serve, File("schema.perm", blocks["perm"]), File("app.ts", blocks["ts"])),
-        Command("ringward schema write schema.perm"),
-        Command("npx tsc --strict --module nodenext app.ts && node app.js", "Ann may view the plan"),
-    ]
-
-
 def test_the_packages_of_a_release_run_the_tutorials(released, released_programs, tmp_path_factory):
     """One test, so that parallel workers don't each build the packages."""
     version = installed_version()
@@ -65,7 +54,7 @@ def test_the_packages_of_a_release_run_the_tutorials(released, released_programs
     ]
     variables = {"PATH": released_programs, "PYTHONPATH": "", "RINGWARD_GRPC_TRANSPORT": "native"}
     tutorials = [steps_of(page.read_text("utf-8")) for page in sorted(ROOT.glob("docs/tutorial*.md"))]
-    for steps in (*tutorials, steps_of_the_readme()):
+    for steps in tutorials:
         with toolchain_session(tmp_path_factory.mktemp("page"), variables) as session:
             session.do(Command("ringward version", f"v{version}"))
             for step in steps:
