@@ -16,11 +16,11 @@ RUNNING := .venv/.running
 SET_UP := .venv/.set-up
 
 # A uv that knows the registry by its own settings alone may not reach it, where pip does.
-INSTALL = { $(UV) pip install --quiet --python $(BIN)/python --no-deps --require-hashes -r $(1) \
-	|| $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
+INSTALL = { $(UV) pip install --quiet --python $(or $(2),$(BIN))/python --no-deps --require-hashes -r $(1) \
+	|| $(or $(2),$(BIN))/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
 PACKAGE = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 
-.PHONY: clients check-clients help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check fmt proto console vscode lock clean always
+.PHONY: clients check-clients help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check docs check-docs fmt proto console vscode lock clean always
 
 help: ## list the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -129,6 +129,20 @@ check-clients: setup clients ## format, lint and types of the clients in TypeScr
 	go vet -C sdk/go/integration ./...
 	$(BIN)/python -m ringward.proto.generate_go --check
 
+# The generator has an environment of its own, so that running and testing need not install it.
+.venv/docs/.installed: $(TOOLS) docs/site/requirements.txt
+	@$(BIN)/python -m venv --clear $(@D)
+	@$(call INSTALL,docs/site/requirements.txt,$(@D)/bin)
+	@touch $@
+
+docs: .venv/docs/.installed ## build the manual as a site with search, in build/site; any warning is an error
+	@rm -rf build/site build/site-cache
+	@.venv/docs/bin/sphinx-build --quiet --fail-on-warning --conf-dir docs/site --doctree-dir build/site-cache . build/site
+	@echo "Open build/site/index.html"
+
+check-docs: setup docs ## build the site, and check the types of its configuration
+	$(BIN)/mypy --python-executable .venv/docs/bin/python --cache-dir .mypy_cache/docs docs/site/conf.py
+
 fmt: setup ## format the code and mend what ruff can mend
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
@@ -153,7 +167,7 @@ LOCK = $(UV) pip compile --quiet --generate-hashes --no-strip-extras --no-emit-i
 lock: ## pin what pyproject.toml and the requirements.in files name; needs uv
 	$(LOCK) pyproject.toml -o requirements.txt
 	$(LOCK) pyproject.toml --extra dev -o requirements-dev.txt
-	for folder in deploy/image tests/clients/node tests/clients/python; do \
+	for folder in deploy/image docs/site tests/clients/node tests/clients/python; do \
 		$(LOCK) $$folder/requirements.in -o $$folder/requirements.txt; done
 
 clean: ## remove caches and built packages, not .venv

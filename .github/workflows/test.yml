@@ -21,6 +21,7 @@ jobs:
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
       - run: make check
+      - run: make check-docs
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45

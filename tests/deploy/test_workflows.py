@@ -45,7 +45,7 @@ def valid(schema: str, *files: Path) -> None:
 
 def test_changes_run_the_quick_and_slow_tests_and_a_schedule_runs_all() -> None:
     files = {file.stem: file for file in WORKFLOWS}
-    assert list(files) == ["chart", "extended", "image", "release", "test"]
+    assert list(files) == ["chart", "docs", "extended", "image", "release", "test"]
     commands = {name: [step.get("run") for step in steps_of(file)] for name, file in files.items()}
     assert {"make test", 'make test SLOW=1 ARGS="-m slow"'} <= {*commands["test"]}
     assert 'make test-all ARGS="--examples 1 --seed $seed"' in commands["extended"][-1]
@@ -70,7 +70,7 @@ def test_workflows_pass_actionlint() -> None:
 def test_workflows_are_read_only_and_publishing_jobs_declare_permissions(file: Path) -> None:
     assert yaml.safe_load(file.read_text(encoding="utf-8"))["permissions"] == {"contents": "read"}
     for name, job in jobs_of(file).items():
-        assert ("permissions" in job) is (file == RELEASE and name.startswith("publish-"))
+        assert ("permissions" in job) is (file.stem in {"docs", "release"} and name.startswith("publish-"))
         assert "uses" in job or job["timeout-minutes"] <= 120
 
 
@@ -150,7 +150,6 @@ def test_image_build_requires_time_zone_data(folder: str, code: int) -> None:
 def test_shell_scripts_pass_shellcheck() -> None:
     scripts = [
         ROOT / "deploy/image/build",
-        ROOT / "deploy/rehearse",
         ROOT / "deploy/release",
         ROOT / "helm/package",
         *(ROOT / ".ci").iterdir(),

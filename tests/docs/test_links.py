@@ -55,7 +55,8 @@ def test_pages_named_in_source_and_messages_exist() -> None:
     ] == []
 
 
-def test_the_readme_links_to_every_page() -> None:
-    linked = {ROOT / path for path, _ in _LINK.findall(prose(ROOT / "README.md"))}
-    pages = [page for page in files(".md", folder=ROOT / "docs") if page.parent.name != "adr"]
+def test_an_index_links_to_every_page() -> None:
+    indexes = [ROOT / "README.md", ROOT / "docs/README.md", ROOT / "docs/adr/README.md"]
+    linked = {index.parent / path for index in indexes for path, _ in _LINK.findall(prose(index))}
+    pages = files(".md", folder=ROOT / "docs")
     assert [str(page.relative_to(ROOT)) for page in pages if page not in linked] == []
