@@ -28,7 +28,8 @@ def test_each_folder_is_linked_and_listed():
     unignored = (ROOT / ".dockerignore").read_text(encoding="utf-8").splitlines()
     assert {path.name for path in (ROOT / "src" / "ringward").iterdir() if path.is_symlink()} == PARTS
     assert set(settings["ruff"]["lint"]["flake8-tidy-imports"]["banned-api"]) == PARTS
-    assert {*layers, "examples"} - {"|"} == {path.name for path in (ROOT / "src" / "ringward").glob("[a-z]*/")}
+    packages = {path.name for path in (ROOT / "src" / "ringward").glob("[a-z]*/")}
+    assert {*layers, "examples"} - {"|"} == packages | {"convert"}  # a layer of one module
     assert {name for name in PARTS if f"COPY {name} {name}" in copied and f"!{name}" in unignored} == PARTS
 
 
