@@ -45,7 +45,11 @@ export const percentText = (ratio: number) => `${numberText(ratio * 100, 1)} %`;
 export const durationText = (s: number) => (s < 1 ? `${numberText(s * 1000, 2)} ms` : `${numberText(s, 1)} s`);
 
 export const bytesText = (bytes: number) =>
-  bytes < 2 ** 20 ? `${numberText(bytes / 1024, 1)} KiB` : `${numberText(bytes / 2 ** 20, 1)} MiB`;
+  bytes < 2 ** 20
+    ? `${numberText(bytes / 1024, 1)} KiB`
+    : bytes < 2 ** 30
+      ? `${numberText(bytes / 2 ** 20, 1)} MiB`
+      : `${numberText(bytes / 2 ** 30, 2)} GiB`;
 
 /** A file name that every system accepts: the parts that are not empty, then the present time in UTC. */
 export function csvName(...parts: string[]): string {

@@ -143,8 +143,19 @@ export interface SchemaVersion {
   created_at: string;
 }
 
+interface Fault {
+  line: number;
+  column: number;
+  message: string;
+  hint: string;
+}
+
+export const faultsOf = ({ fault, faults }: Pick<Validation, "fault" | "faults">) => faults ?? (fault ? [fault] : []);
+
 export interface Validation {
-  fault: { line: number; column: number; message: string; hint: string } | null;
+  fault: Fault | null;
+  /** Absent from nodes of 0.4.0 and earlier. */
+  faults?: Fault[];
   warnings: string[];
   orphans: OrphanedRows[];
   revived?: OrphanedRows[];
@@ -187,15 +198,31 @@ export interface NodeLoad {
   health: string;
   uptime_s: number;
   bounds_s: number[];
-  calls: string[];
-  cache_lookups: string;
-  cache_hits: string;
   tenants: { tenant_id: string; relationships: string; size_bytes: string; loading: boolean }[];
   tenant_count: number;
-  partial_tenants: PartialTenant[];
-  partial_tenant_count: number;
-  index_needed_bytes: string;
-  index_limit_bytes: string;
+  // A node of 0.4.0 sends none of the following.
+  partial_tenants?: PartialTenant[];
+  partial_tenant_count?: number;
+  index_needed_bytes?: string;
+  index_limit_bytes?: string;
+  index_bytes?: string;
+  memory_limit_bytes?: string;
+  intervals?: LoadInterval[];
+}
+
+export interface LoadInterval {
+  length_s: number;
+  calls: string[];
+  checks: string;
+  errors: Record<string, string>;
+  refusals: Record<string, string>;
+  forwarded: string;
+  unanswered: string;
+  answered_for_peers: string;
+  cache_lookups: string;
+  cache_hits: string;
+  cpu_s: number;
+  memory_bytes: string;
 }
 
 export interface PartialTenant {
@@ -224,6 +251,7 @@ export interface ClusterState {
 
 export interface PlaygroundRun {
   fault: Validation["fault"];
+  faults?: Fault[];
   problems: { line: number; message: string }[];
   warnings: { line: number; message: string }[];
   assertions: CheckedAssertion[];

@@ -1,6 +1,7 @@
 """The routes that serve the console, and the Inspect service."""
 
 import aiohttp
+import grpc
 import pytest
 import pytest_asyncio
 
@@ -14,6 +15,7 @@ from tests.support.eventually import eventually
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 VALID = {"fault": None, "faults": [], "warnings": [], "orphans": [], "revived": [], "truncated": False}
+CHECK = {"entity": {"type": "document", "id": "budget"}, "permission": "view", "subject": {"type": "user", "id": "ben"}}
 STORED = """entity user {}
 entity team { relation member @user }
 entity doc { relation viewer @user @user:* @team @team#member relation banned @user attribute level integer }"""
@@ -81,6 +83,27 @@ async def test_a_draft_is_validated_and_not_stored(served):
     assert (fault["line"], fault["column"]) == (4, 21)
     assert "'owner'" in fault["hint"]
     assert (await post(served, "tenants/empty/backup/list-schemas"))["versions"] == []
+
+
+@pytest.mark.parametrize(
+    ("member", "first"),
+    [
+        ("", "3:14: relation reference not found in entity references"),
+        ("or a", "4:1: expected token to be RELATION, PERMISSION, ATTRIBUTE, got OR instead"),
+        ("\u200b", "4:1: expected token to be RELATION, PERMISSION, ATTRIBUTE, got ILLEGAL instead"),
+    ],
+)
+async def test_a_draft_gets_all_errors_and_a_write_only_the_first(served, member, first):
+    schema = f"entity a {{ permission p = q }}\nentity b {{\n relation r @usr\n{member}\n}}"
+    found = await post(served, "tenants/empty/schemas/validate", schema=schema)
+    assert "{line}:{column}: {message}".format(**found["fault"]) == first
+    assert [each["line"] for each in found["faults"]] == [1, 3, 4][: 3 if member else 2]
+    assert found["faults"][1]["message"] == "entity `usr` is not defined"
+    refusal = await post(served, "tenants/empty/schemas/write", key="admin", status=400, schema=schema)
+    assert (refusal["code"], refusal["message"], "1:27" in str(refusal)) == (3, first, False)
+    with pytest.raises(grpc.aio.AioRpcError) as caught:
+        await served[1].write_schema(schema, "empty")
+    assert (caught.value.code(), caught.value.details()) == (grpc.StatusCode.INVALID_ARGUMENT, first)
 
 
 def row(entity, relation, subject, **times):
@@ -185,6 +208,36 @@ async def test_the_cluster_names_only_the_callers_tenants(served):
     assert seen["tenant_count"] == len(seen["tenants"]) > 0
     assert int(seen["calls"][-1]) > 0
     await post(served, "cluster/describe", key="reader", status=403)
+    for key, names in (("admin", ["hidden"]), ("support", [])):
+        [node] = (await post(served, "cluster/describe", key=key, tenant_search="IDDe"))["nodes"]
+        assert [tenant["tenant_id"] for tenant in node["load"]["tenants"]] == names
+        assert node["load"]["tenant_count"] == len(names)
+
+
+async def test_a_node_alone_owns_every_check_and_tells_only_who_may_know(served):
+    [node] = (await post(served, "cluster/describe"))["nodes"]
+    found = await post(served, "tenants/t1/permissions/owner", **CHECK)
+    assert found == {"owners": [{"address": node["address"], "zone": ""}]}
+    await post(served, "tenants/t1/permissions/owner", key="reader", status=403, **CHECK)
+    stored, absent = [
+        await post(served, f"tenants/{tenant}/permissions/owner", key="regional-auditor", status=403, **CHECK)
+        for tenant in ("odd", "absent")
+    ]
+    assert str(stored).replace("odd", "absent") == str(absent)
+
+
+@pytest.mark.parametrize(
+    ("tenant", "change", "status", "text"),
+    [
+        ("t1", {"permission": "veiw"}, 404, "has no permission 'veiw'"),
+        ("t1", {"entity": {"type": "paper", "id": "a"}}, 404, "'paper' is not in the schema"),
+        ("t1", {"subject": {"type": "user", "id": "a b"}}, 400, "a b"),
+        ("t1", {"subject": None}, 400, "Subject: value is required"),
+        ("empty", {}, 404, "empty"),
+    ],
+)
+async def test_the_owner_of_an_invalid_check_is_an_error(served, tenant, change, status, text):
+    assert text in str(await post(served, f"tenants/{tenant}/permissions/owner", status=status, **CHECK | change))
 
 
 async def test_the_cluster_names_the_sink_of_the_decision_log(served):

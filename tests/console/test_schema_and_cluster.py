@@ -36,8 +36,12 @@ async def test_a_draft_shows_faults_in_place_and_whose_access_changes(show, page
     await page.locator(".cm-line", has_text="permission export").click()
     for key in ("End", "Shift+Home"):
         await page.keyboard.press(key)
+    await page.keyboard.insert_text("permission export = ownr or veiw")
+    await expect(page.locator(".cm-lintRange-error")).to_have_text(["ownr", "veiw"])
+    await expect(card(page, "Validation").locator("li")).to_contain_text(["`ownr`", "`veiw`"])
+    await page.keyboard.press("Shift+Home")
     await page.keyboard.insert_text("permission export = veiw")
-    await expect(page.locator(".cm-lintRange-error")).to_have_text("veiw")
+    await expect(page.locator(".cm-lintRange-error")).to_have_text(["veiw"])
     await expect(card(page, "Validation")).to_contain_text("Line 40")
     for key in ("Backspace", "Backspace", "Backspace", "i", "e", "w"):
         await page.keyboard.press(key)
@@ -108,19 +112,20 @@ async def test_a_cluster_of_three(database, page):
         client = Client(await stack.enter_async_context(grpc.aio.insecure_channel(first.grpc_address)))
         async with open_node(settings(ports[2], "west-c")):
             await page.goto(f"{first.console_url}#/cluster")
-            await expect(page.locator(".figures")).to_contain_text("3 of 3")
+            await expect(card(page, "Summary")).to_contain_text("3 of 3")
             await client.write_schema("entity user {} entity doc { relation viewer @user }")
             await client.write("doc:a#viewer@user:u0")
             for number in range(60):
                 await client.can(f"doc:a#viewer@user:u{number % 10}")
-            await expect(card(page, "Ring").locator("[data-label=Zone]")).to_have_text(["west-a", "west-b", "west-c"])
+            await expect(page.locator("[data-label=Node]")).to_contain_text(["west-a", "west-b", "west-c"])
             await expect(page.locator(".ring circle")).to_have_count(3)
-            await expect(page.locator(".figures")).to_contain_text(
-                re.compile(r"latency≤ [\d.]+ m?s.*rate[1-9][\d.]* %")
-            )
+            await expect(page.locator(".figures")).to_contain_text(re.compile(r"received[\d.]+/s60 in the last minute"))
+            for label, text in (("Subject", "user:u0"), ("Permission", "viewer"), ("Entity", "doc:a")):
+                await page.get_by_label(label).fill(text)
+            await press(page, "Find owner")
+            await expect(card(page, "Ring")).to_contain_text(re.compile(r":\d+ owns this check \(zone west-"))
             await expect(card(page, "Your tenants in memory")).to_contain_text("t1")
-        await expect(page.locator(".figures")).to_contain_text("2 of 3")
-        await expect(page.locator(".figures .bad")).to_have_count(1)
+        await expect(card(page, "Summary")).to_contain_text("Unhealthy · 2 of 3")
         await expect(rows(page).filter(has_text="west-c")).to_contain_text("it left the cluster, but is still listed")
         await page.get_by_role("link", name="Decisions").click()
         await expect(page.get_by_text("decisions.enabled switches it on")).to_be_visible()

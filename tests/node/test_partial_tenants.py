@@ -93,7 +93,8 @@ async def test_types_are_limited_in_reports_and_metrics(storage):
 
 
 def test_status_lists_held_and_missing_types(partial, monkeypatch):
-    assert status(monkeypatch, partial).splitlines()[-1].split()[:4] == ["a:1", "t1", "group", "doc"]
+    tenants = status(monkeypatch, partial).split("\n\n")[1]
+    assert tenants.splitlines()[-1].split()[:4] == ["a:1", "t1", "group", "doc"]
     [node] = json.loads(status(monkeypatch, partial, "--output=json"))
     assert node["index"]["needed_bytes"] == partial.indexes.needed_bytes
     assert [each["state"] for each in node["index"]["partial_tenants"][0]["types"]] == ["missing", "held"]

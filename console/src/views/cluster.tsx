@@ -1,246 +1,236 @@
-// The view "Cluster": the ring, and the health and load of each node.
-import { call } from "../api";
-import { bytesText, countText, durationText, numberText, percentText } from "../format";
+// The view "Cluster": whether the cluster is well, and where its work goes.
+import { call, hasStatus, Status } from "../api";
+import { bytesText, countText, numberText } from "../format";
 import { pause, useFeed } from "../loading";
-import type { ClusterNode, ClusterState, PartialTenant } from "../messages";
-import { Card, Muted, Table } from "../parts/layout";
-import { Await, Notice } from "../parts/states";
-import { type Activity, activities, quantile, total } from "./rates";
+import type { ClusterNode, ClusterState } from "../messages";
+import { Card, Table } from "../parts/layout";
+import { Await, Failure } from "../parts/states";
+import type { Route } from "../route";
+import { Summary, statusOf, statusTone } from "./findings";
+import {
+  CHECKS,
+  CPU,
+  callsOf,
+  ERRORS,
+  FOR_PEERS,
+  FORWARDED,
+  failuresOf,
+  HITS,
+  lastMinute,
+  latest,
+  MEDIAN,
+  MEMORY,
+  type Measure,
+  memoryOf,
+  RECEIVED,
+  REFRESH_MS,
+  REFUSALS,
+  SLOWEST,
+  STEPS,
+  seriesOf,
+  textOf,
+  toneOf,
+  total,
+} from "./rates";
+import { NodeName, RingCard } from "./ring";
+import { Tenants } from "./tenants";
 
-const REFRESH_MS = 2000;
-const READINGS = 30;
-const COLOURS = 6;
+const TRAFFIC = [RECEIVED, FORWARDED, FOR_PEERS];
+const COLUMNS: [string, Measure][] = [
+  ["Received", RECEIVED],
+  ["Forwarded", FORWARDED],
+  ["For peers", FOR_PEERS],
+  ["Errors", ERRORS],
+  ["Refusals", REFUSALS],
+  ["99th perc.", SLOWEST],
+  ["Cache hits", HITS],
+  ["CPU", CPU],
+];
 
-export function Cluster() {
-  const loaded = useFeed<ClusterState[]>("", async (publish, signal) => {
-    let readings: ClusterState[] = [];
+/** While the node is unreachable or overloaded, the view shows that in place of old figures, and keeps asking. */
+export function Cluster(route: Route) {
+  const loaded = useFeed<ClusterState | Error>("", async (publish, signal) => {
     for (;;) {
-      readings = [await call<ClusterState>("cluster/describe", {}, signal), ...readings.slice(0, READINGS)];
-      publish(readings);
+      try {
+        publish(await call<ClusterState>("cluster/describe", {}, signal));
+      } catch (error) {
+        if (!hasStatus(error, Status.unavailable) && !hasStatus(error, Status.exhausted)) throw error;
+        publish(error as Error);
+      }
       await pause(REFRESH_MS, signal);
     }
   });
   return (
     <Await loaded={loaded}>
-      {([now, ...earlier]) => now && <Overview now={now} earlier={earlier[READINGS - 1]} />}
+      {(found) =>
+        found instanceof Error ? (
+          <Failure error={found} retry={loaded.reload} />
+        ) : (
+          <Overview cluster={found} route={route} />
+        )
+      }
     </Await>
   );
 }
 
-/** earlier: the reading of a minute ago; until there is one, figures count from the start of each node. */
-function Overview({ now, earlier }: { now: ClusterState; earlier?: ClusterState }) {
-  const nodes = now.nodes.toSorted((a, b) => a.zone.localeCompare(b.zone) || a.address.localeCompare(b.address));
-  const byNode = activities(now, earlier);
-  const all = total([...byNode.values()]);
-  const healthy = nodes.filter((node) => statusOf(node) === "serving").length;
-  const rings = now.zonal ? [...new Set(nodes.filter((node) => node.share).map((node) => node.zone))] : [undefined];
-  const colour = (node: ClusterNode) =>
-    node.load || !node.problem ? `colour-${nodes.indexOf(node) % COLOURS}` : "colour-down";
-  const down = nodes.filter((node) => node.state === "unreachable");
-  const tone = healthy === nodes.length ? "good" : nodes.some((node) => node.problem) ? "bad" : "warn";
-  const figures = [
-    ["Nodes serving", `${healthy} of ${nodes.length}`, tone],
-    ["Requests per second", rateText(all)],
-    ["Median latency", latencyText(all, 0.5)],
-    ["99th percentile", latencyText(all, 0.99)],
-    ["Cache hit rate", hitText(all)],
+function Overview({ cluster, route }: { cluster: ClusterState; route: Route }) {
+  const nodes = cluster.nodes.toSorted((a, b) => a.zone.localeCompare(b.zone) || a.address.localeCompare(b.address));
+  return (
+    <>
+      <Summary nodes={nodes} />
+      <p class="muted small caption">
+        Checks and lookups of all tenants. Figures show the last 10 seconds, and charts the last minute.
+      </p>
+      <Figures nodes={nodes} />
+      <Card title="Nodes">
+        <Nodes nodes={nodes} />
+      </Card>
+      <RingCard cluster={{ ...cluster, nodes }} route={route} />
+      <Tenants nodes={nodes} />
+    </>
+  );
+}
+
+function Figures({ nodes }: { nodes: ClusterNode[] }) {
+  const [now, minute] = [latest(nodes), lastMinute(nodes)];
+  const inMinute = (count: number) => `${numberText(count)} in the last minute`;
+  const hasBulks = total(now, (each) => each.checks) > total(now, callsOf);
+  const figures: [name: string, measure: Measure, note: string][] = [
+    [
+      "Calls received",
+      RECEIVED,
+      hasBulks ? `${textOf(CHECKS, CHECKS.of(now))} checks, with bulk items` : inMinute(total(minute, callsOf)),
+    ],
+    ["Forwarded", FORWARDED, inMinute(total(minute, (each) => each.forwarded))],
+    ["Answered for peers", FOR_PEERS, inMinute(total(minute, (each) => each.answered_for_peers))],
+    ["Latency, 99th percentile", SLOWEST, `median ${textOf(MEDIAN, MEDIAN.of(now))}`],
+    ["Errors", ERRORS, inMinute(failuresOf(minute, "errors"))],
+    ["Refusals", REFUSALS, inMinute(failuresOf(minute, "refusals"))],
+    ["CPU, busiest node", CPU, "of one core"],
+    ["Memory, fullest node", MEMORY, "of its limit"],
   ];
   return (
-    <>
-      {down.length > 0 && (
-        <p class="banner bad" role="alert">
-          <strong>
-            {countText(down.length, "node")} {down.length === 1 ? "is" : "are"} unreachable.
-          </strong>{" "}
-          The figures are those of the nodes that answer.
-        </p>
-      )}
-      <dl class="figures">
-        {figures.map(([name, value, shade = ""]) => (
-          <div key={name} class={`card ${shade}`}>
-            <dt>{name}</dt>
-            <dd>{value}</dd>
-          </div>
-        ))}
-      </dl>
-      <Card
-        title="Ring"
-        actions={
-          <Muted>Checks and lookups of all tenants, {earlier ? "in the last minute" : "since each node started"}</Muted>
-        }
-      >
-        <div class="ring-layout">
-          <div class="rings">
-            {rings.map((zone) => (
-              <Ring
-                key={zone}
-                zone={zone}
-                colour={colour}
-                nodes={nodes.filter((node) => node.share && (zone === undefined || node.zone === zone))}
-              />
-            ))}
-          </div>
-          <Table
-            columns={["Node", "Zone", "Health", "Share", "Requests/s", "99th percentile", "Hit rate"]}
-            rows={nodes.map((node) => [
-              node.address,
-              <>
-                <span class={`swatch ${colour(node)}`} /> <code>{node.address}</code> <Muted>{node.release}</Muted>
-              </>,
-              node.zone || <Muted>none</Muted>,
-              <>
-                <span class={`badge ${statusOf(node) === "serving" ? "good" : node.problem ? "bad" : "warn"}`}>
-                  {statusOf(node)}
-                </span>
-                <div class="muted">{node.problem}</div>
-              </>,
-              node.share ? percentText(node.share) : "–",
-              rateText(byNode.get(node.address)),
-              latencyText(byNode.get(node.address), 0.99),
-              hitText(byNode.get(node.address)),
-            ])}
-          />
-        </div>
-        {!now.distributed && (
-          <p class="banner">
-            This node runs alone. <code>distributed.enabled</code> makes it a member of a cluster.
-          </p>
-        )}
-      </Card>
-      <Card title="Your tenants in memory">
-        <Tenants nodes={nodes} />
-      </Card>
-      <PartialTenants nodes={nodes} />
-    </>
-  );
-}
-
-function Ring({ nodes, zone, colour }: { nodes: ClusterNode[]; zone?: string; colour: (node: ClusterNode) => string }) {
-  const gap = nodes.length > 1 ? Math.min(0.8, 20 / nodes.length) : 0;
-  const zones = new Set(nodes.flatMap((node) => node.zone || [])).size;
-  let end = 0;
-  return (
-    <svg class="ring" viewBox="0 0 200 200" role="img" aria-label={`Shares of ${countText(nodes.length, "node")}`}>
-      {nodes.map((node) => {
-        const [start, length] = [end, Math.max(0, node.share * 100 - gap)];
-        end += node.share * 100;
+    <dl class="figures">
+      {figures.map(([name, measure, note]) => {
+        const value = measure.of(now);
+        const unknown = nodes.filter((node) => measure.of(latest([node])) === undefined).length;
         return (
-          <circle
-            key={node.address}
-            class={colour(node)}
-            cx="100"
-            cy="100"
-            r="82"
-            pathLength={100}
-            transform="rotate(-90 100 100)"
-            stroke-dasharray={`${length} ${100 - length}`}
-            stroke-dashoffset={-start}
-          >
-            <title>{`${node.address}: ${percentText(node.share)}`}</title>
-          </circle>
+          <div key={name} class={`card ${toneOf(measure, value)}`}>
+            <dt>{name}</dt>
+            <dd class="value">{textOf(measure, value)}</dd>
+            <dd class="note muted small">
+              {value !== undefined && note}
+              {value !== undefined && unknown > 0 && <div>{countText(unknown, "node")} unknown</div>}
+            </dd>
+            <dd>
+              <Chart measure={measure} nodes={nodes} scale={scaleOf([measure], [nodes])} />
+            </dd>
+          </div>
         );
       })}
-      <text x="100" y="100" class="title">
-        {countText(nodes.length, "node")}
-      </text>
-      <text x="100" y="120">
-        {zone ?? (zones ? countText(zones, "zone") : "no zones")}
-      </text>
+    </dl>
+  );
+}
+
+/** The charts of a column have one scale, and so have those of the three kinds of calls. */
+function Nodes({ nodes }: { nodes: ClusterNode[] }) {
+  const each = nodes.map((node) => [node]);
+  const columns = COLUMNS.map(([, measure]) => ({
+    measure,
+    scale: scaleOf(TRAFFIC.includes(measure) ? TRAFFIC : [measure], each),
+  }));
+  return (
+    <Table
+      columns={["Node", "Health", ...COLUMNS.map(([name]) => name), "Memory"]}
+      rows={nodes.map((node) => [
+        node.address,
+        <>
+          <NodeName address={node.address} nodes={nodes} />
+          <div class="muted small">
+            {[node.zone, node.release, node.share && `share\u00a0${numberText(node.share * 100)}\u00a0%`]
+              .filter(Boolean)
+              .join(" · ")}
+          </div>
+        </>,
+        <>
+          <HealthBadge node={node} />
+          <div class="muted small problem">{node.problem}</div>
+        </>,
+        ...columns.map((column) => <Reading node={node} {...column} />),
+        <Memory node={node} />,
+      ])}
+    />
+  );
+}
+
+/** Green only for a node that serves, and whose calls are known to succeed. */
+function HealthBadge({ node }: { node: ClusterNode }) {
+  if (statusTone(node)) return <span class={`badge ${statusTone(node)}`}>{statusOf(node)}</span>;
+  const now = latest([node]);
+  const [errors, refusals] = [ERRORS, REFUSALS].map((measure) => toneOf(measure, measure.of(now)));
+  if (errors || refusals) return <span class={`badge ${errors || refusals}`}>{errors ? "errors" : "refusals"}</span>;
+  return <span class={ERRORS.of(now) === undefined ? "badge" : "badge good"}>serving</span>;
+}
+
+function Reading({ node, measure, scale }: { node: ClusterNode; measure: Measure; scale: number }) {
+  const value = measure.of(latest([node]));
+  if (value === undefined) return <span class="muted nowrap">unknown</span>;
+  return (
+    <div class={`reading ${toneOf(measure, value)}`}>
+      <span class="value">{textOf(measure, value)}</span>
+      <Chart measure={measure} nodes={[node]} scale={scale} />
+    </div>
+  );
+}
+
+/** The process against its limit, and the index against its budget. */
+function Memory({ node }: { node: ClusterNode }) {
+  const { load } = node;
+  if (!load?.intervals?.length) return <span class="muted nowrap">unknown</span>;
+  const against = (used?: number | string, limit?: string) =>
+    `${bytesText(Number(used))} of ${bytesText(Number(limit))}`;
+  const used = memoryOf(load.intervals);
+  return (
+    <div class={`reading ${toneOf(MEMORY, MEMORY.of(latest([node])))}`}>
+      <span class="value">{used ? against(used, load.memory_limit_bytes) : "unknown"}</span>
+      <div class="muted small">index {against(load.index_bytes, load.index_limit_bytes)}</div>
+    </div>
+  );
+}
+
+/** The value of the highest bar in the charts of these measures for these groups of nodes. */
+function scaleOf(measures: Measure[], groups: ClusterNode[][]): number {
+  const values = measures.flatMap((measure) => [measure.scale, ...groups.flatMap((nodes) => seriesOf(measure, nodes))]);
+  return Math.max(...values.map(Number).filter(Number.isFinite));
+}
+
+/** A bar for each step of the last minute. An unknown step is shaded. */
+function Chart({ measure, nodes, scale }: { measure: Measure; nodes: ClusterNode[]; scale: number }) {
+  const values = seriesOf(measure, nodes);
+  const texts = values.map((value) => textOf(measure, value));
+  return (
+    <svg
+      class="chart"
+      viewBox={`0 0 ${STEPS} 1`}
+      preserveAspectRatio="none"
+      role="img"
+      aria-label={`The last minute: ${texts.join(", ")}`}
+    >
+      {values.map((value, step) => {
+        const height = value === undefined ? 1 : Math.max(0.04, Math.min(1, value / scale || 0));
+        return (
+          <rect
+            key={step}
+            class={value === undefined ? "unknown" : toneOf(measure, value)}
+            x={step}
+            y={1 - height}
+            width={0.85}
+            height={height}
+          >
+            <title>{texts[step]}</title>
+          </rect>
+        );
+      })}
     </svg>
   );
-}
-
-function Tenants({ nodes }: { nodes: ClusterNode[] }) {
-  const held = nodes.flatMap(({ address, load }) => load?.tenants.map((tenant) => ({ address, ...tenant })) ?? []);
-  const count = nodes.reduce((sum, { load }) => sum + (load?.tenant_count ?? 0), 0);
-  const largest = held.sort((a, b) => Number(b.size_bytes) - Number(a.size_bytes)).slice(0, 100);
-  if (!count) {
-    const some = nodes.some(({ load }) => load?.partial_tenant_count);
-    return (
-      <Notice title={`None of your tenants is ${some ? "completely " : ""}in memory`}>
-        <p>
-          A tenant is loaded after its first check, if it fits into <code>service.permission.index.max_size</code>.
-        </p>
-      </Notice>
-    );
-  }
-  return (
-    <>
-      <Table
-        columns={["Tenant", "Node", "Relationships", "Memory", "State"]}
-        rows={largest.map((each) => [
-          `${each.tenant_id} ${each.address}`,
-          <code>{each.tenant_id}</code>,
-          <code>{each.address}</code>,
-          numberText(each.relationships),
-          bytesText(Number(each.size_bytes)),
-          each.loading ? <span class="badge warn">loading</span> : <span class="badge good">complete</span>,
-        ])}
-      />
-      {count > largest.length && (
-        <Muted>
-          These are the largest {largest.length} of {numberText(count)}.
-        </Muted>
-      )}
-    </>
-  );
-}
-
-function PartialTenants({ nodes }: { nodes: ClusterNode[] }) {
-  const all = nodes.flatMap(
-    ({ address, load }) => load?.partial_tenants.map((tenant) => ({ address, load, tenant })) ?? [],
-  );
-  const count = nodes.reduce((sum, { load }) => sum + (load?.partial_tenant_count ?? 0), 0);
-  const listed = all.sort((a, b) => Number(b.tenant.missing_bytes) - Number(a.tenant.missing_bytes)).slice(0, 100);
-  if (!count) return null;
-  return (
-    <Card
-      title="Partly held tenants"
-      actions={
-        <Muted>
-          To hold all types, raise <code>service.permission.index.max_size</code>
-        </Muted>
-      }
-    >
-      <Table
-        columns={["Tenant", "Node", "Held types", "Missing types", "Node's budget", "Needed budget"]}
-        rows={listed.map(({ address, load, tenant }) => [
-          `${tenant.tenant_id} ${address}`,
-          <code>{tenant.tenant_id}</code>,
-          <code>{address}</code>,
-          typesText(tenant, true),
-          typesText(tenant, false),
-          bytesText(Number(load.index_limit_bytes)),
-          Number(load.index_needed_bytes) ? bytesText(Number(load.index_needed_bytes)) : "–",
-        ])}
-      />
-      {count > listed.length && (
-        <Muted>
-          These are the {listed.length} of {numberText(count)} that lack the most.
-        </Muted>
-      )}
-    </Card>
-  );
-}
-
-/** The held types, or the others. A list that may be incomplete ends in an ellipsis. */
-function typesText({ types, type_count }: PartialTenant, held: boolean): string {
-  const names = types
-    .filter(({ state }) => (state === "held") === held)
-    .map(({ name, size_bytes }) => `${name} (${bytesText(Number(size_bytes))})`);
-  if (type_count > types.length && (held || names.length === types.length)) names.push("…");
-  return names.join(", ") || "–";
-}
-
-const statusOf = ({ state, load }: ClusterNode) => (state === "serving" && load ? load.health : state);
-
-const rateText = (activity?: Activity) =>
-  activity?.calls.length ? numberText(activity.perSecond, activity.perSecond < 100 ? 1 : 0) : "–";
-
-const hitText = (activity?: Activity) => (activity?.lookups ? percentText(activity.hits / activity.lookups) : "–");
-
-function latencyText(activity: Activity | undefined, share: number): string {
-  const bound = activity && quantile(activity, share);
-  if (bound === undefined) return "–";
-  return Number.isFinite(bound) ? `≤ ${durationText(bound)}` : `> ${durationText(activity?.bounds.at(-1) ?? 0)}`;
 }

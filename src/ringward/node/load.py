@@ -10,7 +10,7 @@ from ringward.api.health import Health
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.model.caller import TenantScope
-from ringward.node.activity import ActivityLog, PeerTraffic, read_counters
+from ringward.node.activity import ActivityLog, CounterReading, PeerTraffic, read_counters
 from ringward.node.check_stack import CheckStack
 from ringward.proto.ringward.v1 import inspect_pb2 as pb
 from ringward.telemetry.call_metrics import CallMetrics
@@ -46,7 +46,7 @@ class LoadReporter:
     ) -> None:
         self._checks = checks
         self._health = health
-        self._read = lambda: read_counters(calls, checks.cache.counts, traffic())
+        self._read: Callable[[], CounterReading] = lambda: read_counters(calls, checks.cache.counts, traffic())
         self._started_s = time.monotonic()
         self._memory_limit_bytes = usable_memory_bytes()
         self.activity = ActivityLog(self._read)

@@ -98,7 +98,8 @@ async def test_descriptions_arrive_whole_the_asked_node_first_and_the_others_in_
 
 async def test_describe_passes_the_tenant_filter() -> None:
     admin = FakeAdmin()
-    await Wired(admin).describe(with_others=False, tenants=["t1", "acme-*"])
+    await Wired(admin).describe(with_others=False, tenants=["t1", "acme-*"], search="eu")
+    assert admin.search == "eu"
     assert admin.tenants == ["t1", "acme-*"]
 
 
