@@ -36,23 +36,24 @@ autoscaling:
   minReplicas: 3
   # Largest number of nodes. The database must allow this many times the connections of a node.
   maxReplicas: 9
-  # Target CPU use in percent of the request, averaged over all nodes. A target of 90 % or more of a node's
-  # [capacity](#autoscaling) becomes 60 % of it.
+  # Target CPU use in percent of the request, averaged over all nodes. The chart lowers a target that is too close to a
+  # node's capacity ([details](#autoscaling)).
   cpuPercent: 60
   # Target for the mean time that calls wait in a node, such as 20; needs a metrics adapter. 0 turns this metric off.
   queueWaitMilliseconds: 0
   # Target number of calls in progress per node (`ringward_concurrency_in_use`); needs a metrics adapter. 0 turns this
   # metric off.
   callsInProgress: 0
-  # Seconds of low load before a node is removed, and between removals: each one moves cached answers.
+  # Seconds of low load before a node is removed, and between two removals. Other nodes must rebuild a removed node's
+  # cached answers.
   scaleDownSeconds: 300
 
 spread:
   # Whether zones must have equal numbers of nodes. ScheduleAnyway prefers it; DoNotSchedule leaves pods pending where it
   # isn't possible.
   zones: ScheduleAnyway
-  # Number of zones that should have machines, with DoNotSchedule. Pods are still scheduled while one of them is lost;
-  # with fewer zones than that, each takes one pod. 0 accepts any number.
+  # Number of zones that you run in; needs `spread.zones: DoNotSchedule`. Pods can still be scheduled after one zone is
+  # lost. If more are missing, each remaining zone takes only one pod. 0 accepts any number of zones.
   minZones: 0
   # Whether nodes may share a machine: preferred (only if there is no other), required (never) or ignored.
   hosts: preferred
@@ -64,9 +65,10 @@ disruptionBudget:
   maxUnavailable: 1
 
 zone:
-  # Where a node gets its availability zone from. podLabel: the pod's label topology.kubernetes.io/zone, which Kubernetes
-  # copies from the machine (by default from 1.35; in 1.33 with the feature PodTopologyLabelsAdmission). node: an init
-  # container that reads the machine's label and gets the right to do so. value: the value below. none: no zone.
+  # Where a node gets its availability zone from. `podLabel` reads the pod's label topology.kubernetes.io/zone, which
+  # Kubernetes copies from the machine (by default from 1.35; in 1.33 with the feature PodTopologyLabelsAdmission).
+  # `node` adds an init container that reads the machine's label, and grants it permission to do so. `value` uses
+  # `zone.value`. `none` sets no zone.
   from: podLabel
   # The zone, for `from: value`.
   value: ""
@@ -74,17 +76,17 @@ zone:
 cluster:
   # Let nodes share their work and their caches. Turn it off for a single node only.
   enabled: true
-  # Which nodes share a cache: all (cluster), or those of a zone (zone), which then never forward checks to another zone,
-  # but cache them once per zone. Needs a zone.
+  # Which nodes share their work and caches: `cluster` (all nodes) or `zone` (the nodes of each zone). With `zone`, checks
+  # are never forwarded to another zone, but each zone caches its own copy of the answers. `zone.from` must not be `none`.
   scope: cluster
-  # Which checks a node forwards to their owner: all, or only the costly ones
+  # Which checks a node forwards to the node that is responsible for them: `all`, or only the `costly` ones
   # ([when to choose which](../../docs/design/scaling.md#forwarding)).
   forward: all
   # Address family that nodes use among each other: IPv4 or IPv6.
   ipFamily: IPv4
-  # Secret that nodes show each other on the peer port. Strongly recommended.
+  # Secret with the key that nodes use to authenticate each other. Strongly recommended.
   keySecret:
-    # Name of the Secret; empty means the first preshared key, or none.
+    # Name of the Secret. If empty, nodes use the first preshared key, if there is one.
     name: ""
     # Key in the Secret.
     key: cluster-key
@@ -93,7 +95,7 @@ cluster:
     # redis or dns.
     engine: kubernetes
     # URL for consul, redis or dns, without secrets. `$(HOST_IP)` is the machine's address:
-    # consul://$(HOST_IP):8500/ringward. All forms: ../../docs/guides/membership.md.
+    # consul://$(HOST_IP):8500/ringward. See [all URL forms](../../docs/guides/membership.md).
     address: ""
     # Secret with the whole URL, if it contains a token or password.
     addressSecret:
@@ -138,7 +140,7 @@ database:
     name: ""
     # Key in the Secret.
     key: ca.crt
-  # The same from a ConfigMap.
+  # Like `database.caSecret`, but with the CA in a ConfigMap.
   caConfigMap:
     # Name of the ConfigMap; empty means none.
     name: ""
@@ -154,7 +156,7 @@ database:
       name: ""
       # Key in the Secret.
       key: writer-uri
-  # Replica for the reads that it is recent enough for.
+  # Read replica. A read goes to the writer instead if the replica lacks the snapshot that it needs.
   reader:
     # URI, as above.
     uri: ""
@@ -177,8 +179,8 @@ persistence:
   existingClaim: ""
 
 migrations:
-  # What migrates the tables. node: the first node that starts ([why](#migrations)); its database user must own the tables.
-  # job: a Job that the nodes wait for, so that their user needn't own the tables.
+  # What migrates the tables: `node` (the first node that starts) or `job` (a Job that the nodes wait for). With `node`,
+  # the nodes' database user must own the tables ([details](#migrations)).
   by: node
   # Secret with the URI of the tables' owner, for the job; without it the job uses the nodes' URI.
   uriSecret:
@@ -411,11 +413,13 @@ log:
 # (see secretEnv) and settings that the values above control.
 config: {}
 
-# Secret settings without a value above, as environment variables: `RINGWARD_TRACER_HEADERS: {name: …, key: …}`.
+# Secret settings that have no chart value of their own. Each entry sets an environment variable from a Secret:
+# `RINGWARD_TRACER_HEADERS: {name: …, key: …}`.
 secretEnv: {}
 
 sidecar:
-  # Create only what nodes beside applications share; a template provides the container ([how](#sidecar)).
+  # Run nodes as sidecars in an application's pods. The chart then creates only the objects that they share, and no
+  # Deployment ([details](#sidecar)).
   enabled: false
 
 # Native sidecars for the pods of nodes and migrations (Container each; [details](#extra-containers)).
@@ -453,8 +457,8 @@ priorityClassName: ""
 runAsUser: 10001
 
 test:
-  # Tenant that `helm test` creates, writes to and deletes; empty only asks for health, as it does with oidc or
-  # with named keys alone.
+  # Tenant that `helm test` creates, writes to and deletes. The test only checks health if this is empty, or if callers
+  # authenticate with OIDC or only with named keys.
   tenant: helm-test
   # Labels of the pod of `helm test`.
   podLabels: {}

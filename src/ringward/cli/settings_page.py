@@ -22,7 +22,8 @@ _INTRODUCTION = f"""\
 <!-- made by python -m ringward.cli.settings_page from config/settings_table.py -->
 
 Every setting has a key in the configuration file, a flag and an environment variable. A flag overrides a variable, and
-a variable the file. `ringward config` takes the options of `ringward serve` and shows each value with its source.
+a variable overrides the file. To see each resulting value and its source, run `ringward config` with the options that
+you give to `ringward serve`.
 
 ```yaml
 server:
@@ -33,8 +34,8 @@ database:
 ```
 
 - **File**: `--config FILE`, or `config/config.yaml` in the working directory. An unknown key is an error.
-- **Environment**: an unknown `{ENV_PREFIX}` variable is an error, and an empty one counts as not set. A node ignores
-  [the variables of the commands](commands.md#choose-the-node); nodes of 0.4.0 refuse all but `{ENV_PREFIX}TOKEN`.
+- **Environment**: an unknown `{ENV_PREFIX}` variable is an error, and an empty one counts as not set.
+  [The variables that point client commands at a node](commands.md#choose-the-node) are no error: a node ignores them.
   The prefix `{COMPATIBLE_ENV_PREFIX}` works too, with lower priority. Telemetry also reads
   [the `OTEL_*` variables](../guides/tracing.md#the-otel_-variables).
 - **Durations** have units: `30s`, `15m`, `1h30m`.
@@ -46,7 +47,7 @@ database:
 _WITHOUT_EFFECT = """\
 ## Without effect
 
-These keys are accepted so that Permify's files load:
+These keys have no effect. Ringward accepts them so that you can reuse a configuration file of Permify:
 
 """
 

@@ -16,7 +16,7 @@ SETTINGS: tuple[Setting, ...] = (
     # server
     Setting(
         "server.rate_limit",
-        "Most calls accepted per second, of all clients together; 0 means no limit.",
+        "Maximum calls per second, from all clients together; 0 means no limit.",
         ValueKind.INTEGER,
         "10000",
         env="RATE_LIMIT",
@@ -29,20 +29,21 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.max_concurrent_requests",
-        "Most calls in progress at once; 0 means no limit. The default is lowered to fit server.max_request_memory.",
+        "Maximum number of calls in progress at once; 0 means no limit. "
+        "The default is lowered to fit server.max_request_memory.",
         ValueKind.INTEGER,
         "10000",
     ),
     Setting(
         "server.max_request_memory",
-        "Most memory for requests in progress. The default is limited to what the cache and the index leave.",
+        "Memory budget for requests in progress. The default is lowered if the caches and the tenant index leave less.",
         ValueKind.SIZE,
         "384MiB",
         least=2**20,
     ),
     Setting(
         "server.max_concurrent_streams",
-        "Most streams (Watch, lookups, decisions) open at once; 0 means no limit.",
+        "Maximum number of streams (Watch, lookups, decisions) open at once; 0 means no limit.",
         ValueKind.INTEGER,
         "10000",
     ),
@@ -54,7 +55,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.max_connection_age_grace",
-        "How long gRPC calls on a connection of that age may still run; 0s means until they end.",
+        "How long gRPC calls may continue after their connection reaches server.max_connection_age; 0s means no limit.",
         ValueKind.DURATION,
         "0s",
     ),
@@ -71,7 +72,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("server.grpc.port", "Port for gRPC; 0 picks a free one.", ValueKind.PORT, "3478"),
     Setting(
         "server.grpc.transport",
-        "Which transport serves gRPC: native (the fastest), grpcio, or auto: native if it is installed.",
+        "Implementation of gRPC: native (the fastest), grpcio or auto. auto selects native if it is installed.",
         default="auto",
         choices=("auto", "native", "grpcio"),
     ),
@@ -91,7 +92,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("server.http.port", "Port for the REST API; 0 picks a free one.", ValueKind.PORT, "3476"),
     Setting(
         "server.http.idle_timeout",
-        "How long a REST connection stays open between requests; keep it above your balancer's. 0s means no limit.",
+        "How long an idle REST connection stays open; 0s means no limit. Keep it above your load balancer's idle "
+        "timeout.",
         ValueKind.DURATION,
         "10m20s",
     ),
@@ -127,7 +129,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "server.http.public_url",
-        "Public URL of the REST API, for AuthZEN's discovery document; if empty, that is served only to localhost.",
+        "Public URL of the REST API, for AuthZEN's discovery document. If empty, the document is served only at "
+        "localhost.",
     ),
     Setting(
         "server.http.console",
@@ -198,10 +201,15 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "authn.oidc.roles_claim",
-        "Claim that lists a token's roles, such as scope or realm_access.roles; empty gives all roles but insight.",
+        "Claim that lists a token's roles, such as scope or realm_access.roles. If empty, every token has all roles "
+        "except insight.",
     ),
     Setting("authn.oidc.tenants_claim", "Claim that lists a token's tenants, such as org_id; empty allows all."),
-    Setting("authn.oidc.role_prefix", "Prefix of the role names in that claim.", default="ringward:"),
+    Setting(
+        "authn.oidc.role_prefix",
+        "Prefix of the role names in the claim that authn.oidc.roles_claim names.",
+        default="ringward:",
+    ),
     Setting(
         "authn.oidc.enforce_expiry",
         "Refuse tokens without exp, and end streams when their token expires.",
@@ -211,13 +219,14 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("authn.oidc.refresh_interval", "How often the issuer's keys are fetched.", ValueKind.DURATION, "15m0s"),
     Setting(
         "authn.oidc.backoff_interval",
-        "Period in which tokens with unknown keys cause a limited number of fetches of the issuer's keys.",
+        "A token signed with an unknown key makes the node fetch the issuer's keys again. Such fetches are limited "
+        "per period of this length.",
         ValueKind.DURATION,
         "12s",
     ),
     Setting(
         "authn.oidc.backoff_max_retries",
-        "How many fetches may follow the first in that period.",
+        "How many more fetches may follow the first within authn.oidc.backoff_interval.",
         ValueKind.INTEGER,
         "5",
         env="AUTHN_OIDC_BACKOFF_RETRIES",
@@ -225,7 +234,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "authn.oidc.backoff_frequency",
-        "Shortest pause between those fetches; 0s spreads them evenly over the period.",
+        "Shortest pause between those fetches; 0s spreads them evenly over authn.oidc.backoff_interval.",
         ValueKind.DURATION,
         "0s",
     ),
@@ -239,7 +248,8 @@ SETTINGS: tuple[Setting, ...] = (
     # insight
     Setting(
         "insight.keys",
-        "Preshared keys with every role, insight included.",
+        "Preshared keys that have every role, including insight, which is needed for explanations and the decision "
+        "log.",
         ValueKind.LIST,
         secrecy=Secrecy.WHOLE,
     ),
@@ -248,7 +258,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("decisions.enabled", "Record checks in the decision log.", ValueKind.SWITCH, "false"),
     Setting(
         "decisions.sink",
-        "Where records go: file; otlp, to the collector of logger.endpoint; or postgres, a table of the database.",
+        "Where records go: file, otlp (the collector at logger.endpoint) or postgres (a table in the database).",
         default="file",
         choices=("file", "otlp", "postgres"),
     ),
@@ -256,20 +266,23 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "decisions.max_size_mb", "Size at which the file is rotated, in megabytes.", ValueKind.INTEGER, "100", least=1
     ),
-    Setting("decisions.max_files", "Most files that are kept.", ValueKind.INTEGER, "10", least=1),
-    Setting("decisions.keep", "How long the table keeps records.", ValueKind.DURATION, "720h0m0s"),
+    Setting("decisions.max_files", "Maximum number of files that are kept.", ValueKind.INTEGER, "10", least=1),
+    Setting(
+        "decisions.keep", "How long records are kept if decisions.sink is postgres.", ValueKind.DURATION, "720h0m0s"
+    ),
     Setting(
         "decisions.sample_allowed", "Fraction of allowed checks that is recorded, 0 to 1.", ValueKind.NUMBER, "0.01"
     ),
     Setting(
         "decisions.sample_denied",
-        "Fraction of all other checks that is recorded, 0 to 1.",
+        "Fraction of denied and failed checks that is recorded, 0 to 1.",
         ValueKind.NUMBER,
         "1",
     ),
     Setting(
         "decisions.rules",
-        "Fractions for particular checks, as TENANT:PERMISSION:FRACTION with * for any; the first match applies.",
+        "Fractions to record for particular checks, each as TENANT:PERMISSION:FRACTION. * matches any name, and the "
+        "first matching rule applies.",
         ValueKind.LIST,
     ),
     Setting(
@@ -279,20 +292,22 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "decisions.queue_size",
-        "Most records that wait to be written.",
+        "Maximum number of records that wait to be written.",
         ValueKind.INTEGER,
         "10000",
         least=1,
     ),
     Setting(
         "decisions.when_full",
-        "With a full queue, drop loses the oldest records and wait delays checks. A crash loses the queue in both.",
+        "What happens when the queue is full: drop discards the oldest records, and wait delays checks. Either way, a"
+        " crash loses the queued records.",
         default="drop",
         choices=("drop", "wait"),
     ),
     Setting(
         "decisions.durable",
-        "Answer a recorded check only after its record is committed to the file or table; else fail it.",
+        "Answer a recorded check only after its record is committed to the file or table. If that fails, the check "
+        "fails.",
         ValueKind.SWITCH,
         "false",
     ),
@@ -357,7 +372,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.schema.max_size",
-        "Longest schema text that may be written or tried as a draft, up to 2MiB. Stored schemas always open.",
+        "Maximum size of a schema that is written or tried as a draft, up to 2MiB. It does not apply to schemas that "
+        "are already stored.",
         ValueKind.SIZE,
         "512KiB",
         least=1024,
@@ -372,8 +388,8 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.schema.cache.max_size",
-        "Most memory for compiled schemas, not counting the largest. "
-        "The default is lowered to fit the memory the node may use.",
+        "Memory budget for compiled schemas, not counting the largest one. The default is lowered to fit the memory "
+        "the node may use.",
         ValueKind.SIZE,
         "10%",
     ),
@@ -398,34 +414,35 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "service.permission.cache.number_of_counters",
-        "How many answers stay cached, not counting those to sub-checks.",
+        "Maximum number of cached answers to checks. Cached intermediate results (sub-checks) are not counted.",
         ValueKind.INTEGER,
         "1000000",
         least=1,
     ),
     Setting(
         "service.permission.cache.max_cost",
-        "Most memory for cached answers, as a size or as a share of the memory the node may use.",
+        "Memory budget for cached answers, as a size or as a share of the memory the node may use.",
         ValueKind.SIZE,
         "2%",
     ),
     Setting(
         "service.permission.index.max_size",
-        "Most memory for the tenant index, which holds relationships and attributes; 0 turns it off. "
+        "Memory budget for the tenant index, which holds relationships and attributes; 0 turns it off. "
         "The default is lowered to fit the memory the node may use.",
         ValueKind.SIZE,
         "50%",
     ),
     Setting(
         "service.snap_tokens",
-        "What a check or lookup with a snap token sees: at-snapshot (or exact), the data as of that write, without "
-        "later revocations; at-least-as-new, the newest data.",
+        "What checks and lookups with a snap token read. at-snapshot (or exact): the data as of that write, "
+        "without later revocations. at-least-as-new: the newest data.",
         default="at-snapshot",
         choices=("at-snapshot", "at-least-as-new", "exact"),
     ),
     Setting(
         "service.max_staleness",
-        "How old an answer may be for calls without a snap token or the header ringward-max-staleness; 0s means exact.",
+        "How stale an answer may be if the call has neither a snap token nor the header ringward-max-staleness; 0s "
+        "means never stale.",
         ValueKind.DURATION,
         "0s",
         least=0,
@@ -440,13 +457,15 @@ SETTINGS: tuple[Setting, ...] = (
     # database
     Setting(
         "database.engine",
-        "Where data is stored: sqlite (one file), memory (lost at exit) or postgres (implied by its address).",
+        "Where data is stored: sqlite (one file), memory (lost at exit) or postgres. A PostgreSQL URI implies "
+        "postgres.",
         default="sqlite",
         choices=("sqlite", "memory", "postgres"),
     ),
     Setting(
         "database.uri",
-        "postgres://… address, or for sqlite a file, by default ringward/ringward.db in your data folder.",
+        "postgres://… URI of the database. For sqlite, the path of its file, by default ringward/ringward.db in your "
+        "user's data folder.",
         secrecy=Secrecy.ADDRESS,
     ),
     Setting(
@@ -456,13 +475,14 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.reader.uri",
-        "PostgreSQL replica, used for reads whose snapshot it has; needs database.writer.uri.",
+        "PostgreSQL read replica, used for a read if it has caught up with the read's snapshot. Needs "
+        "database.writer.uri.",
         secrecy=Secrecy.ADDRESS,
     ),
     Setting("database.auto_migrate", "Migrate PostgreSQL's tables when a node starts.", ValueKind.SWITCH, "true"),
     Setting(
         "database.max_connections",
-        "Most connections to each PostgreSQL server; 0 means database.max_open_connections.",
+        "Maximum number of connections to each PostgreSQL server; 0 means database.max_open_connections.",
         ValueKind.INTEGER,
         "0",
         least=0,
@@ -476,7 +496,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.max_idle_connections",
-        "Fewest connections kept open if database.min_connections is 0.",
+        "Minimum number of connections kept open if database.min_connections is 0.",
         ValueKind.INTEGER,
         "1",
         least=0,
@@ -489,11 +509,11 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.max_connection_idle_time",
-        "How long a connection may be idle before it is closed; 0s means any time.",
+        "How long a connection may be idle before it is closed; 0s means no limit.",
         ValueKind.DURATION,
         "1m0s",
     ),
-    Setting("database.min_connections", "Fewest connections kept open.", ValueKind.INTEGER, "0", least=0),
+    Setting("database.min_connections", "Minimum number of connections kept open.", ValueKind.INTEGER, "0", least=0),
     Setting(
         "database.min_idle_connections",
         "Another name of database.min_connections; the larger value counts.",
@@ -509,7 +529,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.max_connection_lifetime_jitter",
-        "Random part added to a connection's lifetime; 0s means a fifth of it.",
+        "Maximum random time added to a connection's lifetime; 0s means a fifth of the lifetime.",
         ValueKind.DURATION,
         "0s",
     ),
@@ -518,7 +538,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.max_data_per_write",
-        "Most relationships and attributes in one write.",
+        "Maximum number of relationships and attributes in one write.",
         ValueKind.INTEGER,
         "1000",
         least=1,
@@ -532,7 +552,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.group_commit",
-        "Concurrent writes of a tenant share transactions, and so snap tokens and Watch messages.",
+        "Commit concurrent writes to a tenant in one transaction. They then share a snap token and a Watch message.",
         ValueKind.SWITCH,
         "true",
     ),
@@ -545,7 +565,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.garbage_collection.enabled",
-        "Delete old versions of data; needs a window.",
+        "Delete old versions of data. Needs database.garbage_collection.window.",
         ValueKind.SWITCH,
         "false",
     ),
@@ -563,7 +583,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "database.garbage_collection.window",
-        "How long old versions of data, and so snap tokens, stay readable.",
+        "How long old versions of data are kept, and therefore how long a snap token's snapshot can be read.",
         ValueKind.DURATION,
         "0s",
     ),
@@ -583,7 +603,13 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("distributed.port", "Port for calls between nodes.", ValueKind.PORT, "5000"),
     Setting("distributed.advertise", "host:port at which other nodes reach this one; also its name in the cluster."),
     Setting("distributed.zone", "Availability zone of this node."),
-    Setting("distributed.weight", "This node's relative share of the keys, 1 to 100.", ValueKind.INTEGER, "1", least=1),
+    Setting(
+        "distributed.weight",
+        "This node's share of the cluster's work, relative to the other nodes' weights: 1 to 100.",
+        ValueKind.INTEGER,
+        "1",
+        least=1,
+    ),
     Setting(
         "distributed.scope",
         "Which nodes form a ring: cluster (all of them) or zone (those of each zone).",
@@ -592,13 +618,15 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "distributed.forward",
-        "Which checks go to their owner: all, or costly (those that cost more to answer here than to forward).",
+        "Which checks are forwarded to the node that owns them: all, or costly (those that cost more to answer "
+        "locally than to forward).",
         default="all",
         choices=("all", "costly"),
     ),
     Setting(
         "distributed.warm_up",
-        "How long a starting node may load the busy tenants that it will own before it serves; 0s for not at all.",
+        "How long a starting node may spend loading its busy tenants into memory before it serves; 0s turns the "
+        "warm-up off.",
         ValueKind.DURATION,
         "1m0s",
     ),
