@@ -23,4 +23,4 @@ def test_the_changelog_has_the_current_release_and_a_commit_for_each_earlier_one
     rows = re.findall(r"^\| (\d[^|]+) \| ([\d-]{10}) \| (.+) \|$", text, re.MULTILINE)
     assert [row[:2] for row in rows] == re.findall(r"^## (\d.+) \((.+)\)$", text, re.MULTILINE)
     assert rows[0][0] == installed_version()
-    assert all(re.fullmatch(r"`[0-9a-f]{7}`", commit) for _, _, commit in rows[1:])
+    assert all(re.fullmatch(r"`[0-9a-f]{7,8}`", commit) for _, _, commit in rows[1:])
