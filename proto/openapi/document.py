@@ -48,7 +48,7 @@ class _Refusal(NamedTuple):
 _REFUSALS: Mapping[int, _Refusal] = {
     400: _Refusal(
         "BadRequest",
-        "The request is wrong, whatever is stored: its fields, a schema text, a token, a rule.",
+        "The request is invalid: a field, a schema or a token is wrong, or a rule failed.",
         3,
         'invalid PermissionCheckRequest.Permission: value does not match regex pattern "^[a-zA-Z_][a-zA-Z0-9_]{0,63}$"',
     ),
@@ -66,7 +66,7 @@ _REFUSALS: Mapping[int, _Refusal] = {
     ),
     404: _Refusal(
         "NotFound",
-        "What the request names is not there: a schema, a type, a relation, a tenant, a bundle.",
+        "A schema, type, relation, tenant or bundle that the request names does not exist.",
         5,
         "ERROR_CODE_SCHEMA_NOT_FOUND",
     ),
@@ -77,7 +77,7 @@ _REFUSALS: Mapping[int, _Refusal] = {
         "precondition failed: document:plan#folder@folder:plans must exist",
     ),
     429: _Refusal("TooMuch", "Too large, or too many requests at once.", 8, "the body is larger than 4194304 bytes"),
-    500: _Refusal("Failed", "Something is broken at the node; its log says what.", 13, "internal error"),
+    500: _Refusal("Failed", "A server error. The node's log has the cause.", 13, "internal error"),
     501: _Refusal("NotServed", "The call is switched off on this node.", 12, "watching is switched off on this server"),
     503: _Refusal(
         "Unavailable", "The node cannot answer now; the same request may succeed later.", 14, "the node is stopping"
@@ -288,7 +288,7 @@ def _health() -> dict[str, Any]:
         "operationId": "health",
         "tags": ["Health"],
         "summary": "Tells whether the node takes requests and its store works",
-        "description": "If not, the status is 503. Asks for no token and counts for no limit.",
+        "description": "If not, the status is 503. The call needs no token, and no limit applies to it.",
         "security": [{}],
         "responses": {
             "200": state(["SERVING", "DEGRADED"], "A degraded node cannot reach its store and gives stale answers."),

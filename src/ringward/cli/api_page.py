@@ -54,14 +54,14 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
 
 - **Authentication.** If the node [requires a key](../guides/secure-a-node.md) or an OIDC token, send it as above, or as
   gRPC metadata. Each call names the [role](security.md#roles) that it needs.
-- **Fields.** A field that is left out counts as empty. Writes and Explain refuse unknown fields; other calls ignore
-  them, except a misspelt part of the context, such as `tupels`, or `value` for `data`. Rules see only
-  `context.data`; a node logs a warning the first time that it ignores another field of a context.
-  In gRPC, the parameters of the path are fields of the request. In JSON, an int64 or uint64 is a string, and a
-  date-time reads `2030-01-31T12:00:00Z`. See also [valid ids](compatibility.md#ids-and-names) and
-  [limits](security.md#limits).
+- **Fields.** A field that is left out counts as empty. In gRPC, the parameters of the path are fields of the request.
+  In JSON, an int64 or uint64 is a string, and a date-time reads `2030-01-31T12:00:00Z`. See also
+  [valid ids](compatibility.md#ids-and-names) and [limits](security.md#limits).
+- **Unknown fields.** Writes and Explain refuse unknown fields. Other calls ignore them, but refuse what looks like a
+  misspelt part of the context, such as `tupels`, or `value` in place of `data`. Put values for rules into
+  `context.data`. A node logs a warning the first time that it ignores another field of a context.
 - **Consistency.** A call without a snap token sees every acknowledged write.
-  [With one](../design/consistency.md#snap-tokens), it sees the data as of that write. A header lets it
+  [With one](../design/consistency.md#snap-tokens), it sees the data as of that write. A header lets a call
   [accept stale answers](../design/consistency.md#accept-stale-answers).
 - **Pages.** Repeat the request with the `continuous_token` of the response, until that is empty.
 - **Streams.** Over REST, each message is one line, `{"result": …}`. If a stream fails after it has begun, the status is
@@ -70,10 +70,12 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
 
 ### Errors
 
-A denied check is an answer, with the status 200. A failed call has one of the statuses below. Its body has the gRPC
-`code` and a `message`, and `details[0].metadata.explanation` says what went wrong. A write that timed out may still
-have been committed. With 404, `metadata.code` is `OUTSIDE_SCHEMA` if the schema lacks the type or permission of a
-check, lookup or filter, and `OTHER` for the rest, such as a tenant without a schema."""
+A denied check is not an error, and has the status 200. A failed call has one of the statuses below. Its body has the
+gRPC `code` and a `message`, and `details[0].metadata.explanation` says what went wrong. A write that timed out may
+still have been committed. [Troubleshooting](../troubleshooting.md) has the remedies for common errors.
+
+A 404 also has `details[0].metadata.code`. That is `OUTSIDE_SCHEMA` if the schema lacks the type or permission of a
+check, lookup or filter, and `OTHER` in all other cases, such as a tenant without a schema."""
 
 
 class _Call(NamedTuple):
