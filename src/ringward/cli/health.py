@@ -114,7 +114,7 @@ _FILE = click.Path(path_type=Path)
 )
 def health(context: str, address: str | None, timeout: float, output: str, config: Path | None, **given: Any) -> None:
     """Ask a node over gRPC whether it takes requests, and say so in one line."""
-    overridden = ("address", "context") if address is not None or config else ()
+    overridden = ("tenant", "address", "context") if address is not None or config else ("tenant",)
     saved = target_options(
         context=context, overridden=overridden, changes=False, default_address=_USUAL_ADDRESS, uses_current=False
     )

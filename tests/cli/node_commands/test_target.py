@@ -121,7 +121,7 @@ def test_contradiction_warns_a_reader_and_the_context_is_used(attempt, words):
         ("data delete doc --context prod", {**ALL_THREE, "CONTEXT": "gone"}, (PROD, "live", "prod-key")),
         ("data delete doc --tenant x", {"TENANT": "test"}, (PROD, "x", "prod-key")),
         ("data delete doc --address localhost:4", ALL_THREE, ("localhost:4", "test", "")),
-        ("data delete doc --address localhost:4", {"CONTEXT": "staging"}, ("localhost:4", "t1", "")),
+        ("data delete doc --address localhost:4 --tenant x", {"CONTEXT": "staging"}, ("localhost:4", "x", "")),
         ("data delete doc --address localhost:4 --context prod", ALL_THREE, ("localhost:4", "live", "prod-key")),
         ("schema write f --all-tenants", {"TENANT": "test"}, (PROD, "live", "prod-key")),
         ("schema write f --tenants x", {"TENANT": "test"}, (PROD, "live", "prod-key")),
@@ -196,6 +196,25 @@ def test_cluster_commands_do_not_ignore_the_variables_in_silence(attempt, words)
 def test_a_url_is_answered_with_the_port_that_is_meant(attempt, words, variables, advice):
     result = attempt(words, **variables)
     assert (result.access, advice in result.stderr, "secret" in result.stderr) == (None, True, False), result.output
+
+
+@pytest.mark.usefixtures("saved")
+def test_a_warning_says_when_an_address_drops_the_tenant_of_the_context_variable(attempt):
+    result = attempt("erase user:zoe --address localhost:4", CONTEXT="staging")
+    assert target(result) == ("localhost:4", "t1", "")
+    assert "RINGWARD_CONTEXT is 'staging', but --address overrides it, so its tenant is not used" in result.stderr
+
+
+@pytest.mark.usefixtures("saved")
+def test_the_warning_of_a_reader_says_where_the_token_of_the_environment_goes(attempt):
+    result = attempt("data read doc", ADDRESS=STAGING, TOKEN="own")
+    assert target(result) == (PROD, "live", "own")
+    assert "The context is used, and its node gets RINGWARD_TOKEN" in result.stderr
+
+
+def test_an_empty_address_is_refused(attempt):
+    result = attempt("data delete doc --address=")
+    assert (result.access, result.exit_code, "the address is empty" in result.stderr) == (None, 2, True)
 
 
 def test_all_connection_options_may_stand_before_the_command():

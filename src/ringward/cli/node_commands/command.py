@@ -216,6 +216,8 @@ _OPTION_NAMES = ("context", "address", "tenant", "token", "tls", "tls_ca", "tls_
 
 
 def _access_of(given: dict[str, Any]) -> NodeAccess:
+    if not given["address"]:
+        raise click.UsageError("the address is empty; give the node's gRPC port as HOST:PORT")
     refuse_urls(given["address"])
     if bool(given["tls_cert"]) != bool(given["tls_key"]):
         raise click.UsageError("--tls-cert and --tls-key go together")

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from ringward.cli.addresses import is_same_address, url_fault
 from ringward.cli.node_commands.contexts import UNUSABLE, load_contexts
 from ringward.cli.terminal import give_up, warn
-from ringward.config.sources import TARGET_VARIABLES
+from ringward.config.sources import TARGET_VARIABLES, TOKEN_VARIABLE
 
 _CREDENTIALS = ("token", "tls_cert", "tls_key")
 
@@ -37,6 +37,11 @@ def target_options(
         return load_contexts().options_of(context)
     variables = {name: text for name, text in read_variables().items() if name not in overridden}
     selected = variables.pop("context", "")
+    if "context" in overridden and "context" in read_variables() and "tenant" not in {*overridden, *variables}:
+        warn(
+            f"{describe_variables(['context'])}, but --address overrides it, so its tenant is not used;"
+            " choose with --tenant or --context"
+        )
     if "context" in overridden or not (selected or uses_current):
         return _checked(variables)
     contexts = load_contexts()
@@ -55,7 +60,8 @@ def target_options(
         advice = f"choose with --context or {' and '.join(f'--{name}' for name in names)}"
         if changes:
             give_up(f"{conflict}. Nothing was changed; {advice}", code=UNUSABLE)
-        warn(f"{conflict}. The context is used; {advice}")
+        token = f", and its node gets {TOKEN_VARIABLE}" if "address" in names and os.environ.get(TOKEN_VARIABLE) else ""
+        warn(f"{conflict}. The context is used{token}; {advice}")
         return saved
     if "address" in variables:
         saved = {name: value for name, value in saved.items() if name not in _CREDENTIALS}
