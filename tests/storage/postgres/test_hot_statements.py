@@ -56,6 +56,7 @@ async def use(store, node, tenant, *, times):
     since = await head_of(store, tenant)
     for number in range(times):
         (row,) = rows = tuples(f"doc:1#viewer@user:{number}")
+        before = await head_of(store, tenant)
         for changes in (
             Changeset(rows),
             Changeset(rows, periods={row: Period(None, LATER + 500)} if tenant != "plain" else {}),
@@ -63,9 +64,10 @@ async def use(store, node, tenant, *, times):
         ):
             await write_to(store, tenant, [changes])
             assert await node.can("ann", tenant=tenant) == [True]
+        gap = Gap(before, node.heads.known(tenant).reading.head)  # reading it takes 7 blocks for each transaction
+        assert await store.read_changes(tenant, gap, max_rows=100, max_bytes=10**6)
         await write(store, "doc:1$level|integer:1", tenant=tenant)
     await store.feed.commits_since(tenant, since, 1)
-    await store.read_changes(tenant, Gap(since, node.heads.known(tenant).reading.head), max_rows=100, max_bytes=10**6)
     with patch.object(commit_changes, "MAX_WHOLE_ROWS", 0):
         at = since
         while commits := await store.feed.commits_since(tenant, at, 1):
