@@ -71,8 +71,8 @@ def test_the_image_serves_confined_and_keeps_its_data_over_a_restart(engine):
     stop(engine)
 
     start(engine)
-    assert engine.in_node("ringward", "check", "user:ann", "view", "document:1").startswith("allowed")
-    assert engine.in_node("ringward", "check", "user:bob", "view", "document:1", check=False).startswith("denied")
+    assert engine.in_node("ringward", "check", "user:ann", "view", "document:1").endswith("allowed")
+    assert engine.in_node("ringward", "check", "user:bob", "view", "document:1", check=False).endswith("denied")
     stop(engine)
 
 
