@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import click
+
 _URL = re.compile(r"(https?|grpcs?)://(?:[^/]*@)?(\[[^]]*]|[^:/?#]*)", re.IGNORECASE)
 _LOOPBACK = ("127.0.0.1", "[::1]")
 
@@ -17,6 +19,12 @@ def url_fault(address: str, *, port: str = "gRPC", default: int = 3478) -> str:
         f"expected HOST:PORT, got a URL ({url[1]}://{url[2]}…). Give the node's {port} port{tls}:"
         f" by default {url[2] or 'HOST'}:{default}, while 3476 is for REST and the console"
     )
+
+
+def refuse_urls(*addresses: str) -> None:
+    """Raise click.UsageError, saying which port is meant, if the address of a node is a URL."""
+    for fault in filter(None, map(url_fault, addresses)):
+        raise click.UsageError(fault)
 
 
 def is_same_address(one: str, other: str) -> bool:

@@ -13,7 +13,8 @@ from typing import Any, NoReturn
 import click
 from click.core import ParameterSource
 
-from ringward.cli.node_commands.command import ClientCommand, refuse_urls
+from ringward.cli.addresses import refuse_urls
+from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.terminal import give_up, require_unix
 from ringward.node_access.connection import NodeClient
 from ringward.text.limits import read_limited

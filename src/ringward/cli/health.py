@@ -16,7 +16,7 @@ from typing import Any, NoReturn
 import click
 import grpc
 
-from ringward.cli.addresses import url_fault
+from ringward.cli.addresses import refuse_urls
 from ringward.cli.node_commands.output import format_options
 from ringward.cli.node_commands.target import read_variables, target_options
 from ringward.config.setting import Value
@@ -121,8 +121,7 @@ def health(context: str, address: str | None, timeout: float, output: str, confi
     if address is None:
         is_named = context or ("context" in read_variables() and not overridden)
         address = str(saved.get("address", _USUAL_ADDRESS if is_named else ""))
-    if fault := url_fault(address or ""):
-        raise click.UsageError(fault)
+    refuse_urls(address or "")
     tls = _Tls(**given).completed(saved)
     if bool(tls.cert) != bool(tls.key):
         raise click.UsageError("--cert and --key go together")

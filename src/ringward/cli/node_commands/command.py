@@ -11,7 +11,7 @@ import click
 import grpc
 from click.core import ParameterSource
 
-from ringward.cli.addresses import url_fault
+from ringward.cli.addresses import refuse_urls
 from ringward.cli.node_commands.contexts import load_contexts
 from ringward.cli.node_commands.target import read_variables, target_options
 from ringward.cli.progress import elapsed_shown
@@ -131,12 +131,6 @@ def read_duration(_context: click.Context, _option: click.Parameter, text: str) 
         return parse_duration(text)
     except ValueError as error:
         raise click.BadParameter(f"{error}, got {text!r}") from error
-
-
-def refuse_urls(*addresses: str) -> None:
-    """Raise click.UsageError, saying which port is meant, if the address of a node is a URL."""
-    for fault in filter(None, map(url_fault, addresses)):
-        raise click.UsageError(fault)
 
 
 def _read_reason(_context: click.Context, _option: click.Parameter, text: str) -> str:

@@ -10,7 +10,8 @@ import click
 import grpc
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.node_commands.command import FAILED, ClientCommand, long_running, refuse_urls
+from ringward.cli.addresses import refuse_urls
+from ringward.cli.node_commands.command import FAILED, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.terminal import confirm, give_up
 from ringward.model.erasure import OTHER_NODES, REDACTED
