@@ -9,8 +9,8 @@ from ringward.proto.openapi.schemas import Schema
 
 TAG = {
     "name": "AuthZEN",
-    "description": "The OpenID AuthZEN Authorization API 1.0. Errors are JSON strings, and null counts as absent. "
-    "Without its `/{tenant}`, a path is that of the tenant `t1`.",
+    "description": "The OpenID AuthZEN Authorization API 1.0. The body of an error is a JSON string. "
+    "A field that is null counts as absent. If you omit `/{tenant}` from a path, the call uses the tenant `t1`.",
 }
 
 _STRING = {"type": "string"}
@@ -21,7 +21,7 @@ _ERRORS = {
     401: "The node asks for a token, and there is no valid one.",
     403: "The caller lacks the role that the call needs, or may not use the tenant.",
     404: "The tenant has no schema.",
-    429: "Too large, or too many requests at once.",
+    429: "The request is too large, or there are too many at once.",
     500: "The node failed; its log says why.",
     503: "The node cannot answer now; the same request may succeed later.",
     504: "The time given by `Grpc-Timeout` ran out.",
@@ -45,11 +45,21 @@ def _json(schema: Schema, **more: Any) -> dict[str, Any]:
 
 
 _ENTITY, _TYPE, _ACTION, _DECISION = map(_reference, ("Entity", "EntityType", "Action", "Decision"))
-_PROPERTIES = {"type": "object", "description": "Rules read `name` as `context.data.subject_name`, and so on."}
-_CONTEXT = {"type": "object", "description": "Rules read `name` as `context.data.name`."}
-_REMARKS = {"type": "object", "description": "`error` says why the answer is negative, such as an unknown type."}
+_PROPERTIES = {
+    "type": "object",
+    "description": "Values for rules. A rule reads the property `role` as `context.data.subject_role`, "
+    "`context.data.resource_role` or `context.data.action_role`, depending on which object has it.",
+}
+_CONTEXT = {"type": "object", "description": "Values for rules. A rule reads the key `ip` as `context.data.ip`."}
+_REMARKS = {
+    "type": "object",
+    "description": "If an error, such as an unknown type, caused a denial or an empty result, `error` describes it.",
+}
 _PARTS = {"subject": _ENTITY, "action": _ACTION, "resource": _ENTITY}
-_SEMANTICS = {"enum": ["execute_all", "deny_on_first_deny", "permit_on_first_permit"]}
+_SEMANTICS = {
+    "enum": ["execute_all", "deny_on_first_deny", "permit_on_first_permit"],
+    "description": "Whether to decide all items, stop at the first denied one, or stop at the first allowed one.",
+}
 
 SCHEMAS: Mapping[str, Schema] = {
     f"authzen.{name}": {"description": description, **schema}
@@ -57,15 +67,19 @@ SCHEMAS: Mapping[str, Schema] = {
         ("Entity", "A subject or a resource.", _object({"type": _STRING, "id": _STRING}, properties=_PROPERTIES)),
         ("EntityType", "The type to search; an id is ignored.", _object({"type": _STRING}, properties=_PROPERTIES)),
         ("Action", "A permission or a relation.", _object({"name": _STRING}, properties=_PROPERTIES)),
-        ("Decision", "True if allowed.", _object({"decision": {"type": "boolean"}}, context=_REMARKS)),
+        (
+            "Decision",
+            "The result of one check. `decision` is true if access is allowed.",
+            _object({"decision": {"type": "boolean"}}, context=_REMARKS),
+        ),
         (
             "Page",
-            "Send a page's `next_token` as `token`, with the rest of the request unchanged.",
+            "To get the next page, repeat the request with the response's `next_token` as `token`.",
             _object({}, token=_STRING, limit={"type": "integer", "minimum": 0}),
         ),
         (
             "NextPage",
-            "`next_token` is empty on the last page.",
+            "`count` is the number of results on this page. `next_token` is empty on the last page.",
             _object({"next_token": _STRING, "count": {"type": "integer"}}),
         ),
     )
@@ -95,12 +109,12 @@ def _search(part: str, summary: str, result: Schema, example: Mapping[str, Any])
 
 def _endpoints() -> Iterator[_Endpoint]:
     question = {"subject": _ANA, "action": _VIEW, "resource": _PLAN}
-    yield _Endpoint("evaluation", "Decides one request", _object(_PARTS, context=_CONTEXT), _DECISION, question)
+    yield _Endpoint("evaluation", "Decides one check", _object(_PARTS, context=_CONTEXT), _DECISION, question)
     item = _object({}, **_PARTS, context=_CONTEXT)
-    items = {**_array(item), "maxItems": 1000, "description": "What an item lacks is taken from the request."}
+    items = {**_array(item), "maxItems": 1000, "description": "The checks. Omitted fields default to those above."}
     yield _Endpoint(
         "evaluations",
-        "Decides several requests; without items, one",
+        "Decides several checks. If `evaluations` is empty, it decides the top-level fields as one check",
         _object({}, **item["properties"], evaluations=items, options=_object({}, evaluations_semantic=_SEMANTICS)),
         {"oneOf": [_object({"evaluations": _array(_DECISION)}), _DECISION]},
         {**question, "evaluations": [{}, {"subject": {"type": "user", "id": "troll"}}]},

@@ -76,7 +76,12 @@ _REFUSALS: Mapping[int, _Refusal] = {
         9,
         "precondition failed: document:plan#folder@folder:plans must exist",
     ),
-    429: _Refusal("TooMuch", "Too large, or too many requests at once.", 8, "the body is larger than 4194304 bytes"),
+    429: _Refusal(
+        "TooMuch",
+        "The request is too large, or there are too many at once.",
+        8,
+        "the body is larger than 4194304 bytes",
+    ),
     500: _Refusal("Failed", "A server error. The node's log has the cause.", 13, "internal error"),
     501: _Refusal("NotServed", "The call is switched off on this node.", 12, "watching is switched off on this server"),
     503: _Refusal(

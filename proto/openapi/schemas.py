@@ -131,7 +131,7 @@ class _Message:
         comment = self._comments.get(field.full_name, "")
         group = field.containing_oneof.fields if field.containing_oneof else ()
         if others := [f"`{other.name}`" for other in group if other.name != field.name]:
-            comment += f" Excludes {', '.join(others)}."
+            comment += f" Cannot be set together with {', '.join(others)}."
         return _described(schema, comment.strip())
 
     def _is_required(self, field: FieldDescriptor) -> bool:
@@ -200,7 +200,7 @@ def _attribute_value(requests: Iterable[Descriptor], comments: Mapping[str, str]
     file = next(kind.file for kind in _reachable(requests) if kind.full_name == _OWN_PACKAGE + "Attribute")
     kinds = [kind for kind in file.message_types_by_name.values() if [field.name for field in kind.fields] == ["data"]]
     return {
-        "description": "The value of an attribute, after the name of its type.",
+        "description": "An attribute value: an object with the name of its type in `@type` and the value in `data`.",
         "oneOf": [_typed(kind, comments) for kind in kinds],
     }
 

@@ -42,7 +42,7 @@ These paths need no key: `/livez` and `/readyz` for [probes](../guides/operation
 
 ## Conventions
 
-Send an example as the body of its call. The tenant `t1` exists from the start:
+To try a call, send its JSON example as the request body. The tenant `t1` exists from the start:
 
 ```sh
 curl localhost:3476/v1/tenants/t1/schemas/list -H "Authorization: Bearer $RINGWARD_TOKEN" --json '{"page_size": 20}'
@@ -55,15 +55,16 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
 - **Authentication.** If the node [requires a key](../guides/secure-a-node.md) or an OIDC token, send it as above, or as
   gRPC metadata. Each call names the [role](security.md#roles) that it needs.
 - **Fields.** A field that is left out counts as empty. In gRPC, the parameters of the path are fields of the request.
-  In JSON, an int64 or uint64 is a string, and a date-time reads `2030-01-31T12:00:00Z`. See also
+  In JSON, an int64 or uint64 is a string, and a date-time has the form `2030-01-31T12:00:00Z`. See also
   [valid ids](compatibility.md#ids-and-names) and [limits](security.md#limits).
-- **Unknown fields.** Writes and Explain refuse unknown fields. Other calls ignore them, but refuse what looks like a
-  misspelt part of the context, such as `tupels`, or `value` in place of `data`. Put values for rules into
-  `context.data`. A node logs a warning the first time that it ignores another field of a context.
+- **Unknown fields.** Writes and Explain refuse unknown fields. Other calls ignore them, unless they look like a
+  misspelt field of the context, such as `tupels`, or `value` in place of `data`. Values for rules belong in
+  `context.data`. The first time that a node ignores an unknown field in a context, it logs a warning.
 - **Consistency.** A call without a snap token sees every acknowledged write.
-  [With one](../design/consistency.md#snap-tokens), it sees the data as of that write. A header lets a call
+  [With a token](../design/consistency.md#snap-tokens), it sees the data as of the write that returned the token, by
+  default. A header lets a call
   [accept stale answers](../design/consistency.md#accept-stale-answers).
-- **Pages.** Repeat the request with the `continuous_token` of the response, until that is empty.
+- **Pages.** Repeat the request with the `continuous_token` of the response, until that token is empty.
 - **Streams.** Over REST, each message is one line, `{"result": …}`. If a stream fails after it has begun, the status is
   still 200 and the last line is `{"error": …}`.
 - **Deadlines.** Over REST, the header `Grpc-Timeout: 500m` ends a call after 500 milliseconds.
@@ -182,7 +183,7 @@ class _Types:
             return "\n".join(f"- `{value}`: {text}".removesuffix(": ") for value, text in described)
         if choices := schema.get("oneOf"):
             if "@type" not in choices[0].get("properties", {}):
-                return "\n\nOr else:\n\n".join(self.body(label, choice) for choice in choices)
+                return "\n\nAlternatively:\n\n".join(self.body(label, choice) for choice in choices)
             rows = [_row(*map(self._type, choice["properties"].values())) for choice in choices]
             return "\n".join(["| `@type` | `data` |\n|--|--|", *rows])
         rows = list(self._fields(schema, "", is_sent=is_sent))
