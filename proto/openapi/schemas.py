@@ -5,6 +5,7 @@ Source: ProtoJSON for the forms of well-known types. Responses include unset fie
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
@@ -189,7 +190,7 @@ def _is_needed(field: FieldDescriptor) -> bool:
         return False
     return (
         rules.message.required
-        or bool(rules.string.pattern and not rules.string.ignore_empty)
+        or not (rules.string.ignore_empty or re.search(rules.string.pattern, ""))
         or rules.int32.gte > 0
         or rules.repeated.min_items > 0
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -79,6 +80,16 @@ def test_schemas_include_the_contract_rules() -> None:
     assert SCHEMAS["Subject"]["properties"]["relation"]["pattern"].startswith("^$|")
     assert SCHEMAS["Subject"]["required"] == ["type", "id"]
     assert SCHEMAS["TenantListRequest"]["properties"]["page_size"]["minimum"] == 0
+
+
+def test_a_field_whose_pattern_accepts_the_empty_text_is_optional() -> None:
+    required = {
+        (name, field): schema["properties"][field].get("pattern")
+        for name, schema in SCHEMAS.items()
+        for field in schema.get("required", ())
+    }
+    assert any(required.values())
+    assert [place for place, pattern in required.items() if pattern and re.search(pattern, "")] == []
 
 
 def test_path_parameters_are_not_in_the_body() -> None:
