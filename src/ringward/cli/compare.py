@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to, tenant_in_folder
-from ringward.cli.terminal import give_up, say_line
+from ringward.cli.terminal import give_up, say_line, warn
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
 from ringward.node_access.cel_text import NotPrintable
@@ -25,7 +26,7 @@ from ringward.transfer.backup.export_file import ExportFile, encode_row
 from ringward.transfer.backup.folder import read_folder
 from ringward.transfer.backup.schema_versions import is_same_schema
 from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
-from ringward.transfer.permify.comparing import compare
+from ringward.transfer.permify.comparing import Comparison, compare
 
 DIFFERENT = 1
 
@@ -63,7 +64,7 @@ def compare_node(node: NodeClient, place: str | None, other: str | None, all_ten
     """Compare a node's tenants, schema versions, bundles, relationships and attributes with those of its source.
 
     The source is what `ringward export` wrote, or another node. "missing" marks what only the source has, and "surplus"
-    what only the node has.
+    what only the node has. A relationship that has ended since the export does not count as missing.
     """
     if bool(place) == bool(other):
         raise click.UsageError("give either an export or --source")
@@ -115,7 +116,7 @@ def _compare_tenant(expected: TenantState, found: TenantState, gaps: Collection[
     if found.is_absent:
         say_line(f"{found.id}: missing tenant")
         return False
-    rows = compare(expected.read_rows, found.read_rows)
+    rows = _compare_rows(expected, found)
     differences = [
         *_version_differences(expected, found, is_exact=Gap.SCHEMA_LAYOUT not in gaps),
         *_bundle_differences(expected, found),
@@ -132,6 +133,29 @@ def _compare_tenant(expected: TenantState, found: TenantState, gaps: Collection[
         counts = f"schema versions: {len(expected.versions)}, rows: {rows.count}"
         say_line(f"{found.id}: equal ({counts}{'' if Gap.BUNDLES in gaps else f', bundles: {len(expected.bundles)}'})")
     return not differences
+
+
+def _compare_rows(expected: TenantState, found: TenantState) -> Comparison:
+    """What has ended by this machine's clock is not missing. It can be surplus, since the clock may be ahead."""
+    now = time.time()
+    ended_in_source: set[DataItem] = set()
+    ended_on_node: set[DataItem] = set()
+
+    def not_ended(state: TenantState, ended: set[DataItem]) -> Iterator[DataItem]:
+        for item in state.read_rows():
+            if isinstance(item, Relationship) and item.period.has_ended(now):
+                ended.add(item)
+            else:
+                yield item
+
+    rows = compare(lambda: not_ended(expected, ended_in_source), lambda: not_ended(found, ended_on_node))
+    if gone := len(ended_in_source - ended_on_node):
+        warn(f"{found.id}: not counted as missing: relationships that have ended, and that the node lacks: {gone}")
+    return replace(
+        rows,
+        count=rows.count + len(ended_in_source & ended_on_node),
+        surplus=[*rows.surplus, *sorted(ended_on_node - ended_in_source, key=str)],
+    )
 
 
 def _version_differences(expected: TenantState, found: TenantState, *, is_exact: bool) -> Iterator[str]:

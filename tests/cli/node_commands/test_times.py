@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -84,6 +85,38 @@ def test_compare_sees_times_and_the_previous_release_rejects_the_export(ringward
     )
     assert refused.returncode
     assert "not whole" in " ".join(refused.stderr.split())
+
+
+@pytest.fixture
+def in_2100(monkeypatch):
+    """The clock of `compare` alone, so the node keeps its relationships."""
+    monkeypatch.setattr("ringward.cli.compare.time", SimpleNamespace(time=lambda: 4_102_444_800))
+
+
+@pytest.mark.usefixtures("in_2100")
+def test_compare_does_not_miss_what_has_ended_since_the_export(ringward, tmp_path):
+    path = str(tmp_path / "export.jsonl")
+    ringward("data", "write", *ROWS)
+    ringward("export", path)
+    ringward("data", "delete", "document:1", "--yes")
+    missing = [line for line in ringward("compare", path, code=1).stdout.splitlines() if "missing" in line]
+    assert [line.split("missing ")[1] for line in missing] == [EVE]
+    ringward("data", "write", EVE)
+    result = ringward("compare", path)
+    assert "equal (schema versions: 1, rows: 1," in result.stdout
+    assert "relationships that have ended, and that the node lacks: 2" in " ".join(result.stderr.split())
+
+
+@pytest.mark.usefixtures("in_2100")
+def test_a_clock_that_is_ahead_hides_no_grant_of_the_node_from_compare(ringward, tmp_path):
+    path = str(tmp_path / "export.jsonl")
+    ringward("data", "write", ROWS[0])
+    ringward("export", path)
+    result = ringward("compare", path)
+    assert "rows: 1," in result.stdout
+    assert not result.stderr
+    ringward("data", "write", ROWS[2])
+    assert f"surplus {ROWS[2]}" in ringward("compare", path, code=1).stdout
 
 
 def test_import_reads_columns_with_times(ringward, tmp_path):
