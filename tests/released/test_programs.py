@@ -28,6 +28,7 @@ COMMITS = {
     "0.2.0": releases.RELEASE_0_2,
     "0.3.0": releases.RELEASE_0_3,
     "0.4.0": releases.RELEASE_0_4,
+    "0.5.0": releases.RELEASE_0_5,
 }
 PROGRAMS = sorted(str(path.relative_to(HERE)) for path in HERE.glob("[0-9]*/*") if path.is_file())
 CURRENT = ""

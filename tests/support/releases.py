@@ -23,6 +23,7 @@ LAST_RELEASE = "e3069bca17104cd503d969a3d44fbec46b5d8658"
 RELEASE_0_2 = "2f9b74c1886292b9879dcf062b56ed64bd8394e8"
 RELEASE_0_3 = "acbe86e771d57bb1228edd3c2d6f00fe73376e7d"
 RELEASE_0_4 = "dc1b24797cd4d40c4c32914099db2d4b2ca406ed"
+RELEASE_0_5 = "a2c490d32effd165b41192f33365eec821040592"
 
 since_0_2 = pytest.mark.parametrize(
     "release", [*if_slow(RELEASE_0_2), RELEASE_0_3, *if_slow(RELEASE_0_4)], ids=["0.2.0", "0.3.0", "0.4.0"]
