@@ -13,6 +13,7 @@ from ringward.api.settings import DecisionRule
 from ringward.cluster.hashring.ring import LARGEST_WEIGHT
 from ringward.cluster.membership.backends import membership_of
 from ringward.config.postgres_uri import PostgresUri
+from ringward.config.postgres_warnings import store_warnings
 from ringward.config.security_checks import security_problems, security_warnings
 from ringward.config.setting import Value
 from ringward.config.settings_table import SETTINGS_BY_KEY
@@ -125,17 +126,17 @@ def _postgres_problems(values: Mapping[str, Value], places: Mapping[str, str]) -
                 yield f"{places[key]}: {key}: {error}"
 
 
-def _ignored_options(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+def _address_warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
     for key in _ADDRESSES[:1] if values["database.uri"] else _ADDRESSES[1:]:
         with suppress(ValueError):  # already reported as a problem
-            if values[key] and (ignored := PostgresUri.parse(str(values[key])).ignored):
-                yield f"{places[key]}: {key}: ignored options, which have no effect here: {', '.join(ignored)}"
+            for warning in store_warnings(PostgresUri.parse(str(values[key]))):
+                yield f"{places[key]}: {key}: {warning}"
 
 
 def _database_warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
     engine = values["database.engine"]
     if engine == "postgres":
-        yield from _ignored_options(values, places)
+        yield from _address_warnings(values, places)
     if engine == "memory" and "database.uri" in places:
         yield f"{places['database.uri']}: database.uri: ignored, since database.engine is memory"
     if engine == "postgres" and values["database.uri"]:

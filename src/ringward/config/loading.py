@@ -152,6 +152,8 @@ def load_configuration(
         values[setting.key], origins[setting.key] = _resolve(setting, readings, problems)
     _apply_address_options(values, origins, problems)
     warnings += _apply_otel_variables(values, origins, environment)
+    if values["database.engine"] == "postgres" and environment.get("PGOPTIONS"):
+        warnings.append("PGOPTIONS: ignored; put its value into the database's address, as the option `options`")
     if values["database.engine"] == "sqlite" and not values["database.uri"]:
         values["database.uri"] = str(_default_database(environment))
     places = {key: origin.place for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT}

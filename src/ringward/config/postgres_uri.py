@@ -37,7 +37,8 @@ class PostgresUri:
         uri = f"{parts.scheme}://{f'{parts.user}@' if parts.user else ''}{parts.hosts}{parts.path}"
         if options.for_driver:
             uri += f"?{urlencode(options.for_driver, quote_via=quote, safe='/,')}"
-        return cls(uri, options.keeps_statements, options.settings, options.ignored)
+        ignored = (*options.ignored, "everything after #") if parts.has_fragment else options.ignored
+        return cls(uri, options.keeps_statements, options.settings, ignored)
 
 
 def is_postgres_address(text: str) -> bool:
@@ -53,6 +54,7 @@ class _Parts(NamedTuple):
     hosts: str
     path: str
     options: Sequence[tuple[str, str]]
+    has_fragment: bool = False
 
 
 _SCHEME = re.compile(r"(postgres|postgresql)://", re.IGNORECASE)
@@ -95,11 +97,14 @@ def _is_in_option(behind: str) -> bool:
 def _cut(scheme: str, rest: str, at: int) -> _Parts | None:
     """The parts of a URL whose user and password end at an index, -1 for none; None if no hosts follow."""
     user, colon, password = rest[: max(at, 0)].partition(":")
-    hosts, path, query = re.fullmatch(r"([^/?#]*)([^?#]*)\??([^#]*).*", rest[at + 1 :], re.DOTALL).groups()  # type: ignore[union-attr]  # any text has these
+    place, _, fragment = rest[at + 1 :].partition("#")
+    place, _, query = place.partition("?")
+    hosts, slash, database = place.partition("/")
     if not all(map(_is_host, hosts.split(","))):
         return None
     credentials = f"{_encoded(user)}{colon}{_encoded(password)}"
-    return _Parts(scheme, credentials, hosts, _encoded(path, also="/"), parse_qsl(query, keep_blank_values=True))
+    path = _encoded(slash + database, also="/")
+    return _Parts(scheme, credentials, hosts, path, parse_qsl(query, keep_blank_values=True), bool(fragment))
 
 
 def _is_host(text: str) -> bool:
@@ -261,26 +266,31 @@ def _read_options(options: Sequence[tuple[str, str]]) -> _ReadOptions:
     ignored: list[str] = []
     keeps_statements: bool | None = None
     for name, value in options:
+        _ensure_supported(name, value)
         match name:
             case "default_query_exec_mode":
                 keeps_statements = _choice(name, value, _STATEMENT_MODES) == "cache_statement"
             case "pgbouncer":
                 keeps_statements = False if _choice(name, value, ("true", "false")) == "true" else keeps_statements
             case "plan_cache_mode":  # no effect: our statements have the same plan for all values
-                _choice(name, value, _PLAN_MODES)
+                if _choice(name, value, _PLAN_MODES) != "disable":
+                    ignored.append(name)
             case _ if name in _SECONDS:
                 settings |= _seconds(name, value)
             case _ if name in _SETTINGS:
                 settings[_SETTINGS[name]] = value
             case _ if name in _WITHOUT_EFFECT:
-                if (name, value) == ("gssencmode", "require"):
-                    raise ValueError("gssencmode=require cannot be obeyed; use sslmode=require to encrypt")
                 ignored.append(name)
-            case _ if name in _REFUSED:
-                raise ValueError(f"the option {name} is not accepted: {_REFUSED[name]}")
             case _:
                 for_driver.append((name, value))
     return _ReadOptions(_with_public_authorities(for_driver), keeps_statements, settings, tuple(ignored))
+
+
+def _ensure_supported(name: str, value: str) -> None:
+    if name in _REFUSED:
+        raise ValueError(f"the option {name} is not accepted: {_REFUSED[name]}")
+    if (name, value) == ("gssencmode", "require"):
+        raise ValueError("gssencmode=require cannot be obeyed; use sslmode=require to encrypt")
 
 
 def _choice(name: str, value: str, choices: Sequence[str]) -> str:

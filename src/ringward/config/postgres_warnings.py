@@ -1,0 +1,66 @@
+"""Finds the options in a PostgreSQL address that don't do what they seem to. No warning quotes a value."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from urllib.parse import parse_qsl, urlsplit
+
+from ringward.config.postgres_uri import PostgresUri
+
+OVERRIDDEN = frozenset(
+    {
+        "application_name",
+        "array_nulls",
+        "default_transaction_isolation",
+        "enable_bitmapscan",
+        "extra_float_digits",
+        "jit",
+        "max_parallel_workers_per_gather",
+        "plan_cache_mode",
+        "tcp_keepalives_count",
+        "tcp_keepalives_idle",
+        "tcp_keepalives_interval",
+        "tcp_user_timeout",
+    }
+)
+"""The settings of the server for which a node's sessions have values of their own."""
+
+_SHARED_SCHEMA = (
+    "separates nothing: the tables are always in the schema ringward, so all nodes on this database share their data;"
+    " each deployment needs a database of its own"
+)
+_SETTING_IN_OPTIONS = re.compile(r"(?:^|\s)(?:-c\s*|--)([\w.-]+)=")
+
+
+def address_warnings(address: PostgresUri) -> Iterator[str]:
+    """Yield the warnings that apply to the address of any database, also to one that a command only reads."""
+    if address.ignored:
+        yield f"ignored options, which have no effect here: {', '.join(address.ignored)}"
+    if names := _given_twice(address.uri):
+        yield f"ignored options, since the part before the ? decides them; write their values there: {', '.join(names)}"
+
+
+def store_warnings(address: PostgresUri) -> Iterator[str]:
+    """Yield the warnings for the address of a node's own database."""
+    yield from address_warnings(address)
+    options = dict(parse_qsl(urlsplit(address.uri).query))
+    names = [*options, *_SETTING_IN_OPTIONS.findall(options.get("options", ""))]
+    settings = {name.lower().replace("-", "_") for name in names}  # as the server reads them
+    if overridden := settings & OVERRIDDEN:
+        yield f"ignored options, which a node sets itself: {', '.join(sorted(overridden))}"
+    if "search_path" in settings:
+        yield f"search_path {_SHARED_SCHEMA}"
+    if "schema" in address.ignored:
+        yield f"schema {_SHARED_SCHEMA}"
+
+
+def _given_twice(uri: str) -> list[str]:
+    """Return the options that the driver drops for a part of the URL. In libpq the option would win."""
+    parts = urlsplit(uri)
+    credentials, _, hosts = parts.netloc.rpartition("@")
+    user, _, password = credentials.partition(":")
+    options = dict(parse_qsl(parts.query))
+    in_url = {"host": hosts, "port": hosts, "user": user, "password": password, "dbname": parts.path}
+    in_url["database"] = parts.path or options.get("dbname", "")
+    return [name for name in options if in_url.get(name)]

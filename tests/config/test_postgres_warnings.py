@@ -1,0 +1,81 @@
+"""An option of the database's address works, warns or is refused."""
+
+import pytest
+
+from ringward.config.loading import load_configuration
+from ringward.config.postgres_warnings import OVERRIDDEN
+from ringward.storage.postgres.connection import keepalive_settings
+from ringward.storage.postgres.sessions import POOLED
+from tests.support.programs import finished
+
+SHARED = "each deployment needs a database of its own"
+
+
+def warnings_for(uri, key="database.uri", **environment):
+    flags = {"database.writer.uri": ["postgres://w/d"]} if key == "database.reader.uri" else {}
+    return load_configuration(flags=flags | {key: [uri]}, file=None, environment=environment).warnings
+
+
+@pytest.mark.parametrize("key", ["database.uri", "database.writer.uri", "database.reader.uri"])
+@pytest.mark.parametrize(
+    "uri",
+    [
+        "postgres://h/d?search_path=blue",
+        "postgres://h/d?options=-c%20search_path%3Dblue",
+        "postgres://h/d?options=-cwork_mem%3D1MB+-csearch_path%3Dblue",
+        "postgres://h/d?options=--search-path%3Dblue",
+        "postgres://h/d?schema=blue",
+        "host=h dbname=d search_path=blue",
+        "host=h options='-c SEARCH_PATH=blue'",
+    ],
+)
+def test_a_search_path_separates_nothing(uri, key):
+    assert sum(SHARED in warning and key in warning for warning in warnings_for(uri, key)) == 1
+
+
+@pytest.mark.parametrize(
+    ("uri", "named"),
+    [
+        ("postgres://h/production?dbname=staging", "dbname"),
+        ("postgres://h?dbname=a&database=b", "database"),
+        ("postgres://h/d?port=6432&host=other", "port, host"),
+        ("postgres://u:hush@h/d?user=v&password=hush2", "user, password"),
+        ("postgres://h/d?application_name=mine&options=-c+jit%3Don", "application_name, jit"),
+        ("postgres://h/d?plan_cache_mode=force_custom_plan", "plan_cache_mode"),
+        ("postgres://h/d?connect_timeout=1#hush&sslmode=require", "everything after #"),
+    ],
+)
+def test_an_option_without_effect_is_named(uri, named):
+    (warning,) = warnings_for(uri)
+    assert warning.endswith(f": {named}")
+    assert "hush" not in warning
+
+
+@pytest.mark.parametrize(
+    "uri",
+    [
+        "postgres://u:p@h:1/d?sslmode=require&role=app&options=-c+work_mem%3D1MB&statement_timeout=1000",
+        "postgres://?host=h&port=1&dbname=d&user=u&password=p",
+        "postgres://u@/d?host=/run/postgresql&password=p",
+        "host=/run/postgresql port=1 dbname=d user=u password=p",
+        "host=h port=1 dbname=d user=u password=p",
+    ],
+)
+def test_options_that_work_give_no_warning(uri):
+    assert warnings_for(uri) == ()
+
+
+def test_the_options_of_libpqs_variable_are_not_read():
+    (warning,) = warnings_for("postgres://h/d", PGOPTIONS="-c search_path=blue")
+    assert warning.startswith("PGOPTIONS: ignored")
+
+
+def test_the_overridden_settings_are_those_that_sessions_send():
+    assert {*POOLED.required, *POOLED.preferred, *keepalive_settings(10)} == OVERRIDDEN
+
+
+@pytest.mark.parametrize("command", [("migrate", "status"), ("repair", "datastore", "--dry-run")])
+def test_commands_that_change_the_database_warn_too(database, tmp_path, command):
+    result = finished(*command, f"--database-uri={database}?search_path=blue", home=tmp_path)
+    assert result.returncode == 0
+    assert SHARED in " ".join(result.stderr.split())
