@@ -1,9 +1,4 @@
-"""``RingwardGuard`` admits the right users to the API of ``drive/views/guarded.py``, and decides before the handler.
-
-Document 1, in the folder "top", has an owner, an editor and a viewer. It and its comment 1 are titled "secret". The
-stranger owns the folder "other", and document 2 with comment 2. The editor may edit "top", and is a member of team 1,
-which the owner administers.
-"""
+"""``RingwardGuard`` admits the right users to the API of ``drive/views/guarded.py``, and decides before the handler."""
 # ruff: noqa: PLC0415 - Django must be configured first
 # ruff: noqa: ARG001 - fixtures that only set something up
 
@@ -15,25 +10,13 @@ from pathlib import Path
 import pytest
 
 import ringward_client
-from ringward_client import Related
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive.fixtures import app, outage, views_installed
+from tests.sdk.drive.views.guarded_fixtures import USERS, api, reset, ringward_schema
 
-__all__ = ("app", "outage", "ringward_django", "views_installed")
+__all__ = ("api", "app", "outage", "ringward_django", "ringward_schema", "views_installed")
 
 MIGRATES_ONCE = True  # see the fixture app
-USERS = {"stranger": 3, "viewer": 2, "editor": 4, "owner": 1}
-SCHEMA = """
-entity user {}
-entity team { relation member @user  relation admin @user  permission view = member }
-entity folder { relation owner @user  relation editor @user  permission edit = owner or editor  permission view = edit }
-entity document {
-  relation parent @folder  relation owner @user  relation editor @user  relation viewer @user @team#member
-  attribute public boolean  attribute level integer
-  permission manage = owner  permission delete = owner  permission edit = owner or editor
-  permission comment = edit or viewer  permission view = comment or public
-}
-"""
 SECRET, OWN, REFUSED = ["secret"], ["own"], (403,) * 4
 VIEWS, EDITS, OWNS = (404, 200, 200, 200), (404, 403, 200, 200), (404, 403, 403, 200)
 REQUESTS = {  # the outcome for the stranger, the viewer, the editor and the owner: a status, or a list's titles
@@ -150,50 +133,6 @@ REQUESTS = {  # the outcome for the stranger, the viewer, the editor and the own
         "put /async/1/share/": REFUSED,
     },
 }
-
-
-@pytest.fixture
-def ringward_schema():
-    return SCHEMA
-
-
-@pytest.fixture
-def api(app, monkeypatch):
-    from django.core.cache import cache
-    from django.test import override_settings
-
-    from ringward_client.django import guard
-    from ringward_client.django.declared import declarations
-    from tests.sdk.drive.views import guarded
-
-    relations = [("parent", Related("folder", requires="edit")), *app.Document.__ringward__.relations[1:]]
-    monkeypatch.setattr(app.Document.__ringward__, "relations", relations)
-    for each in (declarations.cache_clear, guard._log_once.cache_clear, cache.clear):
-        each()
-    app.User.objects.all().delete()
-    app.User.objects.bulk_create(app.User(pk, username=name, is_staff=name == "viewer") for name, pk in USERS.items())
-    app.Folder.objects.bulk_create([app.Folder("top", 1), app.Folder("spare", 1), app.Folder("other", 3)])
-    app.Team.objects.bulk_create([app.Team(1), app.Team(2)])
-    guarded.Comment.objects.bulk_create([guarded.Comment(document=app.Document.objects.create()) for _ in range(2)])
-    app.Document.objects.create()  # so that the sequences are past 2
-    reset(guarded)
-    with override_settings(ROOT_URLCONF=guarded.__name__):
-        yield guarded
-    declarations.cache_clear()
-
-
-def reset(api):
-    from django.db import transaction
-
-    with transaction.atomic():
-        api.Document.objects.all().delete()
-        api.Document.objects.create(pk=1, title="secret", owner_id=1, folder_id="top").viewers.add(2)
-        api.Document.objects.create(pk=2, title="own", owner_id=3)
-        api.Comment.objects.bulk_create([api.Comment(1, 1, "secret"), api.Comment(2, 2, "own")])
-        for each in (api.Membership(1, 1, 4), api.Membership(2, 1, 1, "admin")):
-            each.save()
-    api.client().write("document:1#editor@user:4", "folder:top#editor@user:4")
-    api.MAIL.clear()
 
 
 def rows(api):
@@ -410,7 +349,8 @@ assert not [name for name in sys.modules if "legacy" in name and name.startswith
     package = Path(ringward_client.__file__).parent
     subprocess.run([sys.executable, "-c", program], cwd=package.parent, check=True)
     used = set()
-    for name in ("guard", "endpoints", "views", "parents", "serializers", "foreign_keys", "responses"):
+    deciding = ("guard", "endpoints", "views", "parents", "foreign_keys", "responses")
+    for name in (*deciding, "results", "serializers", "form_choices"):
         for node in ast.walk(ast.parse((package / "django" / f"{name}.py").read_text("utf-8"))):
             if isinstance(node, ast.Attribute) and getattr(node.value, "id", "") != "self":
                 used.add(node.attr)

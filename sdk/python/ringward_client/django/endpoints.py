@@ -18,7 +18,9 @@ from .views import (
     is_stock,
     lookup_name,
     module_of,
+    needs_no_arguments,
     object_getter,
+    takes_no_arguments,
 )
 
 V = TypeVar("V")
@@ -110,11 +112,13 @@ class Endpoint:
 
     def _target_if_mapped(self) -> Target:
         view, detail = self.view, getattr(self.view, "detail", None)  # routers set it
-        if detail is not False and object_getter(view, self.method):
-            return Target.ROW
         of_parent = getattr(getattr(view, "ringward_parent", None), "lookups", {}).values()
         names_row = bool({*view.kwargs} - {"format", "version", *of_parent}) if detail is None else detail
         is_list = self.method in ("get", "head") and not names_row and has_queryset(view)
+        # A get_object(pk=None) serves the view's other URL, which has that argument.
+        can_call = takes_no_arguments if is_list else needs_no_arguments
+        if detail is not False and object_getter(view, self.method, can_call):
+            return Target.ROW
         return Target.LIST if is_list else Target.UNKNOWN
 
 

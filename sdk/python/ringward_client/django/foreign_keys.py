@@ -5,7 +5,7 @@ Forms and serializers offer only permitted rows. A view can set a key in many ot
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cached_property
@@ -54,6 +54,9 @@ class KeyRules:
     def is_protected(self, key: Any) -> bool:
         """Whether a key must not be set from its other side, where no guard checks the rows that move."""
         return key in self.permissions
+
+    def report_open_keys(self, model: Any, is_set: Callable[[Any], bool]) -> None:
+        """Report the declared keys of a model that the view sets and that require nothing. By default, do nothing."""
 
     def settable(self, key: Any) -> Any:
         """Return the rows to which the user may set a key."""
@@ -135,6 +138,8 @@ def _check_save(*, instance: Any, using: str, update_fields: Any, **_: object) -
     if rules is None:
         return
     rules.check_same_row(instance, using)
+    if instance._state.adding:  # for a stored row, it would take a query to see whether the key changes
+        rules.report_open_keys(type(instance), lambda key: getattr(instance, key.attname) is not None)
     if rules.is_target(instance) and not stored_value(instance, key_owner(instance)._meta.pk, using):
         rules.created.append(instance)
     for key in rules.permissions:

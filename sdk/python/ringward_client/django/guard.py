@@ -7,19 +7,20 @@ the throttles, the other permission classes and the view's own ``initial()`` hav
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import cache
+from functools import cache, partial
 from inspect import iscoroutinefunction
 from typing import Any, NoReturn
 
 from asgiref.sync import async_to_sync, sync_to_async
+from django.core import exceptions
 from django.db import NotSupportedError, router, transaction
 from django.db.models import Manager, Q, QuerySet
+from django.http import Http404
 from django.utils.functional import SimpleLazyObject
-from rest_framework.exceptions import PermissionDenied
+from rest_framework.exceptions import APIException, PermissionDenied
 from rest_framework.permissions import BasePermission
 
 from ..errors import CallFailed, is_outside_schema
@@ -27,12 +28,15 @@ from .backend import _is_superuser, _subject_of, permit_of, verdict
 from .endpoints import Endpoint, Target
 from .entity_types import type_of
 from .foreign_keys import pin_key
+from .form_choices import FormChoices
 from .parents import Parent, ParentRules
 from .responses import AuthorizationUnavailable, HiddenRow, responding_to_outages
-from .serializers import restrict_forms
-from .views import is_stock, object_getter, wrap
+from .results import NotRows, restricted_result
+from .serializers import SerializerRules
+from .unguarded import is_intended, log_once, message_of
+from .views import is_stock, object_getter, url_arguments, wrap
 
-log = logging.getLogger("ringward_client")
+_ROW_SOURCES = ("queryset", "get_queryset", "filter_queryset", "afilter_queryset", "get_object", "aget_object")
 
 _loading: ContextVar[GuardedView | None] = ContextVar("ringward_loading", default=None)  # set during get_object()
 
@@ -79,15 +83,27 @@ class GuardedView:
         self._parent: Parent | None = getattr(view, "ringward_parent", None)
         self._allowed: set[tuple[str, Any, Any]] = set()
         self._condition = cache(self._new_condition)
-        key = self._parent.key if self._parent and self._own.mark != "public" else None
-        self._rules = ParentRules(self.user, key, self._own.named("create", "acreate", "post", "change"))
+        own = self._own
+        key = self._parent.key if self._parent and own.mark != "public" else None
+        to_create = own.named("create", "acreate", "post", "change")
+        self._rules = ParentRules(self.user, key, to_create, place=type(view).__name__)
+        self._choices = FormChoices(view, self.user, to_view=own.named("view"))
+        to_change = own.named("update", "change")
+        self._serializers = SerializerRules(self._rules, offered=self._choices.offered, to_change=to_change)
         self._last_rows: Any = None  # the result of get_queryset(), which need not be restricted again
+        self._unwrapped: dict[str, Any] | None = None  # the view's _ROW_SOURCES, once a decision has wrapped them
 
     def install(self) -> None:
-        """Wrap the handler, and restrict the view's serializers and forms."""
+        """Wrap the handler, and restrict the view's serializers and its HTML page."""
         view, own = self._view, self._own
         wrap(view, own.method, self._handle_async if _is_async(view, own.method) else self._handle)
-        restrict_forms(view, self._rules, to_change=own.named("update", "change"), is_public=own.mark == "public")
+        self._serializers.install(view)
+        if hasattr(view, "response"):  # an earlier permission class has ended the request, and a renderer asks now
+            self._guard_page(view.response)
+        else:
+            wrap(
+                view, "finalize_response", lambda finalize, *args, **kwargs: self._guard_page(finalize(*args, **kwargs))
+            )
 
     def permits(self, request: Any, row: Any) -> bool:
         """See ``has_object_permission``."""
@@ -118,6 +134,12 @@ class GuardedView:
     def _decide(self) -> None:
         """Raise unless the handler may run."""
         view, own = self._view, self._own
+        if self._unwrapped is None:
+            self._unwrapped = {name: getattr(view, name) for name in _ROW_SOURCES if hasattr(view, name)}
+        else:  # a renderer runs the GET handler too, which has a permission of its own
+            vars(view).update(self._unwrapped)
+            self._condition.cache_clear()
+            self._last_rows = None
         self._wrap_queryset()
         for name in ("get_object", "aget_object"):
             if not own.mark or is_stock(getattr(view, name, None)):
@@ -131,7 +153,7 @@ class GuardedView:
 
     def _check_row(self, get: Any) -> None:
         """The handler loads the row again, since it may want to lock it first."""
-        load = async_to_sync(get) if iscoroutinefunction(get) else get
+        load = partial(async_to_sync(get) if iscoroutinefunction(get) else get, **url_arguments(self._view, get))
         try:
             load()
         except transaction.TransactionManagementError:  # select_for_update() counts on the handler's transaction
@@ -193,12 +215,17 @@ class GuardedView:
         def restrict(rows: Any) -> Any:
             return rows if rows is self._last_rows else self._restricted(rows, checks=_loading.get() is not self)
 
+        def filter_queryset(apply: Any, /, queryset: Any) -> Any:
+            source = restrict(queryset)
+            return self._restricted_result(apply(source), source)
+
         async def afilter_queryset(apply: Any, /, queryset: Any) -> Any:
-            return await apply(await sync_to_async(restrict)(queryset))
+            source = await sync_to_async(restrict)(queryset)
+            return await sync_to_async(self._restricted_result)(await apply(source), source)
 
         wrap(self._view, "get_queryset", get_queryset)
-        wrap(self._view, "filter_queryset", lambda apply, queryset: apply(restrict(queryset)))
-        wrap(self._view, "afilter_queryset", afilter_queryset)
+        for name in ("filter_queryset", "afilter_queryset"):
+            wrap(self._view, name, afilter_queryset if _is_async(self._view, name) else filter_queryset)
         if isinstance(original, QuerySet | Manager):
             attributes["queryset"] = restricted
 
@@ -206,9 +233,7 @@ class GuardedView:
         """Return the rows under the URL's parent on which the user has the request's permission."""
         checks = checks and self._own.mark != "public"
         if isinstance(rows, QuerySet | Manager):
-            rows, condition = rows.all(), self._condition(rows.model) if checks else Q()
-            if self._parent and self._parent.lookups and issubclass(rows.model, self._parent.key.model):
-                condition &= Q((f"{self._parent.key.name}__in", [self._rules.url_id]))
+            rows, condition = rows.all(), self._full_condition(rows.model, checks=checks)
             try:
                 return rows.filter(condition) if condition else rows
             except (TypeError, NotSupportedError):  # a slice or a union
@@ -219,6 +244,27 @@ class GuardedView:
             f"{self._own.name} responds with 403, because RingwardGuard cannot filter a slice, a union or a list."
             " Return a queryset from get_queryset(), or select the rows with permitted() and mark the view @public"
         )
+
+    def _restricted_result(self, rows: Any, source: Any) -> Any:
+        """Restrict what the filter backends made of the restricted source: they may have taken rows from elsewhere."""
+        checks = _loading.get() is not self and self._own.mark != "public" and not _is_superuser(self.user)
+        if rows is source or not (checks or (self._parent and self._parent.lookups)):
+            return rows
+        name = f"{type(self._view).__name__}.filter_queryset"
+        try:
+            return restricted_result(rows, partial(self._full_condition, checks=checks), source=source)
+        except NotRows as error:
+            if is_intended(name):
+                return rows
+            remedy = "Return a queryset or a list of model instances from each filter backend"
+            _refuse(message_of(name, f"responds with 403, because RingwardGuard cannot filter {error}. {remedy}"))
+
+    def _full_condition(self, model: Any, *, checks: bool) -> Any:
+        """Return the condition that a row is under the URL's parent, and with checks that it is permitted."""
+        condition = self._condition(model) if checks else Q()
+        if self._parent and self._parent.lookups and issubclass(model, self._parent.key.model):
+            condition &= Q((f"{self._parent.key.name}__in", [self._rules.url_id]))
+        return condition
 
     def _new_condition(self, model: Any) -> Any:
         parent, permission = self._parent, self._own.permission
@@ -246,7 +292,7 @@ class GuardedView:
         if is_allowed:
             self._allowed.add((permission, model, key))
         elif is_allowed is None:
-            _log_once(self._outside_schema(permission, model))
+            log_once(self._outside_schema(permission, model))
         return bool(is_allowed)
 
     def _outside_schema(self, permission: str, model: Any) -> str:
@@ -254,6 +300,43 @@ class GuardedView:
             f"{type(self._view).__name__} denies requests, because the schema has no permission {permission!r} on the"
             f" type {type_of(model)!r}. Add it, map another in ringward_permissions, or set ringward_parent"
         )
+
+    def _guard_page(self, response: Any) -> Any:
+        """Restrict the forms of an HTML response, and return it. Each request has its own instance of the renderer."""
+        self._serializers.restrict_for_page()
+        renderer = getattr(response, "accepted_renderer", None)
+        if hasattr(renderer, "get_filter_form"):  # that of the browsable API, or AdminRenderer
+            wrap(renderer, "render_form_for_serializer", self._render_form)
+            wrap(renderer, "get_filter_form", self._render_filter_form)
+            wrap(self._view, "get", self._get_for_page)
+        return response
+
+    def _render_form(self, render: Any, /, serializer: Any) -> Any:
+        """The renderer or the handler may have built the serializer without ``get_serializer()``."""
+        self._serializers.restrict(serializer)
+        return render(serializer)
+
+    def _render_filter_form(self, render: Any, /, *args: Any, **kwargs: Any) -> Any:
+        """Return None, which leaves the form out, if it cannot be restricted."""
+        if self._unwrapped is None:  # the request ended before its handler, so get_queryset() is not restricted
+            return None
+        backends = [*getattr(self._view, "filter_backends", ())]
+        restricted = [*map(self._choices.restricted_backend, backends)]
+        if self._own.mark != "public" and restricted != backends:
+            try:
+                self._view.filter_backends = restricted
+            except AttributeError:  # a property computes them
+                return None
+        return render(*args, **kwargs)
+
+    def _get_for_page(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
+        """Decide the GET by which ``AdminRenderer`` fills the page of a 400. A refusal becomes the page's content."""
+        self._own = self.endpoint("GET")
+        try:
+            self._view.check_permissions(self._view.request)  # older releases of the framework don't
+            return self._handle(handler, *args, **kwargs)
+        except (APIException, Http404, exceptions.PermissionDenied) as error:
+            return self._view.handle_exception(error)
 
 
 def _guarded(request: Any, view: Any) -> GuardedView:
@@ -269,10 +352,5 @@ def _is_async(view: Any, name: str) -> bool:
 
 
 def _refuse(reason: str) -> NoReturn:
-    _log_once(reason)
+    log_once(reason)
     raise PermissionDenied
-
-
-@cache
-def _log_once(text: str) -> None:
-    log.warning("%s", text)

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
+from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied, ValidationError
 from django.db.models import ForeignKey, QuerySet
 
 from ..errors import CallFailed, is_outside_schema
 from .backend import _is_superuser
-from .declared import link_columns
+from .declared import declarations, link_columns
+from .entity_types import key_owner
 from .foreign_keys import KeyRules, id_in, requirements
+from .unguarded import warn
 
 log = logging.getLogger("ringward_client")
 
@@ -62,13 +65,13 @@ class ParentRules(KeyRules):
     """Also protects rows that follow a parent.
 
     key: to the parent of the view's rows, or None. permission: what a new or moved row needs on that parent. url_id:
-    the only parent that the URL admits.
+    the only parent that the URL admits. place: names the view in reports.
     """
 
-    def __init__(self, user: Any, key: Any, permission: str) -> None:
+    def __init__(self, user: Any, key: Any, permission: str, *, place: str) -> None:
         super().__init__(user)
         self.url_id: Any = None
-        self._key, self._permission = key, permission
+        self._key, self._permission, self._place = key, permission, place
 
     @cached_property
     def permissions(self) -> dict[Any, list[str]]:
@@ -82,6 +85,29 @@ class ParentRules(KeyRules):
         """See KeyRules. Whoever could adopt a comment or a membership would get it, or revoke it."""
         is_link = isinstance(key, ForeignKey) and key in link_columns(key.model)
         return super().is_protected(key) or key in parent_keys or is_link
+
+    def report_open_keys(self, model: Any, is_set: Callable[[Any], bool]) -> None:
+        """See KeyRules."""
+        for key in self._open_keys:
+            if issubclass(model, key.model) and is_set(key):
+                warn(
+                    f"{self._place}.{key.name}",
+                    f"lets users put a {key.model._meta.label} into any {key.related_model._meta.label}; name the"
+                    f" permission that this needs in the declaration, as in Related({key.name!r}, requires='edit')",
+                )
+
+    @cached_property
+    def _open_keys(self) -> list[Any]:
+        """The declared models' own foreign keys that require nothing, except those to users, such as an owner."""
+        own = (source.value for each in declarations().values() for source in each.sources if source.key is each.key)
+        return [
+            key
+            for key in own
+            if isinstance(key, ForeignKey)
+            and key not in self.permissions
+            and not key.remote_field.parent_link
+            and key_owner(key.related_model)._meta.label_lower != settings.AUTH_USER_MODEL.lower()
+        ]
 
     def settable(self, key: Any) -> Any:
         """See KeyRules."""

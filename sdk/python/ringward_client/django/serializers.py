@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Sequence
 from copy import copy
-from functools import cache, partial, reduce
-from operator import or_
+from functools import cache, partial
 from typing import Any
 
 from django.core.exceptions import PermissionDenied
@@ -15,40 +13,68 @@ from rest_framework.fields import SkipField
 from rest_framework.permissions import SAFE_METHODS
 from rest_framework.serializers import ListSerializer, ManyRelatedField, RelatedField, Serializer
 
-from ..errors import CallFailed, is_outside_schema
 from ..listeners import muted
-from .backend import _is_superuser, allows, permitted
+from .backend import _is_superuser, allows
 from .declared import has_own_permissions
 from .entity_types import key_owner
 from .foreign_keys import KeyRules
-from .parents import parent_keys
 from .views import wrap
 
+Offered = Callable[[Any, Sequence[Any]], Any]
+"""Returns those of a field's rows that a form shows, given the keys of the selected ones."""
 
-def restrict_forms(view: Any, rules: KeyRules, *, to_change: str, is_public: bool) -> None:
-    """Restrict the serializers and the filter form of one view.
+
+class SerializerRules:
+    """Restricts the serializers of one request.
 
     to_change: the permission to overwrite a row by creating a child model with its key; empty for none.
     """
 
-    def get_serializer(get: Any, /, *args: Any, **kwargs: Any) -> Any:
-        serializer = get(*args, **kwargs)
-        if view.request.method not in SAFE_METHODS:  # the browsable API builds a form under the form's method
-            _restrict_serializer(serializer, rules)
-        if to_change:
-            _protect_parent_rows(serializer, rules.user, to_change)
-        return serializer
+    def __init__(self, rules: KeyRules, *, offered: Offered, to_change: str) -> None:
+        self._rules, self._offered, self._to_change = rules, offered, to_change
+        self._for_reading: list[Any] = []
 
-    def finalize_response(finalize: Any, /, *args: Any, **kwargs: Any) -> Any:
-        """From here on, the filter backends only serve to render the browsable API's form."""
-        response = finalize(*args, **kwargs)
-        if hasattr(getattr(response, "accepted_renderer", None), "get_filter_form") and not is_public:
-            with suppress(AttributeError):  # the view has no backends, or computes them
-                view.filter_backends = [*map(_restricted_backend, view.filter_backends)]
-        return response
+    def install(self, view: Any) -> None:
+        """Restrict what the view's ``get_serializer()`` returns for a method that writes."""
 
-    wrap(view, "get_serializer", get_serializer)
-    wrap(view, "finalize_response", finalize_response)
+        def get_serializer(get: Any, /, *args: Any, **kwargs: Any) -> Any:
+            serializer = get(*args, **kwargs)
+            if view.request.method not in SAFE_METHODS:  # the browsable API builds a form under the form's method
+                self.restrict(serializer)
+            elif getattr(getattr(view.request, "accepted_renderer", None), "media_type", "") == "text/html":
+                self._for_reading.append(serializer)
+            if self._to_change:
+                _protect_parent_rows(serializer, self._rules.user, self._to_change)
+            return serializer
+
+        wrap(view, "get_serializer", get_serializer)
+
+    def restrict(self, serializer: Any) -> None:
+        """Restrict the writable fields, including nested ones. A second call changes nothing."""
+        if not (_is_superuser(self._rules.user) or hasattr(serializer, "ringward_is_restricted")):
+            serializer.ringward_is_restricted = True
+            visit_fields(serializer, self._restrict_field)
+
+    def restrict_for_page(self) -> None:
+        """Restrict the serializers that a GET has built for an HTML page, since a template may render them as forms."""
+        for serializer in self._for_reading:
+            if not isinstance(serializer, ListSerializer):  # which has no form
+                self.restrict(serializer)
+
+    def _restrict_field(self, serializer: Any, name: str, field: Any) -> None:
+        if field.read_only:
+            return
+        visit_fields(field, self._restrict_field)
+        rules, model, source = self._rules, model_of(serializer), field.source or name
+        rules.report_open_keys(model, lambda key: source in (key.name, key.attname))
+        key, rows = rules.key(model, source), updated_rows(serializer)
+        if key and rows is not None and not isinstance(field, Serializer):
+            _restrict_key(field, key=key, present=[getattr(row, key.attname, None) for row in rows], rules=rules)
+        elif isinstance(field, RelatedField | ManyRelatedField):
+            _restrict_choices(field, rows=rows or [], offered=self._offered)
+        reverse_key = getattr(getattr(model, source, None), "field", None)
+        if isinstance(field, ManyRelatedField) and rules.is_protected(reverse_key):
+            _refuse_additions(field, rows or [])
 
 
 def visit_fields(serializer: Any, visit: Callable[[Any, str, Any], None]) -> None:
@@ -83,18 +109,6 @@ def updated_rows(serializer: Any) -> list[Any] | None:
     return [*outer.instance] if isinstance(outer.instance, list | tuple | QuerySet) else [outer.instance]
 
 
-def _restrict_serializer(serializer: Any, rules: KeyRules) -> None:
-    """Restrict the writable fields, including nested ones."""
-
-    def restrict(owner: Any, name: str, field: Any) -> None:
-        if not field.read_only:
-            visit_fields(field, restrict)
-            _restrict_field(field, serializer=owner, source=field.source or name, rules=rules)
-
-    if not _is_superuser(rules.user):
-        visit_fields(serializer, restrict)
-
-
 def _protect_parent_rows(serializer: Any, user: Any, permission: str) -> None:
     """Require a permission on a row whose key is given for a new child model, since Django then overwrites that row."""
 
@@ -114,33 +128,6 @@ def _protect_parent_rows(serializer: Any, user: Any, permission: str) -> None:
 
     if getattr(serializer, "instance", None) is None:
         visit_fields(serializer, protect)
-
-
-def _restricted_backend(backend: Any) -> Any:
-    """Return a backend of django-filter whose form offers only viewable rows; any other backend as it is."""
-
-    def get_filterset(self: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
-        filterset = backend.get_filterset(self, request, *args, **kwargs)
-        for field in () if filterset is None else filterset.form.fields.values():
-            if isinstance(rows := getattr(field, "queryset", None), QuerySet):
-                field.queryset = rows.filter(pk__in=_visible(request.user, rows.model).values("pk"))
-        return filterset
-
-    if not hasattr(backend, "get_filterset"):
-        return backend
-    return type(backend.__name__, (backend,), {"get_filterset": get_filterset})
-
-
-def _restrict_field(field: Any, *, serializer: Any, source: str, rules: KeyRules) -> None:
-    model = model_of(serializer)
-    key, rows = rules.key(model, source), updated_rows(serializer)
-    if key and rows is not None and not isinstance(field, Serializer):
-        _restrict_key(field, key=key, present=[getattr(row, key.attname, None) for row in rows], rules=rules)
-    elif isinstance(field, RelatedField | ManyRelatedField):
-        _restrict_choices(field, rows=rows or [], user=rules.user)
-    reverse_key = getattr(getattr(model, source, None), "field", None)
-    if isinstance(field, ManyRelatedField) and rules.is_protected(reverse_key):
-        _refuse_additions(field, rows or [])
 
 
 def _restrict_key(field: Any, *, key: Any, present: list[Any], rules: KeyRules) -> None:
@@ -166,30 +153,17 @@ def _refuse_additions(field: Any, rows: list[Any]) -> None:
     field.validators = [validate, *field.validators]
 
 
-def _restrict_choices(field: Any, *, rows: list[Any], user: Any) -> None:
+def _restrict_choices(field: Any, *, rows: list[Any], offered: Offered) -> None:
     """Keep the names of foreign rows out of HTML forms. What the field accepts stays the same."""
     relation = getattr(field, "child_relation", field)
 
     def get_choices(cutoff: int | None = None) -> Any:
         shown, queryset = copy(relation), relation.get_queryset()
-        if isinstance(queryset, QuerySet):
-            visible = Q(pk__in=_visible(user, queryset.model).values("pk"))
-            shown.get_queryset = lambda: queryset.filter(visible | Q(pk__in=_present_ids(field, rows)))
+        if queryset is not None:
+            shown.get_queryset = lambda: offered(queryset, _present_ids(field, rows))
         return type(relation).get_choices(shown, cutoff)
 
     relation.get_choices = get_choices
-
-
-def _visible(user: Any, model: Any, followed: tuple[Any, ...] = ()) -> Any:
-    """Return the viewable rows; for a type without ``view``, those of viewable parents, or else all."""
-    try:
-        return permitted(user, "view", QuerySet(model))
-    except CallFailed as error:
-        if not is_outside_schema(error):
-            raise
-    keys = (key for key in parent_keys if issubclass(model, key.model) and key not in followed)
-    parents = (Q((f"{key.name}__in", _visible(user, key.related_model, (*followed, key)).values("pk"))) for key in keys)
-    return QuerySet(model).filter(reduce(or_, parents, Q()))
 
 
 def _present_ids(field: Any, rows: list[Any]) -> list[Any]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from functools import cache
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied
@@ -35,6 +36,18 @@ def is_intended(name: str) -> bool:
 def message_of(name: str, problem: str) -> str:
     """Return the text of a finding. problem: continues a sentence that begins with the name."""
     return f"{name} {problem}. If this is intended, or your code checks it, add {name!r} to RINGWARD_UNGUARDED"
+
+
+def warn(name: str, problem: str) -> None:
+    """Log a finding once, unless it is intended. The strict mode does not refuse it."""
+    if not is_intended(name):
+        log_once(message_of(name, problem))
+
+
+@cache
+def log_once(text: str) -> None:
+    """Log a warning, unless this process has already logged the same text."""
+    log.warning("%s", text)
 
 
 def report(name: str, problem: str, *, applies: Callable[[], bool] = lambda: True) -> None:

@@ -24,21 +24,43 @@ def lookup_name(view: Any) -> str:
     return str(getattr(view, "lookup_url_kwarg", None) or getattr(view, "lookup_field", "pk"))
 
 
-def has_queryset(view: Any) -> bool:
+def model_of_view(view: Any) -> Any:
+    """Return the model that the view's ``queryset`` or ``serializer_class`` names; None if neither names one."""
+    meta = getattr(getattr(view, "serializer_class", None), "Meta", None)
+    return getattr(getattr(view, "queryset", None), "model", None) or getattr(meta, "model", None)
+
+
+def needs_no_arguments(method: Any) -> bool:
+    """Return whether a method can be called without arguments."""
+    return all(each.default is not each.empty for each in _named_parameters(method))
+
+
+def takes_no_arguments(method: Any) -> bool:
+    """Return whether a method has no named parameter, except the ``queryset`` of Django's ``get_object()``."""
+    return all(each.name == "queryset" for each in _named_parameters(method))
+
+
+def url_arguments(view: Any, method: Any) -> dict[str, Any]:
+    """Return the URL's arguments that a method names among its parameters."""
+    return {each.name: view.kwargs[each.name] for each in _named_parameters(method) if each.name in view.kwargs}
+
+
+def has_queryset(view: Any, can_call: Callable[[Any], bool] = needs_no_arguments) -> bool:
     """Return whether the view's ``get_queryset()`` can be called."""
     get = getattr(view, "get_queryset", None)
-    return get is not None and _needs_no_arguments(get) and (not is_stock(get) or view.queryset is not None)
+    return get is not None and can_call(get) and (not is_stock(get) or view.queryset is not None)
 
 
-def object_getter(view: Any, method: str) -> str:
+def object_getter(view: Any, method: str, can_call: Callable[[Any], bool] = needs_no_arguments) -> str:
     """Return the name of the view's method that can load the row before the handler; empty if there is none."""
     is_async = inspect.iscoroutinefunction(getattr(view, method))
     names = ("aget_object", "get_object") if is_async else ("get_object", "aget_object")
     getters = {name: getattr(view, name) for name in names if hasattr(view, name)}
     for name, get in getters.items():
         if not is_stock(get):
-            return name if _needs_no_arguments(get) else ""
-    return next(iter(getters), "") if view.kwargs.get(lookup_name(view)) is not None and has_queryset(view) else ""
+            return name if can_call(get) else ""
+    can_load = view.kwargs.get(lookup_name(view)) is not None and has_queryset(view, can_call)
+    return next(iter(getters), "") if can_load else ""
 
 
 def is_stock(method: Any) -> bool:
@@ -52,6 +74,6 @@ def module_of(method: Any) -> str:
     return getattr(method, "__module__", None) or ""
 
 
-def _needs_no_arguments(method: Any) -> bool:
+def _named_parameters(method: Any) -> list[inspect.Parameter]:
     parameters = inspect.signature(method).parameters.values()
-    return all(each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD) or each.name == "queryset" for each in parameters)
+    return [each for each in parameters if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)]

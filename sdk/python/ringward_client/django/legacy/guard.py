@@ -32,9 +32,9 @@ from ..bulk_writes import BulkRules
 from ..declared import declarations, has_own_permissions
 from ..queries import permits_of
 from ..responses import responding_to_outages
-from ..serializers import restrict_forms
-from ..views import OBJECT_ACTIONS, has_queryset, is_stock, object_getter, wrap
+from ..views import OBJECT_ACTIONS, has_queryset, is_stock, object_getter, takes_no_arguments, wrap
 from .fields import report_fields
+from .forms import restrict_forms
 from .objects import ABSENT, DENIED, ObjectLoader
 from .own_links import changed_columns
 from .querysets import QuerysetFilter
@@ -152,10 +152,16 @@ class Guard:
         if self._filters:
             self._filter.filter_attribute()
         has_row = route.names_object or (route.is_strict and route.action in OBJECT_ACTIONS)
-        if has_row and not self.loader.has_loaded and (getter := object_getter(self.view, route.method)):
+        if (
+            has_row
+            and not self.loader.has_loaded
+            and (getter := object_getter(self.view, route.method, takes_no_arguments))
+        ):
             self._load(getter)
         if route.is_strict and not (self._is_trusted or self.loader.has_loaded):
-            is_filtered = has_queryset(self.view) and not has_row and (route.has_filter or not route.is_list)
+            is_filtered = (
+                has_queryset(self.view, takes_no_arguments) and not has_row and (route.has_filter or not route.is_list)
+            )
             if route.is_mapped if route.action == "create" else not is_filtered:
                 self._deny("with RINGWARD_STRICT, it needs a row or a queryset that can be checked before it runs")
         if not (self._is_trusted or self._is_decided()):
@@ -218,7 +224,9 @@ class Guard:
     def _stored_row(self) -> NamedRow | None:
         """Return the URL's row, also if the view's queryset or its filters hide it."""
         with suppress(TypeError, ValueError, *ABSENT, exceptions.FieldError, exceptions.ValidationError):
-            if has_queryset(self.view) and isinstance(rows := self._filter.unfiltered(), QuerySet | Manager):
+            if has_queryset(self.view, takes_no_arguments) and isinstance(
+                rows := self._filter.unfiltered(), QuerySet | Manager
+            ):
                 name = getattr(self.view, "lookup_field", "pk")
                 if name in ("pk", *(each.name for each in rows.model._meta.fields if each.unique)):
                     rows = QuerySet(rows.model, using=rows._db)

@@ -19,7 +19,7 @@ from ...errors import CallFailed, is_outside_schema
 from ...listeners import muted
 from ..foreign_keys import pin_key
 from ..queries import Permit
-from ..views import OBJECT_ACTIONS, has_queryset, is_stock, wrap
+from ..views import OBJECT_ACTIONS, has_queryset, is_stock, takes_no_arguments, wrap
 from .request_checks import NamedRow, RequestChecks, lineage_of
 
 ABSENT = (Http404, NotFound, exceptions.ObjectDoesNotExist)
@@ -100,7 +100,9 @@ class ObjectLoader:
         try:
             row.model._meta.pk.to_python(self._route.lookup)
         except exceptions.ValidationError:
-            return len(self._checks.arguments) == 1 and not (self._route.is_strict or has_queryset(self._view))
+            return len(self._checks.arguments) == 1 and not (
+                self._route.is_strict or has_queryset(self._view, takes_no_arguments)
+            )
         return False
 
     async def _get_async(self, get: Any, /, *args: Any, **kwargs: Any) -> Any:
