@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -182,3 +184,63 @@ def test_file_names_and_contents_cannot_inject_commands(name: str, tmp_path: Pat
             assert commands_in(result.output) == []
             assert not set(result.output) & set("\x1b\x07\r")
             assert not isinstance(result.exception, Exception) or isinstance(result.exception, SystemExit)
+
+
+MODEL = "model\n  schema 1.1\ntype user\ntype doc\n  relations\n    define owner: [user]\n"
+TUPLES = "- {user: 'user:ann', relation: owner, object: 'doc:1'}\n"
+CHECK = "check: [{user: 'user:ann', object: 'doc:1', assertions: {owner: true}}]"
+
+
+@pytest.mark.parametrize(
+    ("keys", "rows"),
+    [
+        (f"tuple_file: data/rows.yaml\ntests: [{{{CHECK}}}]", TUPLES),
+        (f"tuple_files: [./data/rows.yaml]\ntests: [{{{CHECK}}}]", f"tuples:\n{TUPLES}"),
+        (f"tests: [{{tuple_file: data/rows.yaml, {CHECK}}}]", TUPLES),
+        ("tuple_file: data/rows.yaml", ""),
+    ],
+)
+def test_a_tuple_file_in_a_folder_is_not_run(tmp_path: Path, keys: str, rows: str) -> None:
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / "rows.yaml").write_text(rows)
+    (tmp_path / "model.fga").write_text(MODEL)
+    (tmp_path / "store.fga.yaml").write_text(f"model_file: model.fga\n{keys}")
+    result = run(tmp_path)
+    assert (result.exit_code, "1 of 1 files pass" in result.stdout) == (0, True), result.output
+
+
+@pytest.mark.parametrize("text", [TUPLES, "tuple_file: rows.yaml"])
+def test_a_tuple_file_that_no_store_names_fails(tmp_path: Path, text: str) -> None:
+    (tmp_path / "rows.yaml").write_text(text)
+    result = run(tmp_path)
+    assert (result.exit_code, "schema is missing" in result.stderr) == (2, True)
+
+
+@pytest.mark.parametrize(
+    ("pipe", "text"),
+    [("b.yaml", SMALL), ("rows.csv", "model_file: m.fga\ntuple_file: rows.csv"), ("b.perm", "schema: .")],
+)
+def test_a_pipe_in_a_folder_is_not_opened(tmp_path: Path, pipe: str, text: str) -> None:
+    (tmp_path / "a.yaml").write_text(text)
+    os.mkfifo(tmp_path / pipe)
+    result = run(tmp_path)
+    assert (result.exit_code, f"{pipe}: not a regular file" in result.stderr) == (2, True)
+
+
+def test_a_pipe_that_is_an_argument_is_read(tmp_path: Path) -> None:
+    os.mkfifo(pipe := tmp_path / "a.yaml")
+    with ThreadPoolExecutor() as pool:
+        pool.submit(pipe.write_text, SMALL)
+        assert run(pipe).exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("schema", "cause"),
+    [
+        ("entity doc {\n  rule open(n integer) {\n    n > 1\n  }\n}", "a rule cannot be inside an entity"),
+        ("entity doc { rule open(n integer) { n > 1 } }", "a rule cannot be inside an entity"),
+        ("```perm\nentity doc {}\n```", "remove the Markdown fence"),
+    ],
+)
+def test_a_schema_error_names_its_likely_cause(tmp_path: Path, schema: str, cause: str) -> None:
+    assert cause in run(write(tmp_path, f"schema: {json.dumps(schema)}")).stderr

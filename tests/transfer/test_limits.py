@@ -260,4 +260,4 @@ def test_objects_of_which_only_some_say_that_they_are_active_give_a_warning(tena
     """Many encoders leave out a false value."""
     rows = file(json.dumps([TUPLE | ({"active": flag} if flag else {}) for flag in flags]))
     assert ("--where active=VALUE" in tenant("import", rows).stderr) == (len(set(flags)) > 1)
-    assert "warning" not in tenant("import", rows, "--ignore-column", "active").stderr
+    assert "as granted" not in tenant("import", rows, "--ignore-column", "active").stderr

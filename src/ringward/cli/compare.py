@@ -88,7 +88,10 @@ def compare_node(node: NodeClient, place: str | None, other: str | None, all_ten
 
 
 def _read_file(place: str) -> TenantState:
-    return ExportFile(TextFile(place)).state
+    export = ExportFile(TextFile(place))
+    for warning in export.warnings:
+        warn(warning)
+    return export.state
 
 
 def _compare_tenants(node: NodeClient, source: _Source, *, all_tenants: bool) -> None:

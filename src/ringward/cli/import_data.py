@@ -13,7 +13,7 @@ from click.core import ParameterSource
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.arguments import DOCUMENT_PATH, TextForm
-from ringward.cli.import_report import rejected_path, report_rows
+from ringward.cli.import_report import rejected_path, report_rows, warn_of_ignored_input
 from ringward.cli.memory import collect_garbage_rarely
 from ringward.cli.node_commands.command import FAILED, ClientCommand, tenant_in_folder
 from ringward.cli.progress import progress_shown
@@ -29,6 +29,7 @@ from ringward.node_access.schema_text import print_definition
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.faults import likely_cause
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import TextFile
 from ringward.transfer.backup.catalog import read_latest_version, read_versions
@@ -43,7 +44,7 @@ from ringward.transfer.importing import import_rows
 from ringward.transfer.opening import open_source
 from ringward.transfer.orphans import report_orphans
 from ringward.transfer.reading import ReadOptions, RowFilter
-from ringward.transfer.source import RowRules, Source
+from ringward.transfer.source import RowRules
 from ringward.transfer.time_columns import parse_date_format, parse_zone
 from ringward.transfer.writing import BatchWriter, NoWriter
 
@@ -72,6 +73,7 @@ Examples:
   ringward import relationships.csv --dry-run
   ringward import documents.csv --row 'document:{id}#owner@user:{owner}' --row 'document:{id}$public|{public}'
   ringward import staff.csv --where status=active --end-column leaving --date-format %d/%m/%Y --time-zone UTC
+  ringward import seed.json                         bodies of Permify's schema and data writes
   ringward import acme.jsonl --tenant acme          what `ringward export` wrote
   ringward import backup                            the folder of `ringward export --all-tenants`
   ringward import postgres://permify@db/permify --follow
@@ -187,8 +189,10 @@ def _import_one(
     warnings: Iterable[str] = ()
     log = None
     try:
-        source = _open_checked(file, options, kind_of=target.kind_of, encoding=given["encoding"])
-        files, warnings = (source.files, source.warnings) if isinstance(source, FileSource) else ([file], ())
+        source = _open_checked(file, options, kind_of=target.kind_of, encoding=given["encoding"], tenant=node.tenant)
+        warn_of_ignored_input(source, options, choice=given["schema"], tenant=node.tenant)
+        files = source.files if isinstance(source, FileSource) else [file]
+        warnings = source.warnings
         rejected = rejected_path(files, rejected)
         rules: RowRules
         if isinstance(source, ExportFile):
@@ -223,13 +227,15 @@ def _import_one(
         give_up("every row was skipped; check the columns and values of --where", code=FAILED)
 
 
-def _open_checked(file: TextFile, options: ReadOptions, *, kind_of: KindOf, encoding: str) -> ExportFile | FileSource:
+def _open_checked(
+    file: TextFile, options: ReadOptions, *, kind_of: KindOf, encoding: str, tenant: str
+) -> ExportFile | FileSource:
     """Open a file whose columns all fit the options. Raises UnusableFile."""
     if is_export(file):
         if options.filters:
             raise UnusableFile(f"{file.place} is an export, which has no columns for --where to test")
         return ExportFile(file)
-    source = open_source(file, options, kind_of, encoding=encoding)
+    source = open_source(file, options, kind_of, encoding=encoding, tenant=tenant)
     if errors := source.check_columns():
         raise UnusableFile(*errors, "nothing was written")
     return source
@@ -274,7 +280,7 @@ class _Target:
             with suppress(InvalidSchema, LimitExceeded):
                 yield compile_schema(text)
 
-    def prepare(self, source: Source, choice: str | None, *, is_dry_run: bool) -> None:
+    def prepare(self, source: FileSource, choice: str | None, *, is_dry_run: bool) -> None:
         """Write the schemas of the source. Ends the command if there is no schema, or a choice to make.
 
         choice: ``write``, ``force`` or ``keep``, for a source whose schema is not the tenant's. Raises as
@@ -298,7 +304,9 @@ class _Target:
             else:
                 say("schema: unchanged", is_error=True)
         if not (self.schema or stored.entity_definitions):
-            give_up(f"tenant {self._node.tenant!r} has no schema; `ringward schema write` gives it one", code=FAILED)
+            causes = [] if source.files[0].head().strip() else [f"{source.files[0].place}: the file is empty"]
+            problem = f"tenant {self._node.tenant!r} has no schema; `ringward schema write` gives it one"
+            give_up(*causes, problem, code=FAILED)
         if text and self.schema is None:
             self.schema = _compiled(text)
 
@@ -312,7 +320,7 @@ def _compiled(text: str) -> CompiledSchema:
     try:
         return compile_schema(text, all_errors=True)
     except InvalidSchema as error:
-        reports = (each.explain(plainly=True) for each in error.faults)
+        reports = (f"{each.explain(plainly=True)}\n  {likely_cause(each)}".rstrip() for each in error.faults)
         give_up("\n".join(["the schema does not compile:", *reports]), code=FAILED)
     except LimitExceeded as error:
         give_up(f"the schema does not compile: {error}", code=FAILED)

@@ -1,15 +1,22 @@
-"""Chooses the file for the rejected rows of an import, and reports what became of all rows."""
+"""Chooses the file for the rejected rows of an import, and reports what became of its options and rows."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
 
+import click
+from click.core import ParameterSource
+
 from ringward.cli.terminal import say, warn
 from ringward.schema.compiled import CompiledSchema, text_of
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile, is_stream
+from ringward.transfer.backup.export_file import ExportFile
+from ringward.transfer.file_source import FileSource
 from ringward.transfer.import_log import ImportLog
+from ringward.transfer.reading import InputShape, ReadOptions
+from ringward.transfer.unused_options import unused_options
 
 
 def rejected_path(files: Sequence[TextFile], chosen: Path | None) -> Path:
@@ -27,6 +34,35 @@ def rejected_path(files: Sequence[TextFile], chosen: Path | None) -> Path:
     if head and not (head.lstrip('"').startswith(("line", "reason")) and "reason" in head[:16]):
         raise UnusableFile(f"{path} exists and is not a file of rejected rows; remove it, or pass another --rejected")
     return path
+
+
+def warn_of_ignored_input(
+    source: ExportFile | FileSource, options: ReadOptions, *, choice: str | None, tenant: str
+) -> None:
+    """Warn of options without an effect on a checked source, and of a tenant that it names in vain.
+
+    choice: that of ``--schema``. tenant: the one that gets the rows.
+    """
+    if isinstance(source, ExportFile):
+        shape, has_schema, named = InputShape(), bool(source.state.versions), source.state.id
+    else:
+        shape, has_schema, named = source.shape, source.has_schema(), source.tenant
+    if shape.is_retry:
+        return  # rejected rows are imported with the options of their source
+    for warning in unused_options(options, shape):
+        warn(warning)
+    if options.literal_ids and isinstance(source, ExportFile):
+        warn("--literal-ids has no effect: the ids of an export are always taken literally")
+    if choice in ("write", "force") and not has_schema:
+        warn(f"--schema {choice} has no effect: the input has no schema")
+    warn_of_other_tenant(named, tenant)
+
+
+def warn_of_other_tenant(named: str, tenant: str) -> None:
+    """Warn if a file names another tenant than the command's, unless ``--tenant`` has chosen that."""
+    is_chosen = click.get_current_context().get_parameter_source("tenant") is ParameterSource.COMMANDLINE
+    if named and named != tenant and not is_chosen:
+        warn(f"the file names the tenant {named!r}, but the command uses {tenant!r}; --tenant chooses the tenant")
 
 
 def report_rows(log: ImportLog, schema: CompiledSchema | None, *, done: str) -> None:

@@ -18,6 +18,7 @@ from ringward.schema.faults import schema_problems
 from ringward.schema.source import MAX_SCHEMA_BYTES
 from ringward.text.documents import UnusableFile, read_document
 from ringward.transfer.store_validation import read_store
+from ringward.transfer.validation_folder import validation_files_in
 from ringward.validation.admission import admit_data, traps_in
 from ringward.validation.clients import InProcessClient, ServiceClient
 from ringward.validation.file import ValidationFile
@@ -31,7 +32,7 @@ from ringward.validation.runner import (
     load,
     settle,
 )
-from ringward.validation.schema_files import files_in, is_folder
+from ringward.validation.schema_files import is_folder, refuse_special_file
 
 UNUSABLE = 2  # the exit code for a file that cannot be run at all
 
@@ -54,7 +55,7 @@ def validate(files: tuple[str, ...]) -> None:
     A FILE holds a schema, some relationships and attributes, and scenarios that say who may do what (YAML). It is
     loaded into a private node in memory, and every assertion is checked. Nothing outside this command is touched.
     As a FILE, `-` is standard input. A store file of SpiceDB or OpenFGA is translated, and its own assertions are run.
-    A FOLDER stands for all .yaml and .yml files below it.
+    A FOLDER stands for all .yaml and .yml files below it, except the tuple files that these name.
     """
     is_many = len(files) > 1
     codes = [
@@ -101,11 +102,11 @@ def print_problems(source: str, error: AuthzError) -> None:
 def _validate_folder(folder: str) -> int:
     """Run each file below a folder, list those that do not pass, and return the worst exit code."""
     try:
-        paths = files_in(folder, (".yaml", ".yml"))
+        paths = validation_files_in(folder)
     except UnusableFile as error:
         print_problems(folder, error)
         return UNUSABLE
-    codes = {path: _validate_one(path, is_one_of_many=True) for path in paths}
+    codes = {path: _validate_one(path, is_one_of_many=True, found=found) for path, found in paths.items()}
     failed = [path for path, code in codes.items() if code]
     say()
     say_line(
@@ -116,12 +117,14 @@ def _validate_folder(folder: str) -> int:
     return max(codes.values())
 
 
-def _validate_one(source: str, *, is_one_of_many: bool) -> int:
-    """Run one file, print the results, and return the exit code."""
+def _validate_one(source: str, *, is_one_of_many: bool, found: Sequence[str] = ()) -> int:
+    """Run one file, print the results, and return the exit code. found: files that it reads, which must be regular."""
     if is_one_of_many:
         say()
         say_line(source, style="bold underline")
     try:
+        for path in found:
+            refuse_special_file(path)
         document = read_document(source)
         outcomes = asyncio.run(outcomes_of(read_store(document) or read_validation_file(document)))
     except AuthzError as error:

@@ -11,6 +11,7 @@ from ringward.api.convert_schema import schema_to_proto
 from ringward.lsp.workspace import MARKER, Files, SchemaReader
 from ringward.model.errors import AuthzError, ErrorCode, InvalidSchema
 from ringward.schema.composition import ComposedSchema, SchemaFile
+from ringward.schema.faults import likely_cause
 from ringward.schema.source import TextSpan
 from ringward.text.documents import UnusableFile
 
@@ -101,7 +102,7 @@ def _advice(files: Sequence[SchemaFile], error: InvalidSchema) -> str:
 def _diagnostic(file: SchemaFile, error: AuthzError, *, advice: str = "") -> SchemaDiagnostic:
     if not isinstance(error, InvalidSchema):
         return SchemaDiagnostic(file, TextSpan(0, 0), str(error))
-    message = "\n".join(filter(None, [error.summary, error.advice, advice]))
+    message = "\n".join(filter(None, [error.summary, error.advice, likely_cause(error), advice]))
     return SchemaDiagnostic(file, _span(_WORD, file, line=error.line, column=error.column), message)
 
 

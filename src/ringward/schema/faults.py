@@ -68,6 +68,15 @@ def schema_problems(error: InvalidSchema, source: str = "") -> list[str]:
     ]
 
 
+def likely_cause(error: InvalidSchema) -> str:
+    """Return what commands and editors add to an error. It is not in the advice, which the API returns too."""
+    if error.message == "expected token to be RELATION, PERMISSION, ATTRIBUTE, got RULE instead":
+        return "a rule cannot be inside an entity; put it after the `}` that closes the entity"
+    if error.source_line.lstrip().startswith("```"):
+        return "remove the Markdown fence (```) around the schema"
+    return ""
+
+
 def _report(error: InvalidSchema) -> str:
-    place = error.place and f"\n  at {one_line(error.place)}"
-    return error.explain(plainly=True) + place
+    notes = (likely_cause(error), error.place and f"at {one_line(error.place)}")
+    return "\n  ".join([error.explain(plainly=True), *filter(None, notes)])

@@ -51,6 +51,8 @@ class FileSource(FileReader):
     def __init__(self, reader: FileReader, context: ReadContext, *, is_native: bool = False) -> None:
         self.warnings = context.warnings
         self.files = context.files
+        self.shape = context.shape
+        self.tenant = reader.tenant
         self._reader = reader
         self._is_native = is_native
         self._has_schema = False
@@ -72,6 +74,10 @@ class FileSource(FileReader):
         with self.warnings.muted():
             return self._reader.check_columns()
 
+    def has_schema(self) -> bool:
+        """As FileReader says."""
+        return self._reader.has_schema()
+
     def schemas(self) -> Sequence[str]:
         """As Source says."""
         schemas = self._reader.schemas()
@@ -90,7 +96,7 @@ class FileSource(FileReader):
             if (checked := self.checked(row)).position > after:
                 yield checked
         if row is None and not after:
-            content = "has only a schema" if self._has_schema or self._is_native else "is empty"
+            content = "has only a schema" if self.has_schema() else "is empty"
             self.warnings.add(f"{self.files[0].place} {content}: no relationships or attributes were found")
 
     def checked(self, row: Row) -> Row:

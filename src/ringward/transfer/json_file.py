@@ -1,4 +1,4 @@
-"""Reads rows from JSON: what ``ringward data`` prints, responses of REST APIs, and objects with any keys."""
+"""Reads rows from JSON: what ``ringward data`` prints, bodies of REST calls, and objects with any keys."""
 
 from __future__ import annotations
 
@@ -10,14 +10,16 @@ from typing import Any
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidRequest
+from ringward.schema.composition import SchemaFile
 from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
+from ringward.text.not_json import why_not_json
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import column_name, references_in
 from ringward.transfer.condition_cells import parse_limited_item
-from ringward.transfer.json_pages import has_next_page, listed_rows
+from ringward.transfer.json_bodies import Body, InvalidSchemaBody, body_of, is_comment_key
 from ringward.transfer.json_values import json_texts
-from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
+from ringward.transfer.reading import FileReader, ReadContext, checked_schema, with_unique_positions
 from ringward.transfer.row_mapping import FirstRow, RowMapper, restriction_of
 from ringward.transfer.source import Rejected, Row, RowItem
 
@@ -33,12 +35,22 @@ class JsonFile(FileReader):
     def __init__(self, file: TextFile, context: ReadContext) -> None:
         self._file = file
         self._context = context
+        self._schemas: Sequence[tuple[int, str]] = ()
+
+    def has_schema(self) -> bool:
+        """As FileReader says."""
+        return bool(self._schemas)
 
     def check_columns(self) -> Sequence[str]:
         """As FileReader says."""
         self._context = replace(self._context, is_checked=True)
         with self._file.reading_ahead():
-            return JsonMapper(self._context).check(json_texts(self._file), self._file.place)
+            return self._new_mapper().check(json_texts(self._file), self._file.place)
+
+    def schemas(self) -> Sequence[str]:
+        """Return the schemas of the file's bodies. Raises UnusableFile if one does not compile."""
+        files = (SchemaFile(f"{self._file.place}:{line}", text, None) for line, text in self._schemas)
+        return [checked_schema(file, self._context) for file in files]
 
     def share_read(self) -> float | None:
         """As Source says."""
@@ -46,15 +58,24 @@ class JsonFile(FileReader):
 
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says."""
-        mapper = JsonMapper(self._context)
+        mapper = self._new_mapper()
         rows = (row for line, text in json_texts(self._file) for row in mapper.rows(text, line))
         return with_unique_positions(rows, after)
 
+    def _new_mapper(self) -> JsonMapper:
+        mapper = JsonMapper(self._context)
+        self._schemas = mapper.schemas
+        return mapper
+
 
 class JsonMapper:
-    """Maps JSON values to rows. The keys of an object are its columns."""
+    """Maps JSON values to rows. The keys of an object are its columns.
+
+    schemas: the line and the text of each schema in the bodies that it has seen.
+    """
 
     def __init__(self, context: ReadContext) -> None:
+        self.schemas: list[tuple[int, str]] = []
         self._context = context
         options = context.options
         named = [*references_in(options.templates), *filter(None, (options.start_column, options.end_column))]
@@ -70,26 +91,30 @@ class JsonMapper:
         """Return the row of a JSON text, or all rows that it lists, as in ``{"tuples": [...]}``."""
         try:
             value = parse_json(text, self._decode)
-            listed = listed_rows(value)
+            body = self._body_of(value, line)
         except InvalidRequest as error:
             return [Row(line, [Rejected(str(error))], [text])]
         except ValueError as error:
-            return [Row(line, [Rejected(f"is no JSON: {error}; each line holds one value")], [text])]
-        if listed is None:
+            advice = why_not_json(text) or "each line holds one value"
+            return [Row(line, [Rejected(f"is no JSON: {error}; {advice}")], [text])]
+        if body is None:
             return [Row(line, self._items(value, line), [text])]
-        if has_next_page(value):
-            self._context.warnings.add("a response has a token for a next page; make sure to import all pages", line)
-        return [self.row(each, line) for each in listed]
+        for warning in body.warnings:
+            self._context.warnings.add(warning, line)
+        return [self.row(each, line) for each in body.rows]
 
     def row(self, value: object, line: int) -> Row:
         """Return the row of a decoded value."""
         return Row(line, self._items(value, line), [json.dumps(value, ensure_ascii=False)])
 
     def check(self, texts: Iterable[tuple[int, str]], place: str) -> Sequence[str]:
-        """Return the errors of ``RowMapper.check`` for JSON texts with their lines, one for each column."""
+        """Return the errors of ``RowMapper.check`` for JSON texts with their lines, one for each column.
+
+        Raises UnusableFile for a body that is for another tenant, or whose schema cannot be read.
+        """
         errors: dict[str, str] = {}
         for line, text in texts:
-            for value in _objects_in(text):
+            for value in self._objects_in(text, place, line):
                 try:
                     mapper, cells = self._mapper_and_cells(value)
                 except InvalidRequest:
@@ -97,6 +122,31 @@ class JsonMapper:
                 if found := mapper.check(cells, line):
                     errors = found | errors
         return [f"{place}: {error}" for error in errors.values()]
+
+    def _body_of(self, value: object, line: int) -> Body | None:
+        body = body_of(value, self._named_columns)
+        if body and body.schema is not None:
+            self.schemas.append((line, body.schema))
+        return body
+
+    def _objects_in(self, text: str, place: str, line: int) -> Sequence[Mapping[str, Any]]:
+        """Return the object of a JSON text, or those that it lists. Raises as ``check``."""
+        try:
+            # The faster decoder takes the last of two equal keys. Such rows are rejected later, but a schema is not.
+            value = parse_json(text, self._decode if '"schema"' in text else json.loads)
+            body = self._body_of(value, line)
+        except InvalidSchemaBody as error:
+            raise UnusableFile(f"{place}:{line}: {error}") from error
+        except (InvalidRequest, ValueError):
+            return ()  # the import rejects it
+        if body is None:
+            return [value] if isinstance(value, dict) else ()
+        if others := [each for each in body.tenants if each != self._context.tenant]:
+            raise UnusableFile(
+                f"{place}:{line}: the body has the tenant_id {others[0]!r}, but the import is into tenant"
+                f" {self._context.tenant!r}; choose that tenant with --tenant, or remove tenant_id"
+            )
+        return [each for each in body.rows if isinstance(each, dict)]
 
     def _items(self, value: object, line: int) -> Sequence[RowItem]:
         try:
@@ -144,24 +194,17 @@ class JsonMapper:
             if each.value and column_name(each.column) not in present:
                 self._context.warnings.add(f"an object has no key {each.column!r}, which --where takes as empty")
         columns = [*keys, *(name for name in self._named if column_name(name) not in present)]
-        return RowMapper(columns, self._context, first_row=self._first_row)
-
-
-def _objects_in(text: str) -> Sequence[Mapping[str, Any]]:
-    """Return the object of a JSON text, or those that it lists."""
-    try:
-        value = parse_json(text)
-        listed = listed_rows(value)
-    except (InvalidRequest, ValueError):
-        return ()
-    return [each for each in ([value] if listed is None else listed) if isinstance(each, dict)]
+        mapper = RowMapper(columns, self._context, first_row=self._first_row)
+        self._context.shape.columns |= present
+        self._context.shape.has_times |= mapper.has_times
+        return mapper
 
 
 def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     value = dict(pairs)
     if len(value) < len(pairs):
         for key, item in pairs:
-            if value[key] != item:
+            if value[key] != item and not is_comment_key(key):
                 raise InvalidRequest(f"key {key!r} has two different values")
     return value
 

@@ -9,6 +9,7 @@ from typing import TextIO
 
 from ringward.text.documents import UnusableFile
 from ringward.text.limits import TOO_DEEP, parse_json
+from ringward.text.not_json import why_not_json
 from ringward.text.text_file import TextFile
 
 _CHUNK = 1 << 16
@@ -18,26 +19,65 @@ _SEPARATORS = re.compile(r"[\s,]*")
 _LINE_BREAK = re.compile(r"[\r\n]\s*")
 _SPANS_LINES = re.compile(r"\s*(\[|[^\n]*[{\[][ \t\r]*\n|[^\n]*[^}\s],\r?\n[ \t]+\")")
 _WRITE_CALL = re.compile(r'"(writes|deletes)"\s*:\s*[{\[]')
+_BROKEN_SCHEMA = re.compile(r'\s*\{\s*"schema"\s*:\s*"(?:[^"\\\n]|\\.)*+\n')
+_DELETION = re.compile(
+    r'"(deletes|(?:tuple|attribute)(?:_f|F)ilter|(?:relationships|attributes)_delete)"|^\{?\s*"(filter)"\s*:'
+)
 
 
 def json_texts(file: TextFile) -> Iterator[tuple[int, str]]:
     """Yield the first line and the text of each value; the items of an outermost list count as values.
 
     A malformed line of JSON lines is yielded as it is. Other malformed JSON raises UnusableFile, because the start of
-    the next value is unknown. That includes a Write call of OpenFGA: line by line, its deletions would read as writes.
+    the next value is unknown. That includes a body that deletes: line by line, its deletions would read as writes.
     """
-    spans_lines = _SPANS_LINES.match(head := file.head()) or _WRITE_CALL.search(head)
+    spans_lines = _spans_lines(file.head())
     with file.opened() as text:
         if spans_lines:
             yield from _Scanner(text, file.place).values()
             return
         for number, line in enumerate(file.lines(text), 1):
             if value := line.strip().removesuffix(","):
-                if '"deletes"' in value and not _is_json(value):
-                    raise UnusableFile(
-                        f"{file.place}:{number}: invalid JSON with 'deletes'; put each value on one line"
-                    )
+                if (
+                    ('ilter"' in value or "delete" in value)
+                    and (key := _DELETION.search(value))
+                    and not _is_json(value)
+                ):
+                    problem = f"invalid JSON with {key[1] or key[2]!r}; put each value on one line"
+                    raise UnusableFile(f"{file.place}:{number}: {problem}")
                 yield number, value
+
+
+def _spans_lines(head: str) -> bool:
+    """Whether a file that begins so is anything but JSON lines."""
+    if _SPANS_LINES.match(head) or _WRITE_CALL.search(head) or _BROKEN_SCHEMA.match(head):
+        return True
+    head = head.lstrip()
+    try:
+        _, end = json.JSONDecoder().raw_decode(head)
+    except json.JSONDecodeError as error:
+        if not _may_continue(error):
+            return False
+        end = error.pos
+    except (ValueError, RecursionError):
+        return False
+    # A malformed first line can only swallow the second, so an unfinished value must have more lines than that.
+    is_whole = _is_json(head[:end])
+    return head[:end].rstrip().count("\n") >= (1 if is_whole else 2)
+
+
+def _may_continue(error: json.JSONDecodeError) -> bool:
+    """Whether more text could make the document valid."""
+    return error.msg.startswith("Unterminated") or error.pos > len(error.doc) - _MAX_TOKEN
+
+
+def _described(error: json.JSONDecodeError) -> str:
+    rest = error.doc[error.pos : error.pos + _MAX_TOKEN]
+    if advice := why_not_json(rest):
+        return f"{error.msg}; {advice}"
+    if error.msg.startswith("Invalid control") and rest.startswith(("\r", "\n")):
+        return "a string does not end in its line; write each line break in it as \\n"
+    return f"{error.msg}; is the file whole?" if _may_continue(error) else error.msg
 
 
 def _is_json(text: str) -> bool:
@@ -85,11 +125,9 @@ class _Scanner:
             try:
                 _, end = self._decode(self._buffer, self._start)
             except json.JSONDecodeError as error:
-                may_continue = error.msg.startswith("Unterminated") or error.pos > len(self._buffer) - _MAX_TOKEN
-                if not (may_continue and self._refill()):
+                if not (_may_continue(error) and self._refill()):
                     self._take(error.pos)
-                    hint = "; is the file whole?" if may_continue else ""
-                    raise UnusableFile(f"{self._place}:{self._line}: invalid JSON: {error.msg}{hint}") from error
+                    raise UnusableFile(f"{self._place}:{self._line}: invalid JSON: {_described(error)}") from error
             except (ValueError, RecursionError) as error:
                 reason = TOO_DEEP if isinstance(error, RecursionError) else error
                 raise UnusableFile(f"{self._place}:{self._line}: invalid JSON: {reason}") from error

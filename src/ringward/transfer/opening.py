@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.data_text import DataItem
-from ringward.schema.composition import ComposedSchema, SchemaFile
+from ringward.schema.composition import SchemaFile
 from ringward.schema.faults import schema_problems
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
@@ -18,13 +18,12 @@ from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import KindOf
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.foreign.spicedb import SPICEDB_START
-from ringward.transfer.foreign.store_file import parse_yaml, store_file_of
+from ringward.transfer.foreign.store_file import store_file_of
 from ringward.transfer.json_file import JsonFile
-from ringward.transfer.reading import FileReader, ReadContext, ReadOptions
+from ringward.transfer.reading import FileReader, ReadContext, ReadOptions, checked_schema
 from ringward.transfer.source import Row
 from ringward.transfer.table_file import TableFile
-from ringward.validation.file import ValidationFile
-from ringward.validation.reader import read_validation_file
+from ringward.validation.reader import parse_yaml, read_validation_file
 
 _YAML = re.compile(
     r"^((schema|schemaFile|relationships|attributes|scenarios|model|model_file|tuples|tuple_files?)"
@@ -34,6 +33,7 @@ _YAML = re.compile(
 _JSON = re.compile(r'\s*(\{|\[\s*($|[\[\]{"])|"[^"]*[#$][^"]*"\s*$)', re.MULTILINE)
 _SCHEMA_KEYS = {".fga": "model", ".openfga": "model", ".mod": "model_file", ".zed": "schemaFile"}
 _COMMENTS = r"(?:\s|#[^\n]*|//[^\n]*|/\*.*?\*/)*+"
+_ONLY_COMMENTS = re.compile(_COMMENTS, re.DOTALL).fullmatch
 _DEFINITION = r"(?:extend\s+)?entity[ \t]+\w+\s*\{|rule[ \t]+\w+\s*\([^()]*\)\s*\{"
 _OWN_SCHEMA_START = re.compile(rf"{_COMMENTS}(?:{_DEFINITION})", re.DOTALL)
 _SCHEMA_START = re.compile(
@@ -45,11 +45,16 @@ _SCHEMA_START = re.compile(
 )
 
 
-def open_source(place: str | TextFile, options: ReadOptions, kind_of: KindOf, *, encoding: str = "") -> FileSource:
-    """Open a file of any format but that of exports; ``-`` is standard input. Raises UnusableFile."""
-    context = ReadContext(options, kind_of)
+def open_source(
+    place: str | TextFile, options: ReadOptions, kind_of: KindOf, *, encoding: str = "", tenant: str = ""
+) -> FileSource:
+    """Open a file of any format but that of exports; ``-`` is standard input. Raises UnusableFile.
+
+    tenant: the one that gets the rows.
+    """
+    context = ReadContext(options, kind_of, tenant=tenant)
     reader = _open_reader(place, context=context, encoding=encoding)
-    return FileSource(reader, context, is_native=isinstance(reader, ScenarioFile))
+    return FileSource(reader, context, is_native=isinstance(reader, ScenarioFile | _SchemaAlone))
 
 
 def open_store(
@@ -89,7 +94,7 @@ def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) 
     if not is_text(document.text):
         raise UnusableFile(f"{file.place} {NO_TEXT}")
     if is_schema:
-        return ScenarioFile(document, context, is_schema=True)
+        return _SchemaAlone(document, context)
     root = store_of_schema(document, key) if key else parse_yaml(document)
     return open_store(document, root, context, encoding=encoding) or ScenarioFile(document, context)
 
@@ -100,26 +105,39 @@ def _is_own_schema(file: TextFile, head: str, suffix: str) -> bool:
         return True
     if suffix != ".perm" or _YAML.search(head):
         return False
+    with file.reading_ahead():
+        if head.strip() and _ONLY_COMMENTS(head) and _ONLY_COMMENTS(file.read()):
+            return True  # the compiler says that it has no entity
     with file.reading_ahead(), file.opened() as text:
         return any(re.search(r"\bentity\s+\w+\s*\{", line) for line in file.lines(text))
 
 
-def _schema_alone(document: SourceDocument) -> ValidationFile:
-    """Return a file of schema text as a validation file without data. Raises as ``ComposedSchema.compile``."""
-    composed = ComposedSchema([SchemaFile(document.place, document.text)])
-    warnings = tuple(map(str, composed.warnings(composed.compile())))
-    return ValidationFile(composed.text, (), (), (), warnings=warnings, composed=composed)
+class _SchemaAlone(FileReader):
+    """A file that is nothing but a schema, as a Source."""
+
+    def __init__(self, document: SourceDocument, context: ReadContext) -> None:
+        self._text = checked_schema(SchemaFile(document.place, document.text), context)
+        self._context = context
+
+    def has_schema(self) -> bool:
+        """As FileReader says."""
+        return True
+
+    def schemas(self) -> Sequence[str]:
+        """As Source says."""
+        return [self._text]
+
+    def rows(self, after: int) -> Iterator[Row]:  # noqa: ARG002 - there are none
+        """As Source says."""
+        return iter(())
 
 
 class ScenarioFile(FileReader):
-    """The schema and data of a validation file, as a Source; a position is the number of an item.
+    """The schema and data of a validation file, as a Source; a position is the number of an item."""
 
-    is_schema: the document is nothing but a schema.
-    """
-
-    def __init__(self, document: SourceDocument, context: ReadContext, *, is_schema: bool = False) -> None:
+    def __init__(self, document: SourceDocument, context: ReadContext) -> None:
         try:
-            self._file = _schema_alone(document) if is_schema else read_validation_file(document)
+            self._file = read_validation_file(document)
             if self._file.composed and not self._file.composed.is_verbatim:
                 self._file.composed.compile()  # later, an error would name a line of the composed text
         except InvalidSchema as error:
@@ -132,6 +150,11 @@ class ScenarioFile(FileReader):
             context.warnings.add(warning)
         self._context = context
         self._read = 0
+        self.tenant = self._file.tenant
+
+    def has_schema(self) -> bool:
+        """As FileReader says."""
+        return True
 
     def schemas(self) -> Sequence[str]:
         """As Source says."""

@@ -10,7 +10,9 @@ from dataclasses import dataclass, field
 from datetime import tzinfo
 from typing import NamedTuple
 
-from ringward.model.errors import InvalidRequest
+from ringward.model.errors import InvalidRequest, InvalidSchema, LimitExceeded
+from ringward.schema.composition import ComposedSchema, SchemaFile
+from ringward.schema.faults import schema_problems
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile
 from ringward.transfer.columns import KindOf
@@ -92,12 +94,25 @@ class InputWarnings:
             yield f"{message} ({times}line {first})" if first else message
 
 
+@dataclass(slots=True)
+class InputShape:
+    """What the readers have found in an input. columns: of all its rows, as ``column_name`` spells them.
+
+    has_table: it has CSV or TSV. has_times: a column holds a start or an end. is_retry: it is a file of rejected rows.
+    """
+
+    columns: set[str] = field(default_factory=set)
+    has_table: bool = False
+    has_times: bool = False
+    is_retry: bool = False
+
+
 @dataclass(frozen=True, slots=True)
 class ReadContext:
     """The state of reading one input. files: the input and the data files that it refers to, as they are opened.
 
     renamed: the names that the translation of the input's schema has changed. is_checked: ``check_columns`` has
-    seen all rows, so they need not be examined again.
+    seen all rows, so they need not be examined again. tenant: the one that gets the rows, if any.
     """
 
     options: ReadOptions
@@ -106,12 +121,15 @@ class ReadContext:
     files: list[TextFile] = field(default_factory=list)
     renamed: dict[str, str] = field(default_factory=dict)
     is_checked: bool = False
+    shape: InputShape = field(default_factory=InputShape)
+    tenant: str = ""
 
 
 class FileReader(Source):
-    """Defaults for a Source that has rows only."""
+    """Defaults for a Source that has rows only. tenant: the one that the file names, if any."""
 
     columns: Sequence[str] = ("text",)
+    tenant = ""
     _context: ReadContext
 
     def check_columns(self) -> Sequence[str]:
@@ -123,13 +141,31 @@ class FileReader(Source):
             raise UnusableFile(f"{self._context.files[0].place} has no columns for --where to test")
         return ()
 
+    def has_schema(self) -> bool:
+        """Whether the file has a schema. Call ``check_columns`` or read the rows first."""
+        return False
+
     def schemas(self) -> Sequence[str]:
-        """Return the schema texts in the file."""
+        """Return the schema texts in the file. Call ``check_columns`` first."""
         return ()
 
     def share_read(self) -> float | None:
         """Return the fraction read so far, if it is known."""
         return None
+
+
+def checked_schema(file: SchemaFile, context: ReadContext) -> str:
+    """Return the text that a node stores for a schema, and record its warnings. Raises UnusableFile."""
+    try:
+        composed = ComposedSchema([file])
+        compiled = composed.compile()
+    except InvalidSchema as error:
+        raise UnusableFile(*schema_problems(error)) from error
+    except LimitExceeded as error:
+        raise UnusableFile(f"{file.name}: {error}") from error
+    for warning in composed.warnings(compiled):
+        context.warnings.add(str(warning))
+    return composed.text
 
 
 def with_unique_positions(rows: Iterable[Row], after: int) -> Iterator[Row]:

@@ -66,6 +66,7 @@ class RowMapper:
 
     templates: those of the options, else those for well-known columns; empty if there are neither.
     unmapped: the columns that may stop the import, by place.
+    has_times: a column holds a start or an end.
     min_cells: a shorter row lacks a cell that may limit it.
     first_row: shared by the mappers of a file whose rows have different columns.
     """
@@ -82,6 +83,7 @@ class RowMapper:
         used = {place for template in self.templates for place in template.used}
         checked = [place for place, name in enumerate(names) if name not in ignored]
         self._bounds = self._find_bounds([place for place in checked if place not in used])
+        self.has_times = self._bounds != [None, None]
         self._conditions = ConditionColumns(columns, (place for place in checked if place not in used))
         self._is_text = names == ["relationship"] and not given
         self._filters: dict[tuple[int, bool], set[str]] = {}
@@ -121,7 +123,7 @@ class RowMapper:
             if self._is_text and cells[0].endswith("]"):
                 return [parse_limited_item(cells[0])]
             items = [item for template in self.templates if (item := template(cells)) is not None]
-            period = self._period(cells, line) if items and self._bounds != [None, None] else ALWAYS
+            period = self._period(cells, line) if items and self.has_times else ALWAYS
         except InvalidRequest as error:
             return [Rejected(str(error))]
         if not items:

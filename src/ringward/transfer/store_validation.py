@@ -20,11 +20,11 @@ from ringward.text.located_yaml import YamlMap, YamlNode
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.foreign.assertions import OpenFgaAssertions, SpiceDbAssertions
 from ringward.transfer.foreign.names import RowNames
-from ringward.transfer.foreign.store_file import parse_yaml
 from ringward.transfer.opening import open_store, schema_key, store_of_schema
 from ringward.transfer.reading import FileReader, ReadContext, ReadOptions
 from ringward.transfer.source import RowRules, Source, has_ended
 from ringward.validation.file import ValidationFile
+from ringward.validation.reader import parse_yaml
 
 _STORE = re.compile(r"^(?:model|model_file|schemaFile)[ \t]*:|^[ \t]+definition[ \t]+[\w/]+[ \t]*\{", re.MULTILINE)
 _INLINE_COMPOSABLE = re.compile(
@@ -82,6 +82,10 @@ class _StoreReader:
         relationships = tuple(item for item in items if isinstance(item, Relationship))
         names = RowNames(self._schema, self._context.renamed, self._context.warnings.add)
         sections = self._fields.entries(root)
+        if "scenarios" in sections:
+            self._fields.warnings.append(
+                f"{self._fields.place_of(sections['scenarios'])}: a store's scenarios do not run"
+            )
         subject_types = sorted({key.subject_type for key, _ in relationships if not key.subject_relation})
         scenarios = [
             *SpiceDbAssertions(self._fields, names).scenarios(sections, subject_types=subject_types),

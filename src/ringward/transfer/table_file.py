@@ -12,6 +12,7 @@ from typing import Any
 
 from ringward.model.errors import InvalidRequest
 from ringward.text.documents import UnusableFile
+from ringward.text.not_json import wrapped_json_problem
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import Cells, column_name, references_in
 from ringward.transfer.condition_cells import parse_limited_item
@@ -61,8 +62,11 @@ class _Layout:
         """The items of a row. A rejected row of a JSON file has its text in one cell."""
         if isinstance(self.mapper, RowMapper):
             return self.mapper.items(cells, line)
+        self.mapper.schemas.clear()
         rows = self.mapper.rows(cells[0], line)
-        return rows[0].items if len(rows) == 1 else [Rejected("expected one relationship or attribute")]
+        if len(rows) == 1 and not self.mapper.schemas:
+            return rows[0].items
+        return [Rejected("expected one relationship or attribute; import a whole body from a JSON file")]
 
     def is_other_header(self, cells: Cells) -> bool:
         """Whether a row is a header whose columns, or their order, differ from the first."""
@@ -130,10 +134,19 @@ class TableFile(FileReader):
         try:
             layout = self._layout(head)
         except (InvalidRequest, csv.Error) as error:
-            raise UnusableFile(f"{self._file.place}: {error}") from error
+            raise UnusableFile(f"{self._file.place}: {wrapped_json_problem(''.join(head)) or error}") from error
+        self._record_shape(layout)
         if layout.delimiter == "\t" and any(_NULL in line.rstrip("\r\n").split("\t") for line in head):
             layout = replace(layout, is_escaped=True)
         return layout, self._noting_the_last(chain(head, text))
+
+    def _record_shape(self, layout: _Layout) -> None:
+        shape = self._context.shape
+        shape.has_table = True
+        shape.is_retry = layout.first_cell > 0
+        if isinstance(layout.mapper, RowMapper):
+            shape.columns.update(map(column_name, layout.columns))
+            shape.has_times |= layout.mapper.has_times
 
     def _noting_the_last(self, lines: Iterable[str]) -> Iterator[str]:
         for line in lines:

@@ -135,7 +135,7 @@ class ValidationFile:
     """A whole file; the schema is its text, wherever that was kept.
 
     places: where each relationship and attribute stands first, as ``file:line``. warnings: what was passed over.
-    composed: the files that the schema is from.
+    composed: the files that the schema is from. tenant: its ``tenant_id``, which a private node has no use for.
     """
 
     schema: str
@@ -145,3 +145,4 @@ class ValidationFile:
     places: Mapping[RelationTuple | Attribute, str] = field(default_factory=dict, compare=False)
     warnings: tuple[str, ...] = ()
     composed: ComposedSchema | None = field(default=None, compare=False)
+    tenant: str = field(default="", compare=False)

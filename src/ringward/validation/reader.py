@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
@@ -20,6 +20,7 @@ from ringward.schema.composition import ComposedSchema, SchemaFile
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, place_beside
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import Plain, YamlList, YamlMap, YamlNode, YamlScalar, plain, read_yaml
+from ringward.text.not_json import wrapped_json_problem
 from ringward.validation.file import (
     Case,
     ChangeCase,
@@ -39,7 +40,7 @@ DEFAULT_DEPTH = 100
 LEAST_DEPTH = 3
 _MAX_DEPTH = 1 << 30  # fits into a request, and no check gets that deep
 
-_SECTIONS = ("tenant_id", "schema", "relationships", "attributes", "scenarios")  # the tenant changes nothing here
+_SECTIONS = ("tenant_id", "schema", "relationships", "attributes", "scenarios")
 
 _KEY = re.compile(rf"^(?:{'|'.join(_SECTIONS)})[ \t]*:", re.MULTILINE)  # of a validation file; no schema has one
 _BLOCK = re.compile(r"^schema[ \t]*:[ \t]*\|", re.MULTILINE)
@@ -54,22 +55,26 @@ def read_validation_file(document: SourceDocument, *, is_self_contained: bool = 
 
     is_self_contained: the schema is never taken for a path or an address. Also raises as ``ComposedSchema``.
     """
+    if not document.text.strip():
+        raise UnusableFile(f"{document.place}: the file is empty, so the schema is missing")
     if _DEFINITION.search(document.text) and not _KEY.search(document.text):
         place = document.place
         raise UnusableFile(f"{place}: this is a schema, not a validation file; `ringward ast {place}` checks it")
-    return _ValidationFileReader(document, is_self_contained=is_self_contained).read(_parse(document))
+    return _ValidationFileReader(document, is_self_contained=is_self_contained).read(parse_yaml(document))
 
 
 def schema_of(document: SourceDocument) -> list[SchemaFile]:
     """The schema of a validation file, or of a file that is nothing but schema. Raises UnusableFile."""
+    if not document.text.strip():
+        raise UnusableFile(f"{document.place}: the file is empty, so the schema has no entity")
     itself = [SchemaFile(document.place, document.text)]
     is_yaml = _KEY.search(document.text) is not None or (
         document.place.lower().endswith((".yaml", ".yml")) and not _DEFINITION.search(document.text)
     )
     try:
-        root = _parse(document)
+        root = parse_yaml(document)
     except UnusableFile:
-        if is_yaml:
+        if is_yaml or wrapped_json_problem(document.text):
             raise
         return itself
     if not (isinstance(root, YamlMap) and "schema" in root.entries):
@@ -83,11 +88,28 @@ def schema_of(document: SourceDocument) -> list[SchemaFile]:
     return schema
 
 
-def _parse(document: SourceDocument) -> YamlNode:
+def tenant_of(document: SourceDocument) -> str:
+    """Return the ``tenant_id`` of a validation file or of a schema write's body; empty if there is none."""
+    try:
+        return _tenant_in(parse_yaml(document)) if "tenant_id" in document.text else ""
+    except UnusableFile:
+        return ""  # a schema alone
+
+
+def parse_yaml(document: SourceDocument) -> YamlNode:
+    """Parse a document, which may also be JSON. Raises UnusableFile."""
+    problem = wrapped_json_problem(document.text)
+    if problem and not document.text.lstrip().startswith(("#", "---")):  # YAML has these; it may read others as a key
+        raise UnusableFile(f"{document.place}: {problem}")
     try:
         return read_yaml(document.text, name=document.place)
     except InvalidRequest as error:
         raise UnusableFile(str(error)) from error
+
+
+def _tenant_in(root: YamlNode) -> str:
+    node = root.entries.get("tenant_id") if isinstance(root, YamlMap) else None
+    return node.text if isinstance(node, YamlScalar) and node.value is not None else ""
 
 
 def _resolve_schema(document: SourceDocument, fields: FieldReader, field: Field) -> list[SchemaFile]:
@@ -113,6 +135,9 @@ class _ValidationFileReader:
         self._periods: dict[RelationTuple, Period] = {}
 
     def read(self, root: YamlNode) -> ValidationFile:
+        if isinstance(root, YamlList):
+            problem = "schema is missing, and the file is a list; if these are tuples, name it in a store's tuple_file"
+            raise UnusableFile(f"{self._document.place}:{root.line}: {problem}")
         sections = self._fields.section(Field("", root), _SECTIONS)
         schema = self._schema(Field("", root), sections.get("schema"))
         file = ValidationFile(
@@ -121,12 +146,13 @@ class _ValidationFileReader:
             attributes=self._parsed_items(sections.get("attributes"), _parse_attribute),
             scenarios=tuple(self._scenario(field) for field in self._fields.items(sections.get("scenarios"))),
             places=self._places,
-            warnings=tuple(self._fields.warnings),
+            tenant=_tenant_in(root),
         )
+        self._warn_of_replaced_values(file.attributes)
         if self._fields.problems:
             raise UnusableFile(*self._fields.problems)
         composed = ComposedSchema(schema)
-        return replace(file, schema=composed.text, composed=composed)
+        return replace(file, schema=composed.text, composed=composed, warnings=tuple(self._fields.warnings))
 
     def _schema(self, root: Field, field: Field | None) -> list[SchemaFile]:
         if field is None:
@@ -139,6 +165,13 @@ class _ValidationFileReader:
         except UnusableFile as error:
             self._fields.complain(field, str(error))
             return []
+
+    def _warn_of_replaced_values(self, attributes: Sequence[Attribute]) -> None:
+        last = {each.key: each for each in attributes}
+        for each in attributes:
+            if last[each.key] != each:
+                later = self._places[last[each.key]]
+                self._fields.warnings.append(f"{self._places[each]}: {each} has no effect: {later} sets another value")
 
     def _parsed_items(self, field: Field | None, parse: Callable[[str], D]) -> tuple[D, ...]:
         values = []

@@ -18,9 +18,14 @@ def read_schema_files(sources: Iterable[str]) -> list[SchemaFile]:
 def schema_paths(sources: Iterable[str]) -> list[str]:
     """Return the sources, with the ``.perm`` files below each folder in its place, and each file once.
 
-    Raises as ``files_in``.
+    Raises as ``files_in``, and for a pipe in a folder.
     """
-    paths = [path for source in sources for path in files_in(source, (".perm",))]
+    paths = []
+    for source in sources:
+        for path in files_in(source, (".perm",)):
+            if path != source:
+                refuse_special_file(path)
+            paths.append(path)
     return sorted({os.path.realpath(path): path for path in sorted(paths)}.values())
 
 
@@ -40,6 +45,12 @@ def files_in(source: str, suffixes: tuple[str, ...]) -> list[str]:
 def is_folder(source: str) -> bool:
     """Whether an argument names a folder."""
     return source != STANDARD_INPUT and os.path.isdir(source)
+
+
+def refuse_special_file(path: str) -> None:
+    """Raise UnusableFile for a pipe, socket or device that the user has not named. Reading it may never end."""
+    if os.path.exists(path) and not (os.path.isfile(path) or os.path.isdir(path)):
+        raise UnusableFile(f"{path}: not a regular file; remove it, or name it as an argument if it is a pipe to read")
 
 
 def _files_below(folder: str, visited: set[str]) -> Iterator[str]:

@@ -92,7 +92,7 @@ def write(
     differs from the others' are named and left out, with exit code 4.
     """
     many = pop_rollout_options(more)
-    composed = schema_in(sources, translates=dry_run)
+    composed = schema_in(sources, translates=dry_run, tenant="" if many else node.tenant)
     text, options = composed.text, ImpactOptions(**more)
     if many:
         rollout = Rollout(options=many, impact=options, output=output, dry_run=dry_run, fail_on_orphans=fail_on_orphans)

@@ -9,6 +9,7 @@ import click
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.import_report import warn_of_other_tenant
 from ringward.cli.node_commands.command import FAILED
 from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidSchema, LimitExceeded
@@ -17,21 +18,26 @@ from ringward.schema.composition import ComposedSchema, SchemaFile
 from ringward.schema.faults import schema_problems
 from ringward.text.documents import UnusableFile, read_document
 from ringward.transfer.store_validation import translated_schema
-from ringward.validation.reader import schema_of
+from ringward.validation.reader import schema_of, tenant_of
 from ringward.validation.schema_files import is_folder, read_schema_files
 
 schema_argument = click.argument("sources", type=DOCUMENT_PATH, nargs=-1, required=True, metavar="FILE|FOLDER|URL...")
 
 
-def schema_in(sources: Sequence[str], *, translates: bool = True, code: int = FAILED) -> ComposedSchema:
+def schema_in(
+    sources: Sequence[str], *, translates: bool = True, code: int = FAILED, tenant: str = ""
+) -> ComposedSchema:
     """The schema in files and folders, a validation file or another system's store.
 
-    Ends the command with the exit code if there is none, or if its files cannot be composed.
+    Ends the command with the exit code if there is none, or if its files cannot be composed. tenant: the one that gets
+    the schema; a file with another ``tenant_id`` gives a warning.
     """
     with _reported(sources[0], code):
         if len(sources) > 1 or is_folder(sources[0]):
             return ComposedSchema(read_schema_files(sources))
         document = read_document(sources[0])
+        if tenant:
+            warn_of_other_tenant(tenant_of(document), tenant)
         with suppress(UnusableFile, InvalidSchema, LimitExceeded):  # ours first: its comments may quote another's model
             composed = ComposedSchema(schema_of(document))
             if not any(file.parsed[1] for file in composed.files):

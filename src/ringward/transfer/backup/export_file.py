@@ -2,7 +2,7 @@
 
 A file is JSON lines: a header, the schema versions from the oldest, bundles, relationships, attributes, and a trailer
 with counts and the SHA-256 of all lines before it. Rows are read exactly as they were written: none of the guesses that
-other formats need apply. Older releases ignore header fields that they do not know.
+other formats need apply. A header field that a release does not know is no error.
 
 If there are timed relationships, the trailer begins with their count. Releases without times expect the checksum
 there, so they reject the whole file.
@@ -32,14 +32,20 @@ from ringward.proto.base.v1.base_pb2 import DataBundle
 from ringward.storage.base import SchemaRecord, Tenant
 from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
+from ringward.text.not_json import wrapped_json_problem
 from ringward.text.text_file import Emit, TextFile
 from ringward.transfer.backup.catalog import parse_time
 from ringward.transfer.backup.state import Gap, TenantState
+from ringward.transfer.reading import InputWarnings
 from ringward.transfer.source import Row
 
 _FORMAT = "ringward-export-1"
 _START = f'{{"format": "{_FORMAT}"'
 _DEFINITIONS = ('{"format":', '{"schema":', '{"bundle":')
+_DEFINITION_KEYS = frozenset(
+    {"format", "tenant", "snap_token", "name", "created_at", "run", "gaps", "schema", "version", "bundle"}
+)
+_ROW_KEYS = frozenset({"timed", "entity", "attribute", "kind", "value"})
 _GAPS_OF_OLD_FILES = (Gap.REGISTRATION, Gap.SCHEMA_LAYOUT)
 
 _encode = json.JSONEncoder(ensure_ascii=False).encode
@@ -103,19 +109,22 @@ def is_export(file: TextFile) -> bool:
 class ExportFile:
     """An export file, as a Source; a position is the number of a line.
 
-    Raises UnusableFile for a file that is not whole, before any of its rows are read.
+    Raises UnusableFile for a file that is not whole, before any of its rows are read. warnings: about the unknown keys
+    that it has come across, which a later release may have written.
     """
 
     columns: Sequence[str] = ("json",)
 
     def __init__(self, file: TextFile) -> None:
         if not is_export(file):
-            raise UnusableFile(f"{file.place}: not a file that `ringward export` wrote")
+            cause = wrapped_json_problem(file.head())
+            raise UnusableFile(f"{file.place}: not a file that `ringward export` wrote{cause and f': it {cause}'}")
+        self.warnings = InputWarnings()
         self._place = file.place
         self._file = file if file.path else self._copy_of(file)
         lines = [each for each in enumerate(self._verified_lines(), 1) if each[1].startswith(_DEFINITIONS)]
         with self._decoding():
-            header, *values = (self._parse(number, line) for number, line in lines)
+            header, *values = (self._parse(number, line, _DEFINITION_KEYS) for number, line in lines)
             self.run = ExportRun(**header["run"]) if "run" in header else None
             self.state = self._state_of(header, values)
 
@@ -143,13 +152,19 @@ class ExportFile:
         with self._decoding():
             for number, line in enumerate(self._verified_lines(), 1):
                 if number > after and not line.startswith(_DEFINITIONS):
-                    yield number, _decode_row(self._parse(number, line)), line
+                    yield number, _decode_row(self._parse(number, line, _ROW_KEYS)), line
 
-    def _parse(self, number: int, line: str) -> Any:
+    def _parse(self, number: int, line: str, known: frozenset[str]) -> Any:
         try:
-            return parse_json(line)
+            value = parse_json(line)
         except ValueError as error:
             raise UnusableFile(f"{self._place}:{number}: invalid export file: {error}") from error
+        if isinstance(value, dict):
+            for key in sorted(value.keys() - known):
+                self.warnings.add(
+                    f"{self._place}: unknown key {key!r} is ignored; did a later release write it?", number
+                )
+        return value
 
     def _state_of(self, header: dict[str, Any], values: Sequence[dict[str, Any]]) -> TenantState:
         registration = None

@@ -7,6 +7,7 @@ file of a deleted tenant that an earlier export left behind.
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -14,8 +15,11 @@ from typing import NamedTuple
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile
 from ringward.transfer.backup.export_file import ExportFile, ExportRun
+from ringward.validation.schema_files import refuse_special_file
 
 _log = logging.getLogger(__name__)
+
+_DATA_FILE = re.compile(r"\.(json|ndjson|csv|tsv|ya?ml|perm|fga|zed)(\.gz)?$", re.IGNORECASE)
 
 
 class ExportFolder(NamedTuple):
@@ -32,11 +36,14 @@ def read_folder(folder: str, *, only: str | None = None) -> ExportFolder:
     """
     found: list[tuple[str, str, ExportRun | None]] = []
     for path in sorted([*Path(folder).glob("*.jsonl"), *Path(folder).glob("*.jsonl.gz")]):
+        refuse_special_file(str(path))
         export = ExportFile(TextFile(str(path)))
         found.append((str(path), export.state.id, export.run))
     if not found:
-        advice = "; for its .perm files, use `ringward schema write`" if any(Path(folder).glob("*.perm")) else ""
-        raise UnusableFile(f"{folder}: the folder has no export files{advice}")
+        has_schema = any(Path(folder).glob("*.perm"))
+        advice = "for its .perm files, use `ringward schema write`" if has_schema else "name other files one at a time"
+        raise UnusableFile(f"{folder}: the folder has no export files; {advice}")
+    _warn_of_other_files(folder)
     newest = max((run for _, _, run in found if run), default=None)
     files: dict[str, str] = {}
     for file, tenant, run in found:
@@ -54,3 +61,11 @@ def read_folder(folder: str, *, only: str | None = None) -> ExportFolder:
             "it is not whole; each file can still be used by itself"
         )
     return ExportFolder(files, is_complete=bool(newest and newest.has_unregistered))
+
+
+def _warn_of_other_files(folder: str) -> None:
+    """Name the files that may have data, such as a seed file that somebody has put beside the exports."""
+    names = sorted(path.name for path in Path(folder).glob("[!.]*"))
+    others = [name for name in names if _DATA_FILE.search(name) and not name.endswith(".rejected.csv")]
+    if others:
+        _log.warning(f"{folder}: skipped, since only exports are read from a folder: {', '.join(others[:10])}")

@@ -41,7 +41,7 @@ _VERDICTS: Mapping[str, bool | Undecided] = {
 }
 _CAVEATED = "[...]"
 _EXPECTED_SUBJECT = re.compile(
-    r"\[(?P<subject>[^\s\[\]]+(?:\[\.\.\.\])?)(?:\s*-\s*\{(?P<excepted>[^{}]*)\})?\](?:\s+is\s.*)?", re.DOTALL
+    r"\[(?P<subject>[^\s\[\]]+(?:\[\.\.\.\])?)(?:\s*-\s*\{(?P<excepted>[^{}]*)\})?\](?P<paths>\s+is\s.*)?", re.DOTALL
 )
 
 
@@ -85,6 +85,8 @@ class _Assertions:
 class SpiceDbAssertions(_Assertions):
     """Reads ``assertions``, and from ``validation`` the subjects but not the paths that lead to them."""
 
+    _has_paths = False
+
     def scenarios(self, sections: Mapping[str, Field], *, subject_types: Sequence[str]) -> list[Scenario]:
         """Return the scenarios of a file. subject_types: those for which an empty list is implied."""
         found = []
@@ -92,6 +94,9 @@ class SpiceDbAssertions(_Assertions):
             found.append(Scenario("assertions", "", tuple(self._checks(sections["assertions"]))))
         if "validation" in sections:
             found.append(Scenario("validation", "", tuple(self._lists(sections["validation"], subject_types))))
+            if self._has_paths:
+                place = self._fields.place_of(sections["validation"])
+                self._fields.warnings.append(f"{place}: the subjects are checked, but not their paths after 'is'")
         return found
 
     def _checks(self, field: Field) -> Iterator[Case]:
@@ -135,6 +140,7 @@ class SpiceDbAssertions(_Assertions):
         found = _EXPECTED_SUBJECT.fullmatch(text.strip())
         if found is None:
             raise InvalidRequest(f"expected [type:id] is <type:id#relation>, got {text!r}")
+        self._has_paths |= bool(found["paths"])
         excepted = found["excepted"].split(",") if found["excepted"] else ()
         verdicts = {found["subject"]: True} | dict.fromkeys(excepted, False)
         return {self._subject(each): verdict for each, verdict in verdicts.items() if _CAVEATED not in each}

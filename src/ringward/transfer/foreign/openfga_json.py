@@ -10,7 +10,9 @@ from ringward.model.errors import InvalidRequest
 from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
+from ringward.text.not_json import why_not_json
 from ringward.transfer.foreign.tokens import Token
+from ringward.transfer.json_bodies import is_comment_key
 
 WORD = r"[\w/.\-]+"
 
@@ -27,7 +29,8 @@ def json_tokens(text: str, place: str, first_line: int) -> list[Token]:
         text = _ESCAPE.sub(lambda found: json.loads(f'"{found[1]}"') if found[1] else found[0], text)
         return list(_ModelReader(place).model(read_yaml(text.replace("\t", " "), name=place)))  # YAML keeps lines
     except json.JSONDecodeError as error:
-        raise UnusableFile(f"{place}:{error.lineno}: not valid JSON: {error.msg}") from None
+        problem = "; ".join(filter(None, [error.msg, why_not_json(text[error.pos :])]))
+        raise UnusableFile(f"{place}:{error.lineno}: not valid JSON: {problem}") from None
     except RecursionError:
         raise UnusableFile(f"{place}: the model nests too deep") from None
     except InvalidRequest as error:
@@ -139,7 +142,9 @@ class _ModelReader:
     def _entries(self, node: YamlNode) -> Mapping[str, YamlNode]:
         if not (isinstance(node, YamlMap) or _is_null(node)):
             raise self._fault(node, "expected an object")
-        return node.entries if isinstance(node, YamlMap) else {}
+        entries = node.entries if isinstance(node, YamlMap) else {}
+        # A relation may be named _note, but its value is an object.
+        return {key: value for key, value in entries.items() if isinstance(value, YamlMap) or not is_comment_key(key)}
 
     def _items(self, node: YamlNode) -> Sequence[YamlNode]:
         if not (isinstance(node, YamlList) or _is_null(node)):

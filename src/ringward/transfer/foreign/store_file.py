@@ -11,7 +11,8 @@ from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address, place_beside, read_document
 from ringward.text.field_reader import Field, FieldReader
-from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
+from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar
+from ringward.text.not_json import wrapped_json_problem
 from ringward.text.text_file import TextFile
 from ringward.transfer.condition_cells import parse_limited_item
 from ringward.transfer.foreign.expressions import ForeignTarget
@@ -22,6 +23,7 @@ from ringward.transfer.foreign.translation import Translated, Translation
 from ringward.transfer.json_file import JsonMapper
 from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
 from ringward.transfer.source import Conditional, Rejected, Row, RowItem
+from ringward.validation.reader import parse_yaml
 
 OpenFile = Callable[[str], FileReader]
 _Expiring = Mapping[tuple[str, str], Set[ForeignTarget]]
@@ -55,6 +57,10 @@ class _StoreFile(FileReader):
         self._document = document
         self._context = context
 
+    def has_schema(self) -> bool:
+        """As FileReader says."""
+        return not self._entries.keys().isdisjoint(("schema", "schemaFile", "model", "model_file"))
+
     def _schema(self, key: str, file_key: str) -> tuple[SourceDocument, int] | None:
         """Return the text under a key, or in the file that another key names, with its first line."""
         node, file = self._entries.get(key), self._entries.get(file_key)
@@ -62,13 +68,28 @@ class _StoreFile(FileReader):
             if file:
                 self._context.warnings.add(f"{file_key} is not read, because the file has a {key} of its own")
             return SourceDocument(self._document.place, text), node.line + ("\n" in text)
-        return (self._read(place_beside(self._document, _text(self._document, file, file_key))), 1) if file else None
+        if not file:
+            return None
+        document = self._read(place_beside(self._document, _text(self._document, file, file_key)))
+        if not document.text.strip():
+            raise UnusableFile(f"{document.place}: the file is empty, so the schema has no entity")
+        return document, 1
 
     def _read(self, place: str) -> SourceDocument:
         """Read a file of the schema, and record it, so that an import does not resume after it has changed."""
         if not is_web_address(place):
             self._context.files.append(TextFile(place))
         return read_document(place)
+
+    def _value_in(self, document: SourceDocument, key: str, *, harmless: Sequence[str] = ()) -> YamlNode:
+        """Return the one value that is read of a named YAML file, and warn of its other keys."""
+        root = parse_yaml(document)
+        if not (isinstance(root, YamlMap) and key in root.entries):
+            raise UnusableFile(f"{document.place}: {key} is missing")
+        for other, line in root.lines.items():
+            if other not in (key, *harmless):
+                self._context.warnings.add(f"{document.place}:{line}: {other} is not read; only {key} is")
+        return root.entries[key]
 
     def _reported(self, schema: Translated) -> Sequence[str]:
         """Return the text of a translated schema, and record the names that have changed."""
@@ -105,7 +126,7 @@ class SpiceDbFile(_StoreFile):
             return None
         document, line = found
         if re.search(r"^schema:", document.text, re.MULTILINE):  # schemaFile may name another YAML file
-            node = _required(document, "schema")
+            node = self._value_in(document, "schema")
             document, line = SourceDocument(document.place, _text(document, node, "schema")), node.line + 1
         translation = read_spicedb(document.text, document.place, line, read=self._read)
         self._expiring = translation.expiring
@@ -158,9 +179,14 @@ class OpenFgaFile(_StoreFile):
         if found is None:
             return []
         document, line = found
+        if not document.text.strip():
+            raise UnusableFile(f"{document.place}: the model is empty, so the schema has no entity")
+        if problem := wrapped_json_problem(document.text):
+            raise UnusableFile(f"{document.place}: {problem}")
         if not document.place.endswith(".mod"):
             return self._reported(translate_openfga(document.text, document.place, line))
-        names = [_text(document, node, "contents") for node in _items(_required(document, "contents"))]
+        contents = self._value_in(document, "contents", harmless=["schema"])  # the version of the language
+        names = [_text(document, node, "contents") for node in _items(contents)]
         modules = [self._read(place_beside(document, name)) for name in names]
         return self._reported(translate_modules(modules, document.place))
 
@@ -185,6 +211,8 @@ class OpenFgaFile(_StoreFile):
                 yield Row(row.position, row.items, [cell], f"{row.line or row.position} of {name}")
             if row is None:
                 self._context.warnings.add(f"{name} is empty: it has no rows")
+            if source.has_schema():
+                self._context.warnings.add(f"the schema in {name} is not read: a tuple file gives only its rows")
 
 
 def store_file_of(
@@ -202,14 +230,6 @@ def store_file_of(
     if has_other_schema or isinstance(schema, YamlList) or not root.entries.keys() & _SPICEDB_KEYS:
         return None
     return SpiceDbFile(document, root, context, keys=_SPICEDB_KEYS)
-
-
-def parse_yaml(document: SourceDocument) -> YamlNode:
-    """Parse a document. Raises UnusableFile."""
-    try:
-        return read_yaml(document.text, name=document.place)
-    except InvalidRequest as error:
-        raise UnusableFile(str(error)) from error
 
 
 def context_value(node: YamlNode) -> object:
@@ -238,13 +258,6 @@ def _lacks_required_end(item: RowItem, expiring: _Expiring) -> str:
     type_, relation, subject_type, subject_relation, condition = map(local_name, names)
     target = ForeignTarget(subject_type, subject_relation, row.subject_id == WILDCARD, condition)
     return f"{row.entity_type}#{row.relation}" if target in expiring.get((type_, relation), ()) else ""
-
-
-def _required(document: SourceDocument, key: str) -> YamlNode:
-    root = parse_yaml(document)
-    if not (isinstance(root, YamlMap) and key in root.entries):
-        raise UnusableFile(f"{document.place}: {key} is missing")
-    return root.entries[key]
 
 
 def _text(document: SourceDocument, node: YamlNode, key: str) -> str:

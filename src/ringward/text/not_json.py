@@ -1,0 +1,26 @@
+"""Names the comments and Markdown fences that make a text invalid JSON."""
+
+from __future__ import annotations
+
+import re
+
+_FENCES = ("```", "~~~")
+_COMMENTS = ("//", "/*", "#", "--", "<!--")
+_WRAPPED_JSON = re.compile(
+    r"""(?:\s|(?://|\#|--|```|~~~)[^\r\n]*|/\*.*?\*/|<!--.*?-->)++(?:\{\s*"|\[\s*[{"])""", re.DOTALL
+)
+
+
+def why_not_json(text: str) -> str:
+    """Return what to do about the comment or fence with which a text begins; empty if it begins with neither."""
+    if text.startswith(_FENCES):
+        return f"remove the Markdown fence ({text[:3]}) around the JSON"
+    return "JSON cannot have comments, so remove them" if text.startswith(_COMMENTS) else ""
+
+
+def wrapped_json_problem(text: str) -> str:
+    """Return the problem of JSON that follows a comment or a fence; empty for any other text."""
+    text = text.lstrip()
+    if not _WRAPPED_JSON.match(text):
+        return ""
+    return f"begins with {'a Markdown fence' if text.startswith(_FENCES) else 'a comment'}; {why_not_json(text)}"

@@ -1,0 +1,78 @@
+"""Finds the files of a folder that ``validate`` runs, and tells them from the files that they name."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import cache
+from typing import NamedTuple
+
+from ringward.text.documents import SourceDocument, UnusableFile, place_beside, read_document
+from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar
+from ringward.validation.reader import parse_yaml
+from ringward.validation.schema_files import files_in
+
+_PATH_KEYS = ("tuple_file", "tuple_files", "model_file", "schemaFile", "schema", "contents")  # the last of fga.mod
+_RUNNABLE_KEYS = ("schema", "schemaFile", "model", "model_file", "scenarios", "tests", "assertions", "validation")
+_MAY_HAVE_KEYS = re.compile("|".join(_PATH_KEYS + _RUNNABLE_KEYS))  # saves parsing most files of tuples
+
+
+class _Outline(NamedTuple):
+    """is_runnable: the file has a schema or assertions. named: the files that it names."""
+
+    is_runnable: bool = False
+    named: Sequence[str] = ()
+
+
+def validation_files_in(folder: str) -> dict[str, list[str]]:
+    """Return the YAML files to run, each with the files that it reads, including itself. Raises as ``files_in``.
+
+    A file is left out if it has neither a schema nor assertions, and a file that has either names it. Any other file is
+    returned, so that one whose schema was lost still fails.
+    """
+    outline_of = cache(_outline)
+    paths = files_in(folder, (".yaml", ".yml"))
+    reads: dict[str, list[str]] = {}
+    named: set[str] = set()
+    for path in paths:
+        reads[path], seen = [path], {os.path.realpath(path)}
+        for each in reads[path]:  # grows, since a named file may name others
+            for other in outline_of(each).named:
+                if (real := os.path.realpath(other)) not in seen:
+                    seen.add(real)
+                    reads[path].append(other)
+        if outline_of(path).is_runnable:
+            named |= seen
+    to_run = (path for path in paths if outline_of(path).is_runnable or os.path.realpath(path) not in named)
+    return {path: reads[path] for path in to_run}
+
+
+def _outline(path: str) -> _Outline:
+    """A file that cannot be read has an empty outline. Running it reports the error."""
+    if not os.path.isfile(path):
+        return _Outline()
+    try:
+        document = read_document(path)
+        root = parse_yaml(document) if _MAY_HAVE_KEYS.search(document.text) else None
+    except UnusableFile:
+        return _Outline()
+    if not isinstance(root, YamlMap):
+        return _Outline()
+    sections = [root, *_items(root.entries.get("tests"))]
+    places = [place for section in sections if isinstance(section, YamlMap) for place in _places(document, section)]
+    return _Outline(not root.entries.keys().isdisjoint(_RUNNABLE_KEYS), places)
+
+
+def _places(document: SourceDocument, section: YamlMap) -> Iterator[str]:
+    """Yield the existing files that a section names. The text of an inline schema is not one."""
+    for key in _PATH_KEYS:
+        for node in _items(section.entries.get(key)):
+            with suppress(UnusableFile):
+                if isinstance(node, YamlScalar) and os.path.exists(place := place_beside(document, node.text.strip())):
+                    yield place
+
+
+def _items(node: YamlNode | None) -> tuple[YamlNode | None, ...]:
+    return node.items if isinstance(node, YamlList) else (node,)
