@@ -169,6 +169,13 @@ async def test_a_body_that_turns_invalid_gets_exactly_one_response(path: str, st
 
 
 @on_both_loops
+async def test_a_head_of_64_kib_is_accepted() -> None:
+    room = 64 * 1024 - len(request("/", "x: "))
+    async with connected() as peer:
+        assert await peer.ask(request("/", "x: " + "y" * room)) == (200, False)
+
+
+@on_both_loops
 async def test_header_values_are_trimmed_and_lists_joined() -> None:
     lines = ("a: \tb c \t", "tracestate: a=1", "Tracestate: b=2", f"content-length: {'0' * 5_000}1")
     async with connected() as peer:

@@ -16,7 +16,8 @@ from ringward.model.errors import AuthzError
 MAX_HEAD_BYTES = 64 * 1024
 """The most that may come before a request goes on with its body or ends: its head, trailers, the heads of chunks.
 
-The parser joins the parts of a header in quadratic time, and holds any number of them.
+The parser joins the parts of a header in quadratic time, and holds any number of them. The pieces in which a head
+begins and ends may go uncounted, so a head that is up to two pieces longer can pass.
 """
 
 _PIECE_BYTES = 16 * 1024  # parsed before the limit of the head is checked again
