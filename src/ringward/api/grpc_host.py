@@ -22,6 +22,7 @@ from ringward.api.context import REFLECTION_SERVICES, ApiContext
 from ringward.api.errors import fail_call
 from ringward.api.grpc_checks import GrpcChecks
 from ringward.api.headers import CallStaleness, reason_headers, staleness_bound_of, staleness_headers, want_reason
+from ringward.api.ignored_input import warn_of_headers
 from ringward.api.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.request_memory import Reservation
@@ -178,6 +179,7 @@ class UnaryHandler:
         self._rpc = endpoint.rpc.name
         self._observe = observation.of(EdgeTransport.GRPC, self._rpc)
         self._answer = endpoint.answer_bytes
+        self._writes = endpoint.rpc.writes
         self._admission = admission
 
     async def handle(self, call: Call) -> None:
@@ -188,6 +190,8 @@ class UnaryHandler:
                 record.began_s -= call.waited_s()
                 async with _admitted(self._rpc, self._admission, call, raw):
                     want_reason(call)
+                    if self._writes:  # listing the metadata would slow checks and lookups down
+                        warn_of_headers(call.metadata())
                     bound = staleness_bound_of(call, self._admission.staleness)
                     with time_limited(call.time_left_s()), Reservation(self._admission.memory) as reservation:
                         await _reserve(raw, reservation)

@@ -13,12 +13,14 @@ from contextvars import ContextVar
 from functools import lru_cache
 from typing import Self
 
+from ringward.api.ignored_input import warn_ignored
 from ringward.api.observation import CallHead
 from ringward.cluster.invoker.state import State
 from ringward.engine.decisions import Reason
 from ringward.model.caller import Role, current_caller
 from ringward.model.current_call import EXACT, StalenessBound, set_wants_reasons
 from ringward.model.errors import InvalidRequest
+from ringward.model.history import CHANGE_REASON
 from ringward.transport.calls import Metadata
 
 MAX_STALENESS = "ringward-max-staleness"
@@ -111,7 +113,13 @@ note_reason = _told.set
 
 def asks_for_reason(call: CallHead) -> bool:
     """True if a call asks for the reason of its answer."""
-    return (call.header(REASON) or "").strip().lower() == "true"
+    if not (text := call.header(REASON)):
+        return False
+    text = text.strip().lower()
+    if text not in ("true", "false"):
+        hint = f"send true to learn what decided a check; the reason for a write belongs in {CHANGE_REASON}"
+        warn_ignored("", "the value of the header", hint, name=REASON)
+    return text == "true"
 
 
 def want_reason(call: CallHead) -> None:

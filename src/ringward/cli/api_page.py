@@ -57,9 +57,15 @@ The examples build on those of [schemas/write](#post-schemaswrite), [data/write]
 - **Fields.** A field that is left out counts as empty. In gRPC, the parameters of the path are fields of the request.
   In JSON, an int64 or uint64 is a string, and a date-time has the form `2030-01-31T12:00:00Z`. See also
   [valid ids](compatibility.md#ids-and-names) and [limits](security.md#limits).
-- **Unknown fields.** Writes and Explain refuse unknown fields. Other calls ignore them, unless they look like a
-  misspelt field of the context, such as `tupels`, or `value` in place of `data`. Values for rules belong in
-  `context.data`. The first time that a node ignores an unknown field in a context, it logs a warning.
+- **Unknown fields.** Over REST, writes, Explain and Count refuse unknown fields. Other calls ignore them, unless they
+  look like a misspelt field of the context, such as `tupels`, or `value` in place of `data`. Values for rules belong
+  in `context.data`. No call reads the query string, or a name in camel case such as `pageSize`.
+- **Misspelt filters.** A call of `ringward.v1` fails if it would ignore a filter or a safeguard, and the error names
+  the right field. Examples are `id_prefix` for `entity_id_prefix`, `dryRun` for `dry_run`, a filter at the wrong level
+  or in the query string, and an unknown enum value in a filter. The call succeeds if the right field is set too.
+- **Warnings.** If a node ignores a JSON field, a query parameter or a `Ringward-` header, it logs
+  `a part of a request is ignored` with the name. It logs each name once an hour, and at most 100 names an hour. Over
+  gRPC it does not notice unknown fields, and notices unknown metadata only in writes.
 - **Consistency.** A call without a snap token sees every acknowledged write.
   [With a token](../design/consistency.md#snap-tokens), it sees the data as of the write that returned the token, by
   default. A header lets a call

@@ -19,13 +19,22 @@ from grpc import StatusCode
 from ringward.api.admission import AdmissionControl, CallOrigin
 from ringward.api.errors import code_of
 from ringward.api.headers import CallStaleness, reason_headers, staleness_bound_of, staleness_headers, want_reason
+from ringward.api.ignored_input import warn_ignored
 from ringward.api.observation import EdgeTransport, Observation
 from ringward.api.request_memory import Reservation
+from ringward.api.rest.dropped_input import (
+    refuse_dropped_filters,
+    refuse_filters_in_query,
+    warn_of_fields,
+    warn_of_head,
+)
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
+from ringward.api.rest.field_names import DroppedField
 from ringward.api.rest.json_form import from_json, to_json
 from ringward.api.rest.request import ClientLeft
 from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
 from ringward.api.time_limits import TimeLimits
+from ringward.model.errors import InvalidRequest
 from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
 from ringward.proto.ringward.v1.relationships_pb2 import CountRelationshipsRequest
 from ringward.transport.calls import Metadata
@@ -141,7 +150,7 @@ class HttpCallContext:
 
     def opened(self, exchange: Exchange, rpc: Rpc, binding: Binding) -> AbstractAsyncContextManager[Message]:
         """``admitted`` for the request of an RPC."""
-        parse = partial(parse_request, rpc, exchange.path_fields)
+        parse = partial(parse_request, rpc, exchange.path_fields, query=exchange.request.query)
         return self.admitted(exchange, rpc.name, parse, has_body=binding.has_body)
 
     @asynccontextmanager
@@ -162,6 +171,9 @@ class HttpCallContext:
                 await reservation.wait_to_parse()
                 request = await aside(parse, body, size_bytes=len(body))
                 del body
+                warn_of_head(name, exchange.request)
+                if not has_body and exchange.request.declared_bytes > len("{}"):
+                    warn_ignored(name, "the body", "this call reads only its path")
                 if exchange.request.is_disconnected:
                     raise ClientLeft("before it was answered")
                 exchange.request.on_disconnect = lambda: limit.cancel(ClientLeft("before it was answered"))
@@ -172,12 +184,25 @@ class HttpCallContext:
                     exchange.request.on_disconnect = None
 
 
-def parse_request(rpc: Rpc, fields: PathFields, body: bytes) -> Message:
+def parse_request(rpc: Rpc, fields: PathFields, body: bytes, *, query: bytes = b"") -> Message:
     """The message of a JSON body, overruled by the fields in the path. Raises InvalidRequest."""
     # Dropping a misspelt "without" or "at" would explain another question than the one that was meant.
     is_strict = rpc.writes or rpc.request_type in (ExplainRequest, CountRelationshipsRequest)
-    request = from_json(body, rpc.request_type, is_strict=is_strict)
+    dropped: list[DroppedField] = []
+    try:
+        request = from_json(body, rpc.request_type, is_strict=is_strict, dropped=dropped)
+    except InvalidRequest:
+        if is_strict:  # this error names the right field, even if it is at another level
+            refuse_dropped_filters(rpc.name, dropped, rpc.request_type())
+        raise
+    if query:
+        refuse_filters_in_query(rpc.name, query, request)
+    if dropped:
+        refuse_dropped_filters(rpc.name, dropped, request)
+        warn_of_fields(rpc.name, dropped)
     for name, value in fields:
+        if getattr(request, name) not in ("", value):
+            warn_ignored(rpc.name, "the field", "the path names another tenant, which is used", name=name)
         setattr(request, name, value)
     return request
 

@@ -14,6 +14,7 @@ from ringward.api.observation import CallRecord, EdgeTransport, Observation
 from ringward.api.overload import OVERLOADED
 from ringward.api.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.rest.calls import Binding, HttpCall, HttpCallContext, UnaryCall, parse_request
+from ringward.api.rest.dropped_input import warn_of_head
 from ringward.api.rest.exchange import Exchange, PathFields
 from ringward.api.rest.json_form import to_json
 from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, UnaryEndpoint
@@ -92,6 +93,7 @@ class RestChecks:
 
     def read(self, exchange: Exchange) -> CheckRequest:
         """Parse and validate a request; small ones are cached, as in ``RequestReader``. Raises InvalidRequest."""
+        warn_of_head(self._route.rpc, exchange.request)
         body, fields = bytes(exchange.request.body), exchange.path_fields
         is_small = len(body) <= MOST_BYTES_REMEMBERED // 2 or (
             len(body) <= MOST_BYTES_REMEMBERED and body.count(b"{") + body.count(b"[") <= _MOST_NESTED

@@ -13,12 +13,13 @@ from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
 from ringward.api.errors import Refusal, code_of, refusal_of, rich_status, status_of, status_of_bug
+from ringward.api.ignored_input import warn_ignored
 from ringward.api.observation import CallRecord
 from ringward.api.request_memory import Reservation
 from ringward.api.rest.json_form import print_json, to_object
 from ringward.api.rest.request import HttpRequest, encode_headers
 from ringward.api.time_limits import parse_timeout
-from ringward.model.current_call import REQUEST_ID, usable_id
+from ringward.model.current_call import MOST_CHARACTERS, REQUEST_ID, usable_id
 from ringward.model.errors import AuthzError, DeadlineExceeded, LimitExceeded, StorageFailed, Unauthenticated
 
 RPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc", "Cache-Control": "no-store"}
@@ -113,8 +114,12 @@ class Exchange:
 
     def _encoded(self, headers: Collection[tuple[str, str]]) -> bytes:
         """All headers of the response. A client gets back the id that it gave its request."""
-        if given_id := usable_id(self.request.headers.get(REQUEST_ID)):
-            headers = ((REQUEST_ID, given_id), *headers)
+        if given_id := self.request.headers.get(REQUEST_ID):
+            if usable_id(given_id):
+                headers = ((REQUEST_ID, given_id), *headers)
+            else:
+                hint = f"use up to {MOST_CHARACTERS} printable ASCII characters"
+                warn_ignored("", "the value of the header", hint, name=REQUEST_ID)
         common = _JSON_HEADERS + self._cors_headers
         return common + encode_headers(headers) if headers else common
 

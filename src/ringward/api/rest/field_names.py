@@ -6,8 +6,9 @@ Permify drops unknown names. In a write that loses data: ``"value": 900`` where 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import cache
+from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.descriptor_pool import Default
@@ -17,6 +18,36 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import closest_name
 
 _MOST_LISTED = 5
+
+
+class DroppedField(NamedTuple):
+    """A member of a JSON object whose value does not reach the message.
+
+    path: from the request, such as ``filter.entity.id``. message: the type of the object. choices: the names of the
+    enum, if the field exists and only the value is unknown.
+    """
+
+    path: str
+    value: Any
+    message: Descriptor
+    choices: tuple[str, ...] = ()
+
+
+def dropped_fields(members: Mapping[str, Any], message: Descriptor, place: str) -> Iterator[DroppedField]:
+    """The members whose name or enum value is unknown. place: begins with the request's type."""
+    fields = _fields(message)
+    for name, value in members.items():
+        field = fields.get(name)
+        if field is None:
+            twin = _camel_case_names(message).get(name)  # may be sent along with the field itself
+            if not (twin and members.get(twin)):
+                yield DroppedField(f"{place}.{name}".partition(".")[2], value, message)
+        elif (enum := field.enum_type) is not None:
+            known = [each for one in enum.values for each in (one.name, one.number, str(one.number))]
+            unknown = [item for item in (value if isinstance(value, list) else [value]) if item and item not in known]
+            if unknown:
+                choices = tuple(one.name for one in enum.values if one.number)
+                yield DroppedField(f"{place}.{name}".partition(".")[2], unknown[0], message, choices)
 
 
 def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *, is_strict: bool) -> None:
@@ -29,6 +60,12 @@ def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *
             raise InvalidRequest(f"{place} has no field {name[:100]!r}{_suggestion(name, message)}")
         if (meant := misspelt_field(name, names, message)) and "context" in place + meant.field:
             raise meant.error(name, place)  # subjects and values also occur outside of contexts
+
+
+@cache
+def plain_names(message: Descriptor) -> frozenset[str]:
+    """The names of the fields whose values are never dropped: all but enums."""
+    return frozenset(name for name, field in _fields(message).items() if field.enum_type is None)
 
 
 def packed_type(type_url: str) -> Descriptor | None:
@@ -51,10 +88,19 @@ def map_value_of(field: FieldDescriptor) -> FieldDescriptor | None:
 
 
 @cache
+def _fields(message: Descriptor) -> Mapping[str, FieldDescriptor]:
+    return {name: field for field in message.fields for name in (field.name, field.json_name)}
+
+
+@cache
 def _names(message: Descriptor) -> frozenset[str]:
     """With the forms that other JSON mappings give to names: clients that send them along are answered as ever."""
-    names = {name for field in message.fields for name in (field.name, field.json_name)}
-    return frozenset(names | {re.sub("_(.)", lambda found: found[1].upper(), name) for name in names})
+    return frozenset((*_fields(message), *_camel_case_names(message)))
+
+
+@cache
+def _camel_case_names(message: Descriptor) -> Mapping[str, str]:
+    return {re.sub("_(.)", lambda found: found[1].upper(), name): name for name in _fields(message)}
 
 
 def _suggestion(name: str, message: Descriptor) -> str:

@@ -19,7 +19,14 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import Message
 
-from ringward.api.rest.field_names import ensure_known, is_well_known, packed_type
+from ringward.api.rest.field_names import (
+    DroppedField,
+    dropped_fields,
+    ensure_known,
+    is_well_known,
+    packed_type,
+    plain_names,
+)
 from ringward.api.rest.json_printer import print_value, printer_of
 from ringward.api.rest.json_reader import fill_plain
 from ringward.model.errors import InvalidRequest
@@ -47,21 +54,26 @@ def to_object(message: Message) -> dict[str, Any]:
     return written
 
 
-def from_json(body: bytes, kind: type[M], *, is_strict: bool = False) -> M:
+def from_json(body: bytes, kind: type[M], *, is_strict: bool = False, dropped: list[DroppedField] | None = None) -> M:
     """The message of a JSON text; an empty one is a message without fields.
 
-    Unknown fields are dropped, or refused if is_strict. A misspelt part of a context is always refused.
+    Unknown fields are dropped, or refused if is_strict. A misspelt part of a context is always refused. Dropped
+    fields and unknown enum values are appended to ``dropped``.
 
     Raises InvalidRequest, saying what is wrong and where, for anything else than JSON of such a message.
     """
     message = kind()
+    dropped = [] if dropped is None else dropped
     if not (body := _without_bom(body)):
         return message
     read = _load(body)
-    if fill_plain(message, read, is_strict=is_strict):
+    if fill_plain(message, read, is_strict=True):
+        return message
+    check_shape(read, _type_of(message), kind.DESCRIPTOR.name, is_strict=is_strict, dropped=dropped)
+    message = kind()
+    if dropped and fill_plain(message, read, is_strict=False):  # an extra field is no reason for the slow parser
         return message
     message = kind()
-    check_shape(read, _type_of(message), kind.DESCRIPTOR.name, is_strict=is_strict)
     try:
         json_format.ParseDict(read, message, ignore_unknown_fields=True)
     except RecursionError as error:
@@ -162,36 +174,48 @@ def _type_of(message: Message) -> Descriptor:
     return cast("Descriptor", message.DESCRIPTOR)  # the stubs have two types of the same for it
 
 
-def check_shape(read: Any, message: Descriptor, place: str, *, is_strict: bool) -> None:
+def check_shape(
+    read: Any, message: Descriptor, place: str, *, is_strict: bool, dropped: list[DroppedField] | None = None
+) -> None:
     """Raise InvalidRequest if something else than an object stands where a message belongs, here or below.
 
-    Also raises as ``ensure_known`` does.
+    Also raises as ``ensure_known`` does. Appends to ``dropped`` what ``dropped_fields`` finds.
     """
     if is_well_known(message) and message.full_name != _ANY:
         return
     if not isinstance(read, Mapping):
         raise InvalidRequest(f"expected an object at {place}, got {_quoted(read)}")
     if message.full_name == _ANY:
-        _check_any(read, place, is_strict=is_strict)
+        _check_any(read, place, is_strict=is_strict, dropped=dropped)
         return
-    ensure_known(read, message, place, is_strict=is_strict)
+    _check_names(read, message, place, is_strict=is_strict, dropped=dropped)
     for part in _parts(message):
         for name in {part.name, part.json_name} & read.keys():
             value = read[name]
             if value is None:
                 continue
             for key, held in _places(value, part.shape):
-                check_shape(held, part.message, f"{place}.{name}{key}", is_strict=is_strict)
+                check_shape(held, part.message, f"{place}.{name}{key}", is_strict=is_strict, dropped=dropped)
 
 
-def _check_any(read: Mapping[str, Any], place: str, *, is_strict: bool) -> None:
+def _check_any(read: Mapping[str, Any], place: str, *, is_strict: bool, dropped: list[DroppedField] | None) -> None:
     if not read:
         return
     if not isinstance(read.get("@type"), str):
         raise InvalidRequest(f'expected an "@type" at {place}, such as "type.googleapis.com/base.v1.StringValue"')
     if (packed := packed_type(read["@type"])) is not None:
         members = {name: value for name, value in read.items() if name != "@type"}
-        ensure_known(members, packed, place, is_strict=is_strict)
+        _check_names(members, packed, place, is_strict=is_strict, dropped=dropped)
+
+
+def _check_names(
+    members: Mapping[str, Any], message: Descriptor, place: str, *, is_strict: bool, dropped: list[DroppedField] | None
+) -> None:
+    if plain_names(message).issuperset(members):
+        return
+    if dropped is not None:
+        dropped += dropped_fields(members, message, place)
+    ensure_known(members, message, place, is_strict=is_strict)
 
 
 def _places(value: Any, shape: _Shape) -> Iterator[tuple[str, Any]]:

@@ -66,6 +66,12 @@ def is_object(value: Any) -> bool:
     return isinstance(value, dict)
 
 
+def typos_of(word: str) -> str:
+    """A regular expression for a word with up to one letter added, left out, replaced, or swapped with the next."""
+    cuts = [(word[:at], word[at:]) for at in range(len(word) + 1)]
+    return "|".join(f"{head}(?:.?{tail[1:]}|.{tail}|{tail[1::-1]}{tail[2:]})" for head, tail in cuts)
+
+
 def _is_text(value: Any) -> bool:
     return isinstance(value, str)
 
@@ -85,9 +91,7 @@ def _is_context(value: Any) -> bool:
 @cache
 def _pattern(field: str, synonyms: str) -> re.Pattern[str]:
     """Unlike difflib, this takes too little time for a body of many unknown names to matter."""
-    stem = field.removesuffix("s")
-    cuts = [(stem[:at], stem[at:]) for at in range(len(stem) + 1)]
-    typos = "|".join(f"{head}(?:.?{tail[1:]}|.{tail}|{tail[1::-1]}{tail[2:]})" for head, tail in cuts)
+    typos = typos_of(field.removesuffix("s"))
     return re.compile(f"(?!contents?$)(?:context(?:ual)?[-_]?)?(?:{typos}|{synonyms})s?", re.IGNORECASE)
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from ringward.api.batches import CheckBatches
 from ringward.api.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder, DecideHandler
 from ringward.api.headers import note_state, staleness_bound
+from ringward.api.ignored_input import warn_ignored
 from ringward.api.rpc.pages import MAX_RESPONSE_BYTES, MOST_ITEMS, cursor_of, page_of, tokens_of
 from ringward.api.rpc.reads import ReadHandler, state_request
 from ringward.api.services import parsed_off_loop, takes
@@ -105,6 +106,8 @@ def _permissions_request(request: PermissionSubjectPermissionRequest) -> Permiss
 
 
 def _expansion_request(request: PermissionExpandRequest) -> ExpandRequest:
+    if request.arguments:
+        _warn_of_arguments(request)
     return ExpandRequest(
         tenant=request.tenant_id,
         entity=entity_from_proto(request.entity),
@@ -147,6 +150,8 @@ def _filter_request(request: lookup_pb2.FilterRequest) -> FilterRequest:
 
 
 def _subjects_request(request: PermissionLookupSubjectRequest) -> PageOf[SubjectsRequest]:
+    if request.arguments:
+        _warn_of_arguments(request)
     cursor = cursor_of(request.continuous_token, request.metadata)
     wanted = SubjectsRequest(
         tenant=request.tenant_id,
@@ -160,6 +165,19 @@ def _subjects_request(request: PermissionLookupSubjectRequest) -> PageOf[Subject
         context=context_from_proto(request.context),
     )
     return PageOf(wanted, request.page_size or DEFAULT_PAGE_SIZE)
+
+
+def _warn_of_arguments(request: PermissionExpandRequest | PermissionLookupSubjectRequest) -> None:
+    hint = "only checks take arguments; pass values for rules in context.data"
+    warn_ignored(request.DESCRIPTOR.name, "the field", hint, name="arguments")
+
+
+def _warn_of_scope(request: EntitiesRequest, at: ResolvedRequest) -> None:
+    """Log a type in the scope that the schema lacks: it restricts nothing."""
+    types = at.plan.schema.entities
+    if unknown := next((kind for kind in request.scope if kind not in types), None):
+        hint = f"the schema of tenant {request.tenant} has no such entity type"
+        warn_ignored(PermissionLookupEntityRequest.DESCRIPTOR.name, "the scope", hint, name=unknown, known=types)
 
 
 class PermissionService:
@@ -221,6 +239,8 @@ class PermissionService:
 
         async def begin(at: ResolvedRequest) -> tuple[tuple[str, str] | None, AsyncGenerator[tuple[str, str]]]:
             await give_way()
+            if wanted.scope:
+                _warn_of_scope(wanted, at)
             found = tokens_of(self._invoker.lookups.entities(wanted, at, about=size + 1), size)
             first = await anext(found, None)
             note_state(at.state)
@@ -239,6 +259,8 @@ class PermissionService:
 
     async def _entities(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> PermissionLookupEntityResponse:
         """A page of the entities the subject may act on."""
+        if request.of.scope:
+            _warn_of_scope(request.of, at)
         size = min(request.size, MOST_ITEMS)
         page = await page_of(self._invoker.lookups.entities(request.of, at, about=size + 1), size)
         return PermissionLookupEntityResponse(entity_ids=page.ids, continuous_token=page.next_token)
@@ -246,6 +268,8 @@ class PermissionService:
     async def _stream_part(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> dispatch.EntityStream:
         """The responses of a stream in one message."""
         part, (wanted, size) = dispatch.EntityStream(), request
+        if wanted.scope:
+            _warn_of_scope(wanted, at)
         async for entity_id, token in tokens_of(self._invoker.lookups.entities(wanted, at, about=size + 1), size):
             part.responses.add(entity_id=entity_id, continuous_token=token)
         return part

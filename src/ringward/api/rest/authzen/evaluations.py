@@ -14,6 +14,7 @@ from ringward.api.headers import note_reason
 from ringward.api.rest.authzen.exchange import DENIED, Unanswerable, with_reason
 from ringward.api.rest.authzen.reader import (
     DEPTH,
+    EVALUATION_MEMBERS,
     PARTS,
     JsonObject,
     check_of,
@@ -23,6 +24,7 @@ from ringward.api.rest.authzen.reader import (
     fields_of,
     optional,
     question_of,
+    warn_of_unknown,
 )
 from ringward.api.traces import describe
 from ringward.cluster.invoker.results import CheckResults
@@ -37,6 +39,7 @@ MAX_INHERITED_BYTES = 4 * 2**20
 
 _ITEMS_PER_CHECK = 100  # as in BulkCheck
 _MEMBERS = (*PARTS, "context")
+_BATCH_MEMBERS = EVALUATION_MEMBERS | {"evaluations", "options"}
 _ALLOWED = Verdict.ALLOWED  # members of an enum are slow to look up
 _TRUE, _FALSE = b'{"decision":true}', b'{"decision":false}'
 _STOPS_AT = {"execute_all": None, "deny_on_first_deny": False, "permit_on_first_permit": True}
@@ -104,7 +107,7 @@ def batch_of(request: JsonObject, tenant: str) -> CheckRequest | EvaluationBatch
     items = optional(request.get("evaluations"), list, "evaluations")
     stops_at = _stops_at(request)
     if not items:
-        return check_of(request, tenant)
+        return check_of(request, tenant, _BATCH_MEMBERS)
     if len(items) > MAX_ITEMS:
         raise InvalidRequest(f"evaluations has {len(items)} items; at most {MAX_ITEMS} are accepted")
     # A batch that may stop checks its items one by one, so that the decision log has only what was answered.
@@ -125,7 +128,9 @@ def batch_of(request: JsonObject, tenant: str) -> CheckRequest | EvaluationBatch
 
 def _stops_at(request: JsonObject) -> bool | None:
     place = "options.evaluations_semantic"
-    given = optional(request.get("options"), dict, "options").get("evaluations_semantic")
+    options = optional(request.get("options"), dict, "options")
+    warn_of_unknown(options, ("evaluations_semantic",), "options.")
+    given = options.get("evaluations_semantic")
     if given is None:
         return None
     with suppress(KeyError):
@@ -135,7 +140,7 @@ def _stops_at(request: JsonObject) -> bool | None:
 
 def _read_items(request: JsonObject, items: Sequence[object]) -> Iterator[tuple[Question, Context] | AuthzError]:
     """Each item with the defaults filled in. Items that inherit all their data share one context."""
-    check_spelling(request)
+    check_spelling(request, _BATCH_MEMBERS)
     defaults = _members(request)
     for name, value in defaults.items():
         expect(value, dict, name)

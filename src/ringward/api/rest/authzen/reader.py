@@ -1,17 +1,19 @@
 """Reads the JSON of AuthZEN requests into questions and contexts.
 
 Properties and the request's context become context data, which only rules can read. They never become contextual
-attributes or relationships, so no request can replace what is stored. Unknown members are ignored, and null counts as
-absent. Functions raise InvalidRequest, naming the member, for one that is missing or has the wrong type, and for a
-misspelt ``context`` or ``properties``.
+attributes or relationships, so no request can replace what is stored. Unknown members are ignored and logged, and null
+counts as absent. Functions raise InvalidRequest, naming the member, for one that is missing or has the wrong type, and
+for a misspelt ``context`` or ``properties``.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from itertools import islice
 from typing import Any, NamedTuple, TypeVar
 
+from ringward.api.ignored_input import warn_ignored
 from ringward.api.rest.authzen.exchange import DENIED, Unanswerable
 from ringward.api.rest.json_form import load_json
 from ringward.api.rest.misspellings import Spelling, is_object
@@ -31,7 +33,11 @@ MAX_NESTING = 24
 
 PARTS = ("subject", "action", "resource")
 
-_KNOWN = frozenset((*PARTS, "context", "evaluations", "options", "page", "type", "id", "name", "properties"))
+EVALUATION_MEMBERS = frozenset((*PARTS, "context"))
+
+_ENTITY_MEMBERS = frozenset(("type", "id", "properties"))
+_PART_MEMBERS = {"subject": _ENTITY_MEMBERS, "action": frozenset(("name", "properties")), "resource": _ENTITY_MEMBERS}
+_MOST_LOGGED = 10  # members of one object
 _CONTEXT = Spelling("context", is_object, "ctx")
 _PROPERTIES = Spelling("properties", is_object, "property|prop")
 _KINDS = {dict: "an object", list: "an array", str: "a string", int: "an integer"}
@@ -102,18 +108,30 @@ def fields_of(request: JsonObject, searched: str = "") -> Fields:
     )
 
 
-def check_spelling(request: JsonObject) -> None:
-    """Raise InvalidRequest for a misspelt ``context`` or ``properties``, which rules would take as absent."""
-    if not _KNOWN.issuperset(request):
+def check_spelling(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBERS) -> None:
+    """Raise InvalidRequest for a misspelt ``context`` or ``properties``, which rules would take as absent.
+
+    Logs other unknown members. known: the members that the endpoint reads at the top level.
+    """
+    if not known.issuperset(request):
         _refuse_misspelt(request, _CONTEXT, "the request")
-    for part in PARTS:
-        if type(holder := request.get(part)) is dict and not _KNOWN.issuperset(holder):
+        warn_of_unknown(request, known)
+    for part, members in _PART_MEMBERS.items():
+        if type(holder := request.get(part)) is dict and not members.issuperset(holder):
             _refuse_misspelt(holder, _PROPERTIES, part)
+            warn_of_unknown(holder, members, f"{part}.")
 
 
-def context_of(request: JsonObject) -> Context:
+def warn_of_unknown(members: JsonObject, known: Collection[str], prefix: str = "") -> None:
+    """Log the members of an object that have a value and are not read. prefix: the object's path and a dot."""
+    for name in islice((name for name in members if name not in known and members[name]), _MOST_LOGGED):
+        hint = "this endpoint does not read it; rules see only context and properties"
+        warn_ignored("AuthZEN", "the member", hint, name=prefix + name, known=known)
+
+
+def context_of(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBERS) -> Context:
     """The members of ``context`` under their names, and properties as ``subject_NAME`` and so on, which win."""
-    check_spelling(request)
+    check_spelling(request, known)
     data = {}
     if (given := request.get("context")) is not None:
         data = _plain(expect(given, dict, "context"), "context")
@@ -131,9 +149,9 @@ def question_of(fields: Fields) -> Question:
     return Question(fields.resource, fields.action_name or "", fields.subject)
 
 
-def check_of(request: JsonObject, tenant: str) -> CheckRequest:
+def check_of(request: JsonObject, tenant: str, known: frozenset[str] = EVALUATION_MEMBERS) -> CheckRequest:
     """The check for an evaluation, at the head and the latest schema. Also raises Unanswerable."""
-    fields, context = fields_of(request), context_of(request)
+    fields, context = fields_of(request), context_of(request, known)
     return CheckRequest(tenant, (question_of(fields),), DEPTH, context=context)
 
 

@@ -11,8 +11,18 @@ from collections.abc import Awaitable, Callable, Sequence
 from hashlib import blake2b
 from typing import Any, NamedTuple
 
+from ringward.api.ignored_input import warn_ignored
 from ringward.api.rest.authzen.exchange import NO_RESULTS, Unanswerable
-from ringward.api.rest.authzen.reader import DEPTH, Fields, JsonObject, context_of, fields_of, optional
+from ringward.api.rest.authzen.reader import (
+    DEPTH,
+    EVALUATION_MEMBERS,
+    Fields,
+    JsonObject,
+    context_of,
+    fields_of,
+    optional,
+    warn_of_unknown,
+)
 from ringward.api.rest.calls import aside
 from ringward.api.rest.json_form import print_json
 from ringward.api.rpc.pages import MOST_ITEMS, cursor_of
@@ -30,6 +40,7 @@ Handler = Callable[[Any], Awaitable[Any]]
 
 _TOKEN = re.compile(r"([0-9a-f]{16})\.([1-9][0-9]{0,4})\.([A-Za-z0-9_+/=]+)")
 _BYTES_PER_RESULT = 50
+_SEARCH_MEMBERS = EVALUATION_MEMBERS | {"page"}
 _INCOMPLETE = {
     "incomplete": True,
     "reason": "subjects that no relationship names are allowed too; Lookup.Subjects lists the exceptions",
@@ -59,8 +70,13 @@ class SearchRequest(NamedTuple):
 
 def search_of(request: JsonObject, tenant: str, *, searched: str) -> SearchRequest:
     """Read a search. Raises InvalidRequest, also for the token of another question, and Unanswerable."""
-    search = SearchRequest(tenant, searched, fields_of(request, searched), context_of(request))
+    search = SearchRequest(tenant, searched, fields_of(request, searched), context_of(request, _SEARCH_MEMBERS))
     page = optional(request.get("page"), dict, "page")
+    warn_of_unknown(page, ("token", "limit"), "page.")
+    wanted = "name" if searched == "action" else "id"
+    if isinstance(part := request.get(searched), dict) and part.get(wanted):
+        hint = "it does not restrict a search; use the endpoint evaluation to ask about one"
+        warn_ignored("AuthZEN", "the member", hint, name=f"{searched}.{wanted}")
     token, limit = optional(page.get("token"), str, "page.token"), optional(page.get("limit"), int, "page.limit")
     if limit < 0:
         raise InvalidRequest(f"page.limit must be at least 0, got {str(limit)[:50]}")

@@ -1,0 +1,121 @@
+"""Refuses or logs the parts of a REST request that do not reach its message.
+
+A dropped filter makes a call return or change too much. So a dropped part is refused if it stands for a restriction in
+``filter_names``, and the request does not set that restriction too. Any other dropped part is logged.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
+from typing import Any
+from urllib.parse import parse_qsl
+
+from google.protobuf.message import Message
+
+from ringward.api.ignored_input import warn_ignored, warn_of_headers
+from ringward.api.rest.field_names import DroppedField
+from ringward.api.rest.filter_names import RESTRICTIONS, WRAPPERS, Restriction, key_of, restriction_named
+from ringward.api.rest.request import HttpRequest
+from ringward.model.errors import InvalidRequest
+
+_MOST_LOGGED = 10  # of one request, so that it cannot use up the log's limit
+_LONGEST_PATH = 100  # no restriction has a longer name
+_MOST_LEVELS = 4  # of a dropped value that are examined
+_INDEX = re.compile(r"\[.*?\]")
+
+
+def refuse_dropped_filters(rpc: str, dropped: Iterable[DroppedField], request: Message) -> None:
+    """Raise InvalidRequest for a dropped field of the body that was meant to restrict the call."""
+    if rpc not in RESTRICTIONS:
+        return
+    for field in dropped:
+        if field.choices:
+            if any(field.path == each.field for each in RESTRICTIONS[rpc]):
+                choices = ", ".join(field.choices)
+                raise InvalidRequest(f"{field.path}: expected one of {choices}, got {str(field.value)[:100]!a}")
+            continue
+        for path in _paths_with_values(field.path, field.value):
+            if restriction := _lost_restriction(rpc, path, request):
+                raise InvalidRequest(f"{request.DESCRIPTOR.name} has no field {path!r}; {_advice(rpc, restriction)}")
+
+
+def refuse_filters_in_query(rpc: str, query: bytes, request: Message) -> None:
+    """Raise InvalidRequest for a parameter of the query string that was meant to restrict the call."""
+    if rpc not in RESTRICTIONS:
+        return
+    for name, value in _parameters(query):
+        if value.lower() not in ("false", "0") and (restriction := _lost_restriction(rpc, name, request)):
+            advice = f"send {restriction.field!r} in the body" if restriction.field else _advice(rpc, restriction)
+            raise InvalidRequest(f"the query string has {name!r}, but this call reads only its JSON body; {advice}")
+
+
+def warn_of_fields(rpc: str, dropped: Sequence[DroppedField]) -> None:
+    """Log the dropped fields of a body that was accepted."""
+    by_name = {_INDEX.sub("", field.path[:_LONGEST_PATH]): field for field in dropped if not _is_empty(field.value)}
+    for name, field in islice(by_name.items(), _MOST_LOGGED):
+        if field.choices:
+            warn_ignored(rpc, "the value of", f"use one of {', '.join(field.choices)}", name=name)
+        else:
+            hint = "the API reference lists the fields of each call"
+            warn_ignored(rpc, "the field", hint, name=name, known=field.message.fields_by_name)
+
+
+def warn_of_head(call: str, request: HttpRequest) -> None:
+    """Log the query parameters of a request that was accepted, and its unknown headers."""
+    warn_of_headers(request.headers)
+    if request.query:
+        for name, _ in _parameters(request.query)[:_MOST_LOGGED]:
+            warn_ignored(call, "the query parameter", "send fields in the JSON body", name=name)
+
+
+def _parameters(query: bytes) -> list[tuple[str, str]]:
+    """Those that have a value. A name without ``=`` is a switch, as in ``?dry_run``."""
+    parts = query.decode("latin-1").split("&")
+    return parse_qsl("&".join(part if "=" in part else f"{part}=true" for part in parts if part))
+
+
+def _paths_with_values(path: str, value: Any, level: int = 0) -> Iterator[str]:
+    """The path of a dropped field, or those of its members if it only groups them. Empty values restrict nothing."""
+    if len(path) > _LONGEST_PATH or path.startswith("context.") or _is_empty(value):
+        return
+    key = key_of(path)
+    if key not in WRAPPERS or not isinstance(value, dict) or level == _MOST_LEVELS:
+        yield path
+        return
+    for name, member in value.items():
+        # Clients keep their own notes in metadata. Only the snap token is there in other calls.
+        if key != "metadata" or key_of(name) == "snaptoken":
+            yield from _paths_with_values(f"{path}.{name}", member, level + 1)
+
+
+def _is_empty(value: Any, level: int = 0) -> bool:
+    if isinstance(value, dict) and level < _MOST_LEVELS:
+        return all(_is_empty(member, level + 1) for member in value.values())
+    return not value
+
+
+def _lost_restriction(rpc: str, path: str, request: Message) -> Restriction | None:
+    """The restriction that a name stands for, unless the request has it."""
+    if len(path) > _LONGEST_PATH:
+        return None
+    found = restriction_named(rpc, path)
+    if found is None or _has_value(request, found.field) or _has_value(request, found.alternative):
+        return None
+    return found
+
+
+def _has_value(request: Message, path: str) -> bool:
+    """False for a path through a list: each of its items needs a value of its own."""
+    value: Any = request
+    for name in path.split("."):
+        value = getattr(value, name, None)
+    return bool(value.ListFields() if isinstance(value, Message) else value)
+
+
+def _advice(rpc: str, restriction: Restriction) -> str:
+    if restriction.field:
+        return f"did you mean {restriction.field!r}?"
+    fields = ", ".join(each.field for each in RESTRICTIONS[rpc] if each.field)
+    return f"the call can be restricted only by {fields}" if fields else "the call has no such option, so leave it out"

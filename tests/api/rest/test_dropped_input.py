@@ -1,0 +1,216 @@
+"""A part of a request that does not reach the call is refused if it was a filter, and logged otherwise."""
+
+import json
+
+import pytest
+from structlog.testing import capture_logs
+
+from ringward.api import ignored_input
+from ringward.api.rest.calls import parse_request
+from ringward.api.rest.filter_names import RESTRICTIONS
+from ringward.api.services import Rpc
+from ringward.model.errors import InvalidRequest
+from ringward.proto.served import SERVICE_FILES
+from tests.support.rest import node_serving_all
+
+RPCS = {
+    rpc.name: rpc
+    for file in SERVICE_FILES
+    for service in file.services_by_name.values()
+    for rpc in map(Rpc.of, service.methods)
+}
+ROOMS = {"entity": {"type": "room"}}
+LAB, KIM = {"type": "room", "id": "lab"}, {"type": "person", "id": "kim"}
+GUEST = {"entity": LAB, "relation": "guest", "subject": KIM}
+CHECK = {"metadata": {"depth": 5}, "entity": LAB, "permission": "guest", "subject": KIM}
+EVALUATION = {"resource": LAB, "action": {"name": "guest"}, "subject": KIM}
+TIME = "2030-01-01T00:00:00Z"
+T1 = "/v1/tenants/t1/"
+
+
+@pytest.fixture(autouse=True)
+def no_earlier_warnings(monkeypatch):
+    monkeypatch.setattr(ignored_input, "_warnings", ignored_input._WarningLog())
+
+
+@pytest.fixture
+async def rest(tmp_path):
+    async with node_serving_all(tmp_path) as rest:
+        await rest.post(T1 + "schemas/write", {"schema": "entity person {}\nentity room {\n relation guest @person\n}"})
+        await rest.post(T1 + "data/write", {"metadata": {}, "tuples": [GUEST]})
+        yield rest
+
+
+def parse(call, body, query=""):
+    rpc = RPCS.get(f"/ringward.v1.{call}") or RPCS[f"/base.v1.{call}"]
+    return parse_request(rpc, (), json.dumps(body).encode(), query=query.encode())
+
+
+def ignored(logs):
+    return [each["part"] for each in logs if each["event"] == "a part of a request is ignored"]
+
+
+READS = [
+    *(({name: "north-"}, "entity_id_prefix") for name in ("id_prefix", "idPrefix", "IDPrefix", "id-prefix", "prefix")),
+    *(({name: "north-"}, "entity_id_prefix") for name in ("entityIdPrefix", "entity_id_prefx")),
+    ({"filter": {**ROOMS, "entity_id_prefix": "n"}}, "entity_id_prefix"),
+    ({"filter": {"entity": {"type": "room", "id_prefix": "n"}}}, "entity_id_prefix"),
+    ({"options": {"idPrefix": "n"}}, "entity_id_prefix"),
+    ({"filter": {"entity": LAB}}, "filter.entity.ids"),
+    ({"filter": {**ROOMS, "id": "lab"}}, "filter.entity.ids"),
+    ({"filter": {"subject": KIM}}, "filter.subject.ids"),
+    ({"filter": {"subject": {"relaton": "member"}}}, "filter.subject.relation"),
+    ({"filter": {"entity_type": "room"}}, "filter.entity.type"),
+    ({"filter": {"relations": ["guest"]}}, "relations"),
+    ({"filter": {"subjet": KIM}}, "filter.subject"),
+    ({"relation": "guest"}, "relations"),
+    ({"entity": "room:lab"}, "filter.entity"),
+    ({"filter": ROOMS, "subject": "person:kim"}, "filter.subject"),
+    ({"tuple_filter": ROOMS}, "filter.entity"),
+    ({"fitler": ROOMS}, "filter"),
+    *((body, "snap_token") for body in ({"at": "x"}, {"snapToken": "x"}, {"metadata": {"snap_token": "x"}})),
+]
+
+
+@pytest.mark.parametrize(
+    ("call", "body", "meant"),
+    [
+        *((f"Relationships/{name}", body, meant) for name in ("Read", "Count") for body, meant in READS),
+        *(("Feed/Watch", {name: "room"}, "entity_types") for name in ("entity_type", "entityTypes", "type", "types")),
+        ("Feed/Watch", {"filter": ROOMS}, "entity_types"),
+        ("Feed/Watch", {"relation": "guest"}, "relations"),
+        ("Feed/Watch", {"since": "x"}, "snap_token"),
+        ("Insight/History", {"kind": "schema"}, "kinds"),
+        ("Insight/History", {"deleted": True}, "operation"),
+        ("Insight/History", {"filter": {"subject": "person:kim"}}, "subject"),
+        ("Insight/Decisions", {"denied": True}, "can"),
+        ("Insight/Decisions", {"permision": "enter"}, "permission"),
+        ("Insight/CompareSchema", {"schemaVersion": "x"}, "schema_version"),
+        ("Inspect/ListIds", {"id_prefix": "n"}, "prefix"),
+        ("Backup/ListSchemas", {"schema_version": "x"}, "version"),
+        ("Lookup/Subjects", {"relation": "member"}, "subject_reference.relation"),
+        ("Erasure/Erase", {"dryRun": True}, "dry_run"),
+        ("Erasure/Erase", {"keepBans": True}, "keep_bans"),
+        ("Changes/Apply", {"notAfter": TIME}, "not_after"),
+        ("Changes/Apply", {"must_exist": [GUEST]}, "preconditions"),
+        ("Changes/Apply", {"relationships": [{"ends_at": TIME}, {"endsAt": TIME}]}, "relationships.ends_at"),
+        ("Changes/Add", {"relationships": [{"startsAt": TIME}]}, "relationships.starts_at"),
+    ],
+)
+def test_a_misspelt_filter_is_refused_with_the_right_name(call, body, meant):
+    with pytest.raises(InvalidRequest, match=f"did you mean '{meant}'"):
+        parse(call, body)
+
+
+@pytest.mark.parametrize(
+    ("call", "body", "query", "message"),
+    [
+        ("Feed/Watch", {"id_prefix": "n"}, "", "restricted only by entity_types, relations"),
+        ("Lookup/Filter", {"scope": {"room": {"data": ["lab"]}}}, "", "no such option"),
+        ("Insight/Decisions", {"can": "DENIED"}, "", "one of CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED, got 'DENIED'"),
+        ("Insight/History", {"kinds": ["schema"]}, "", "kinds: expected one of HISTORY_KIND_"),
+        ("Insight/History", {"operation": "delete"}, "", "operation: expected one of"),
+        ("Relationships/Read", {}, "a=1&id_prefix=n", "send 'entity_id_prefix' in the body"),
+        ("Relationships/Count", {}, "filter%5Bentity%5D%5Btype%5D=room", "send 'filter.entity.type'"),
+        ("Feed/Watch", {}, "entity_types=room", "send 'entity_types'"),
+        ("Erasure/Erase", {}, "dry_run", "send 'dry_run'"),
+        ("Changes/Delete", {}, "dry_run=true", "no such option"),
+    ],
+)
+def test_other_lost_filters_are_refused(call, body, query, message):
+    with pytest.raises(InvalidRequest, match=message):
+        parse(call, body, query)
+
+
+@pytest.mark.parametrize(
+    ("call", "body", "extra", "query"),
+    [
+        ("Relationships/Read", {"filter": ROOMS}, {"comment": "x", "id": 1, "request_id": "1", "limit": 9}, "_=1"),
+        ("Relationships/Read", {}, {"id_prefix": "", "entity": {"type": ""}, "metadata": {"type": "job"}}, "prefix="),
+        ("Relationships/Read", {"entity_id_prefix": "n"}, {"id_prefix": "n"}, "id_prefix=n"),
+        ("Relationships/Read", {"filter": {"relation": "guest"}}, {"relation": "guest"}, ""),
+        ("Feed/Watch", {"entity_types": ["room"]}, {"entity_type": "room", "heartbeats": True, "s": "x"}, ""),
+        ("Insight/Decisions", {"can": "CHECK_RESULT_DENIED"}, {"denied": True}, ""),
+        ("Erasure/Erase", {"dry_run": True}, {"dryRun": True, "keepBans": False}, "keep_bans=false"),
+        ("Changes/Apply", {}, {"tenantId": "t1", "notAfter": None}, "trace=1"),
+        ("Data/ReadRelationships", {"filter": ROOMS}, {"id_prefix": "n", "relation": "guest"}, "id_prefix=n"),
+        ("Watch/Watch", {}, {"entity_type": "room"}, ""),
+    ],
+)
+def test_harmless_extras_and_those_of_base_v1_change_nothing(call, body, extra, query):
+    assert parse(call, body | extra, query) == parse(call, body)
+
+
+def test_each_restriction_is_a_field_of_its_call():
+    for rpc, restrictions in RESTRICTIONS.items():
+        for path in filter(None, (path for each in restrictions for path in (each.field, each.alternative))):
+            message = RPCS[rpc].request_type.DESCRIPTOR
+            for name in path.split("."):
+                assert name in message.fields_by_name, (rpc, path)
+                message = message.fields_by_name[name].message_type
+
+
+async def test_a_node_refuses_lost_filters_and_changes_nothing(rest):
+    for path, body in [
+        ("relationships/list", {"filter": ROOMS, "id_prefix": "north-"}),
+        ("relationships/list?entity_id_prefix=north-", {"filter": ROOMS}),
+        ("feed/watch", {"entity_type": "room"}),
+        ("erasures", {"subject": KIM, "dryRun": True}),
+        ("changes/delete?dry_run=true", {"filters": [{"tuple": GUEST}]}),
+    ]:
+        assert (await rest.post(T1 + path, body)).status == 400
+    assert (await rest.post(T1 + "relationships/count", {"filter": ROOMS, "entity_id_prefix": ""})).body["count"] == "1"
+
+
+async def test_a_node_answers_and_logs_each_ignored_part_once(rest):
+    lookup = {**CHECK, "entity_type": "room", "entity": None}
+    calls = [
+        (T1 + "permissions/check", CHECK, {"ringward-reason": "false", "x-request-id": "1", "x-other": "1"}, None),
+        (T1 + "permissions/check", {**CHECK, "snap_token": "x"}, {}, "the field snap_token"),
+        (T1 + "permissions/check", {**CHECK, "tenant_id": "t2"}, {}, "the field tenant_id"),
+        (T1 + "permissions/check?depth=9", CHECK, {}, "the query parameter depth"),
+        (T1 + "permissions/check", CHECK, {"Ringward-Tenant": "t2"}, "the header ringward-tenant"),
+        (T1 + "permissions/check", CHECK, {"ringward-reason": "1"}, "the value of the header ringward-reason"),
+        (T1 + "permissions/check", CHECK, {"x-request-id": "x" * 999}, "the value of the header x-request-id"),
+        (T1 + "permissions/explain", {**CHECK, "paths": "ALL"}, {}, "the value of paths"),
+        (T1 + "permissions/lookup-entity", {**lookup, "scope": {"rom": {"data": ["a"]}}}, {}, "the scope rom"),
+        (
+            T1 + "permissions/expand",
+            {"metadata": {}, "entity": LAB, "permission": "guest", "arguments": [{}]},
+            {},
+            "the field arguments",
+        ),
+        (T1 + "data/relationships/read", {"metadata": {}, "filter": {"entity": LAB}}, {}, "the field filter.entity.id"),
+        (T1 + "schemas/list?page_size=1", {}, {}, "the query parameter page_size"),
+        ("/access/v1/evaluation", EVALUATION, {}, None),
+        ("/access/v1/evaluation", {**EVALUATION, "evaluations": [{}]}, {}, "the member evaluations"),
+        ("/access/v1/evaluation", {**EVALUATION, "subject": {**KIM, "role": "a"}}, {}, "the member subject.role"),
+        ("/access/v1/evaluations", {**EVALUATION, "evaluations": [{}], "options": {}}, {}, None),
+        ("/access/v1/evaluations", {**EVALUATION, "options": {"semantic": "a"}}, {}, "the member options.semantic"),
+        ("/access/v1/search/action", {**EVALUATION, "action": None, "page": {"size": 1}}, {}, "the member page.size"),
+        ("/access/v1/search/subject", EVALUATION, {}, "the member subject.id"),
+    ]
+    for path, body, headers, part in calls:
+        with capture_logs() as logs:
+            statuses = [(await rest.post(path, body, headers=headers)).status for _ in range(2)]
+        assert (statuses, ignored(logs)) == ([200, 200], [part] if part else []), (path, body)
+
+
+async def test_an_unknown_header_of_a_grpc_write_is_logged(channel):
+    write = channel.unary_unary("/base.v1.Tenancy/Create")
+    with capture_logs() as logs:
+        await write(b"\n\x02t2", metadata=[("ringward-change-reasn", "audit")])
+    assert ignored(logs) == ["the header ringward-change-reasn"]
+
+
+def test_warnings_are_limited_for_an_hour_and_show_no_values(monkeypatch):
+    with capture_logs() as logs:
+        for number in range(3 * ignored_input.MOST_WARNINGS):
+            parse("Schema/List", {f"extra_{number}" + "x" * 999: "secret"})
+    assert len(logs) == ignored_input.MOST_WARNINGS + 1
+    assert max(map(len, ignored(logs))) < 200
+    assert "secret" not in str(logs)
+    monkeypatch.setattr(ignored_input, "monotonic", lambda: float("inf"))
+    with capture_logs() as logs:
+        parse("Schema/List", {"pageSize": 1})
+    assert [each["hint"] for each in logs] == ["did you mean page_size?"]
