@@ -1,4 +1,4 @@
-"""``python -m helm.generate``: the chart's values.schema.json and the tables in its README.md, from values.yaml.
+"""``python -m helm.generate``: the chart's schema, its list of defaults and its README's tables, from values.yaml.
 
 With ``--check`` nothing is written, and the exit code tells whether something would be.
 """
@@ -28,8 +28,22 @@ def generated() -> dict[Path, str]:
     readme = _filled(readme, "sizes", sizes_table(sizes))
     return {
         CHART / "values.schema.json": json.dumps(schema_of(entries), indent=2, ensure_ascii=False) + "\n",
+        CHART / "files" / "defaults.json": json.dumps(flat_defaults(entries), indent=2) + "\n",
         CHART / "README.md": _filled(readme, "values", values_table(entries)),
     }
+
+
+def flat_defaults(entries: list[ChartValue]) -> dict[str, Any]:
+    """The defaults by their dotted keys. Templates compare values with them, and can't read values.yaml."""
+    flat: dict[str, Any] = {}
+    waiting = [(entry.key, entry.default) for entry in entries if not entry.is_section]
+    while waiting:
+        key, default = waiting.pop()
+        if isinstance(default, dict):
+            waiting += [(f"{key}.{name}", value) for name, value in default.items()]
+        else:
+            flat[key] = default
+    return dict(sorted(flat.items()))
 
 
 def values_table(entries: list[ChartValue]) -> str:

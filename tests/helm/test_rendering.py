@@ -94,6 +94,44 @@ def test_notes_say_when_a_rollout_needs_a_spare_machine(version: str, warns: boo
     assert ("need a machine without a node" in notes) == warns
 
 
+@pytest.mark.parametrize("file", VALUE_FILES)
+def test_notes_list_no_default_as_unused(file: str, tmp_path: Path) -> None:
+    assert unused_in(notes_of(file, tmp_path)) == ({"networkPolicy.egress.rules"} if file == "cloud-sql" else set())
+
+
+UNUSED = {
+    "aurora": {
+        "authn.oidc.issuer": "https://id.example.com",
+        "authn.presharedSecret.name": "keys",
+        "autoscaling.maxReplicas": 20,
+        "cluster.membership.serf.keyringSecret.name": "gossip",
+        "database.passwordSecret.key": "other",
+        "gateway.parentRefs": [{"name": "public"}],
+        "global.imageRegistry": "registry.example.com",
+        "ingress.http.tlsSecret": "certificate",
+        "migrations.uriSecret.name": "owner",
+        "monitoring.serviceMonitor.labels.release": "prometheus",
+        "networkPolicy.egress.rules": [{"ports": [{"port": 5432}]}],
+        "persistence.size": "20Gi",
+        "tls.public.dnsNames": ["authz.example.com"],
+        "zone.value": "a",
+    },
+    "one-node": {"cluster.keySecret.name": "key", "disruptionBudget.maxUnavailable": 2, "ports.peers": 5001},
+    "sidecar": {"networkPolicy.clients": [{"podSelector": {}}], "replicas": 5, "service.type": "NodePort"},
+}
+
+
+@pytest.mark.parametrize("file", UNUSED)
+def test_notes_list_the_values_that_change_no_object(file: str, tmp_path: Path) -> None:
+    values = {key.replace(".", "__"): value for key, value in UNUSED[file].items()}
+    assert rendered(file, **values).text == rendered(file).text
+    assert unused_in(notes_of(file, tmp_path, **values, log__level="debug")) == UNUSED[file].keys()
+
+
+def unused_in(notes: str) -> set[str]:
+    return set(re.findall(r"^  - (\S+), because ", notes, re.MULTILINE))
+
+
 @pytest.mark.parametrize("word", ["2024", "no"])
 @pytest.mark.parametrize("file", ["three-az", "gossip", "one-node", "sidecar"])
 def test_names_that_look_like_numbers_or_booleans_stay_strings(file: str, word: str) -> None:

@@ -50,7 +50,7 @@ cluster:
 
 networkPolicy:
   egress:
-    # What the proxy needs if you set `restricted: true`.
+    # What the proxy needs if you set `restricted: true`. Until then, Helm's notes say that the rules have no effect.
     rules:
       - ports: [{port: 3307}, {port: 443}] # the instance, and Google's APIs
       - to: [{ipBlock: {cidr: 169.254.169.254/32}}] # Workload Identity with Dataplane V2
