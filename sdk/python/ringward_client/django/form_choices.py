@@ -57,7 +57,7 @@ class FormChoices:
                 field.queryset = self.offered(field.queryset)
             elif isinstance(source, filters.AllValuesFilter | filters.AllValuesMultipleFilter):
                 values = self._visible_values(filterset.queryset, source.field_name)
-                field.choices = [each for each in source.extra["choices"] if str(each[0]) in values]
+                field.choices = [each for each in source.extra.get("choices", ()) if str(each[0]) in values]
 
     def _visible_values(self, rows: Any, path: str) -> set[str]:
         """Return the values at a path from the listed rows, as the texts that a form compares."""

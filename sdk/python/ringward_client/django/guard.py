@@ -98,12 +98,9 @@ class GuardedView:
         view, own = self._view, self._own
         wrap(view, own.method, self._handle_async if _is_async(view, own.method) else self._handle)
         self._serializers.install(view)
-        if hasattr(view, "response"):  # an earlier permission class has ended the request, and a renderer asks now
-            self._guard_page(view.response)
-        else:
-            wrap(
-                view, "finalize_response", lambda finalize, *args, **kwargs: self._guard_page(finalize(*args, **kwargs))
-            )
+        wrap(view, "finalize_response", lambda finalize, *args, **kwargs: self._guard_page(finalize(*args, **kwargs)))
+        # If an earlier permission class has ended the request, the response exists, and its renderer is asking now.
+        self._guard_page(getattr(view, "response", None))
 
     def permits(self, request: Any, row: Any) -> bool:
         """See ``has_object_permission``."""

@@ -92,7 +92,7 @@ class ParentRules(KeyRules):
             if issubclass(model, key.model) and is_set(key):
                 warn(
                     f"{self._place}.{key.name}",
-                    f"lets users put a {key.model._meta.label} into any {key.related_model._meta.label}; name the"
+                    f"lets users put rows of {key.model._meta.label} into any {key.related_model._meta.label}; name the"
                     f" permission that this needs in the declaration, as in Related({key.name!r}, requires='edit')",
                 )
 

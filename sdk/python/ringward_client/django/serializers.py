@@ -11,7 +11,7 @@ from django.core.exceptions import PermissionDenied
 from django.db.models import Model, Q, QuerySet
 from rest_framework.fields import SkipField
 from rest_framework.permissions import SAFE_METHODS
-from rest_framework.serializers import ListSerializer, ManyRelatedField, RelatedField, Serializer
+from rest_framework.serializers import BaseSerializer, ListSerializer, ManyRelatedField, RelatedField, Serializer
 
 from ..listeners import muted
 from .backend import _is_superuser, allows
@@ -51,7 +51,9 @@ class SerializerRules:
 
     def restrict(self, serializer: Any) -> None:
         """Restrict the writable fields, including nested ones. A second call changes nothing."""
-        if not (_is_superuser(self._rules.user) or hasattr(serializer, "ringward_is_restricted")):
+        if _is_superuser(self._rules.user):
+            return
+        if isinstance(serializer, BaseSerializer) and not hasattr(serializer, "ringward_is_restricted"):
             serializer.ringward_is_restricted = True
             visit_fields(serializer, self._restrict_field)
 
