@@ -17,11 +17,11 @@ from ..declarations import InvalidDeclaration
 from .declared import declarations, has_own_permissions, link_columns
 from .endpoints import Endpoint, Target
 from .foreign_keys import requirements
+from .ineffective import log_ineffective
 from .managers import restriction_of
-from .unguarded import is_intended, message_of
+from .routed_views import classes_of, guarded_views, has_guard, operands_of, routed_views
+from .unguarded import Finding, is_intended, message_of
 from .views import ASYNC_NAMES
-
-_Finding = tuple[str, str]  # the arguments of message_of
 
 
 def check_unguarded(**_: object) -> list[Any]:
@@ -33,7 +33,7 @@ def check_unguarded(**_: object) -> list[Any]:
         found["W004"] = {*_admins()} if apps.is_installed("django.contrib.admin") else set()
         found["W005"] = {*_views(urls)}
         found["W006"] = {*_managers()}
-        found["W009"] = {each for view in _guarded_views(urls) for each in _open_creates(view)}
+        found["W009"] = {each for view in guarded_views(urls) for each in _open_creates(view)}
     return [
         checks.Warning(message_of(name, problem), id=f"ringward_client.{code}")
         for code, findings in found.items()
@@ -44,7 +44,7 @@ def check_unguarded(**_: object) -> list[Any]:
 
 def check_handlers(**_: object) -> list[Any]:
     """Return W007 for each handler that ``RingwardGuard`` refuses to run, and W008 for mistakes in its attributes."""
-    views = [*_guarded_views(_urls())]
+    views = [*guarded_views(_urls())]
     return [
         checks.Warning(text, id=f"ringward_client.{code}")
         for code, find in (("W007", _refusals), ("W008", _mistakes))
@@ -52,11 +52,17 @@ def check_handlers(**_: object) -> list[Any]:
     ]
 
 
+def check_effects(**_: object) -> list[Any]:
+    """Log the settings and attributes that have no effect. Returns nothing, so that no check fails because of them."""
+    log_ineffective(_urls())
+    return []
+
+
 def _urls() -> Sequence[Any]:
     return get_resolver().url_patterns if getattr(settings, "ROOT_URLCONF", None) else ()
 
 
-def _admins() -> Iterator[_Finding]:
+def _admins() -> Iterator[Finding]:
     for site in import_module("django.contrib.admin.sites").all_sites:
         for model, admin in site._registry.items():
             has_mixin, name = hasattr(admin, "ringward_rows"), type(admin).__name__
@@ -73,33 +79,6 @@ def _admins() -> Iterator[_Finding]:
                     yield f"{name}.{inline.__name__}", f"on the site {site.name!r} does not check its rows; {remedy}"
 
 
-def _routed_views(patterns: Iterable[Any], arguments: tuple[str, ...] = ()) -> Iterator[tuple[Any, tuple[str, ...]]]:
-    """Yield the function of each REST framework view, with the names of its URL's arguments."""
-    for each in patterns:
-        given: Any = getattr(each, "default_args", None) or getattr(each, "default_kwargs", ())
-        names = (*arguments, *each.pattern.regex.groupindex, *given)
-        yield from _routed_views(getattr(each, "url_patterns", ()), names)
-        if hasattr(getattr(each, "callback", None), "cls"):
-            yield each.callback, names
-
-
-def _classes_of(function: Any) -> Sequence[Any]:
-    default = getattr(function.cls, "permission_classes", ())
-    classes = getattr(function, "initkwargs", {}).get("permission_classes", default)
-    return classes if isinstance(classes, list | tuple) else ()
-
-
-def _guarded_views(patterns: Iterable[Any]) -> Iterator[Any]:
-    """Yield an instance for each URL under ``RingwardGuard``, prepared as for a request."""
-    for function, arguments in _routed_views(patterns):
-        if any(_has_guard(each, "is_ringward_guard") for each in _classes_of(function)):
-            view = function.cls(**getattr(function, "view_initkwargs", function.initkwargs))
-            view.kwargs, view.action_map = dict.fromkeys(arguments, ""), getattr(function, "actions", None)
-            for method, action in (view.action_map or {}).items():
-                setattr(view, method, getattr(view, action))
-            yield view
-
-
 def _refusals(view: Any) -> Iterator[str]:
     endpoints = (Endpoint(view, method) for method in view.http_method_names)
     return (each.refusal() for each in endpoints if each.target is Target.UNKNOWN)
@@ -114,7 +93,7 @@ def _mistakes(view: Any) -> Iterator[str]:
             yield f"{name}.ringward_permissions maps {key!r}, which is neither view, change, delete nor an action"
 
 
-def _open_creates(view: Any) -> Iterator[_Finding]:
+def _open_creates(view: Any) -> Iterator[Finding]:
     """Find a view that creates rows such as comments or memberships, and checks nothing on the row they belong to."""
     meta = getattr(getattr(view, "serializer_class", None), "Meta", None)
     model = getattr(meta, "model", None) or getattr(getattr(view, "queryset", None), "model", None)
@@ -132,10 +111,10 @@ def _open_creates(view: Any) -> Iterator[_Finding]:
         yield from ((each.name, problem) for each in endpoints if each.target is Target.NEW_ROW)
 
 
-def _views(patterns: Iterable[Any]) -> Iterator[_Finding]:
-    for function, _ in _routed_views(patterns):
-        if _skips_guard(classes := _classes_of(function)):
-            is_new = any(_has_guard(each, "is_ringward_guard") for each in classes)
+def _views(patterns: Iterable[Any]) -> Iterator[Finding]:
+    for function, _ in routed_views(patterns):
+        if _skips_guard(classes := classes_of(function)):
+            is_new = any(has_guard(each, "is_ringward_guard") for each in classes)
             guard = "RingwardGuard" if is_new else "RingwardPermission"
             problem = f"admits every signed-in user before {guard} is asked; put {guard} first in |"
             yield f"{function.cls.__name__}.permission_classes", problem
@@ -147,38 +126,30 @@ def _views(patterns: Iterable[Any]) -> Iterator[_Finding]:
 def _overrules_guard(permission: Any) -> bool:
     """Whether it has the form ``RingwardGuard | Other``, and ``Other`` is known to allow every row."""
     stock = import_module("rest_framework.permissions")
-    if not (operands := _operands(permission)) or permission.operator_class is not stock.OR:
+    if not (operands := operands_of(permission)) or permission.operator_class is not stock.OR:
         return False
     allows_rows = getattr(operands[1], "has_object_permission", None) is stock.BasePermission.has_object_permission
-    return _has_guard(operands[0], "is_ringward_guard") and allows_rows and _admits_all(operands[1])
+    return has_guard(operands[0], "is_ringward_guard") and allows_rows and _admits_all(operands[1])
 
 
 def _skips_guard(classes: Iterable[Any]) -> bool:
-    guards = [each for each in classes if _has_guard(each)]
+    guards = [each for each in classes if has_guard(each)]
     return bool(guards) and all(map(_admits_all, guards))
-
-
-def _operands(permission: Any) -> list[Any]:
-    return [permission.op1_class, permission.op2_class] if hasattr(permission, "op2_class") else []
-
-
-def _has_guard(permission: Any, attribute: str = "is_ringward_permission") -> bool:
-    return hasattr(permission, attribute) or any(_has_guard(each, attribute) for each in _operands(permission))
 
 
 def _admits_all(permission: Any) -> bool:
     """Whether ``has_permission()`` is known to admit any signed-in user, without reaching the guard."""
     stock = import_module("rest_framework.permissions")  # an optional dependency
-    if operands := _operands(permission):
+    if operands := operands_of(permission):
         first, second = map(_admits_all, operands)
         if permission.operator_class is stock.OR:
-            return first or (second and not _has_guard(operands[0]))
+            return first or (second and not has_guard(operands[0]))
         return first and second
     lenient = (stock.BasePermission, stock.AllowAny, stock.IsAuthenticated, stock.IsAuthenticatedOrReadOnly)
     return any(getattr(permission, "has_permission", None) is each.has_permission for each in lenient)
 
 
-def _managers() -> Iterator[_Finding]:
+def _managers() -> Iterator[Finding]:
     """Find soft deletion that revokes nothing: Django follows a relation without these managers."""
     for model in (each for each in apps.get_models() if "__ringward__" in vars(each) and has_own_permissions(each)):
         for _, related in model.__ringward__.relations:
@@ -207,3 +178,4 @@ def _hides_rows(model: Any, *, except_by: Iterable[str]) -> bool:
 
 checks.register(check_unguarded, checks.Tags.urls)
 checks.register(check_handlers, checks.Tags.urls)
+checks.register(check_effects, checks.Tags.urls)

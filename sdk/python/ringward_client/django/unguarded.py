@@ -17,6 +17,9 @@ from ..listeners import muted
 
 log = logging.getLogger("ringward_client")
 
+Finding = tuple[str, str]
+"""The arguments of ``message_of``."""
+
 _logged: set[str] = set()
 
 

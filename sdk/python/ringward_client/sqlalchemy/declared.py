@@ -37,6 +37,7 @@ def declarations_of(mappers: Iterable[Any]) -> Mapping[str, Declaration]:
     found: dict[str, Declaration] = {}
     for mapper in resolver.mappers:
         entity, parent = getattr(mapper.class_, "__ringward__", None), None if mapper.concrete else mapper.inherits
+        _log_ineffective(mapper.class_)
         if entity is None or (parent and entity is getattr(parent.class_, "__ringward__", None)):
             continue
         if not isinstance(entity, Entity) or _type_of(mapper) in found:
@@ -76,13 +77,6 @@ class _Resolver:
 
     def sources(self, mapper: Any, entity: Entity) -> Iterator[Source]:
         for name, related in entity.relations:
-            if related.requires:
-                log.warning(
-                    "%s.%s: requires=%r has no effect in SQLAlchemy; check that permission in your code, and remove it",
-                    mapper.class_.__name__,
-                    related.path,
-                    related.requires,
-                )
             key, value, target = self._path(mapper, related)
             if not (related.type or target):
                 raise InvalidDeclaration(
@@ -137,6 +131,24 @@ class _Resolver:
             if isinstance(column, Column) and column.table is table:
                 return column
         raise InvalidDeclaration(f"the table {table} has no column {name!r}")
+
+
+def _log_ineffective(model: type) -> None:
+    """Log the attributes and options of a class that only Django reads, and an ``Entity`` under a wrong name."""
+    entity, found = getattr(model, "__ringward__", None), []
+    for name, value in vars(model).items():
+        if entity is None and type(value) is Entity:
+            found.append(f"{name} has no effect; an Entity declares a class only under the name __ringward__")
+        elif name == "ringward_type" and type(value) is str:
+            found.append(f"{name} has no effect in SQLAlchemy; write __ringward__ = Entity({value!r})")
+    for _, related in entity.relations if isinstance(entity, Entity) else ():
+        if related.requires:
+            remedy = "check that permission in your code, and remove it"
+            found.append(f"{related.path}: requires={related.requires!r} has no effect in SQLAlchemy; {remedy}")
+        if related.all_rows is False:
+            found.append(f"{related.path}: all_rows=False has no effect in SQLAlchemy; select the rows with where=")
+    for text in found:
+        log.warning("%s.%s", model.__name__, text)
 
 
 def _declaration(mapper: Any, sources: list[Source]) -> Declaration:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
 from collections.abc import Callable, Collection
 from typing import Any, TypeVar
@@ -21,6 +22,8 @@ from ..outbox.triggers.installation import verify_triggers
 from ..outbox.worker import deliver_due
 from .database import SqlalchemyDatabase, schemas_of
 from .tracking import EngineTracker
+
+log = logging.getLogger("ringward_client")
 
 T = TypeVar("T")
 
@@ -55,6 +58,8 @@ class _Base:
         return Delivery(self._database, stored_rows(self.client, await_only if self._is_async else None))
 
     def _verify(self) -> None:
+        if not self._database.declarations:
+            log.warning("the outbox delivers nothing: no class of its base has __ringward__; import the models first")
         self._delivery.verify()
         verify_triggers(self._database, raises=True)
 

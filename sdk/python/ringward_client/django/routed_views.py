@@ -1,0 +1,44 @@
+"""Finds the REST framework's views among a project's URLs, and the guards among their permission classes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
+
+
+def routed_views(patterns: Iterable[Any], arguments: tuple[str, ...] = ()) -> Iterator[tuple[Any, tuple[str, ...]]]:
+    """Yield the function of each REST framework view, with the names of its URL's arguments."""
+    for each in patterns:
+        given: Any = getattr(each, "default_args", None) or getattr(each, "default_kwargs", ())
+        names = (*arguments, *each.pattern.regex.groupindex, *given)
+        yield from routed_views(getattr(each, "url_patterns", ()), names)
+        if hasattr(getattr(each, "callback", None), "cls"):
+            yield each.callback, names
+
+
+def classes_of(function: Any) -> Sequence[Any]:
+    """Return the permission classes of a view's function; none if a property computes them."""
+    default = getattr(function.cls, "permission_classes", ())
+    classes = getattr(function, "initkwargs", {}).get("permission_classes", default)
+    return classes if isinstance(classes, list | tuple) else ()
+
+
+def guarded_views(patterns: Iterable[Any]) -> Iterator[Any]:
+    """Yield an instance for each URL under ``RingwardGuard``, prepared as for a request."""
+    for function, arguments in routed_views(patterns):
+        if any(has_guard(each, "is_ringward_guard") for each in classes_of(function)):
+            view = function.cls(**getattr(function, "view_initkwargs", function.initkwargs))
+            view.kwargs, view.action_map = dict.fromkeys(arguments, ""), getattr(function, "actions", None)
+            for method, action in (view.action_map or {}).items():
+                setattr(view, method, getattr(view, action))
+            yield view
+
+
+def operands_of(permission: Any) -> list[Any]:
+    """Return the two classes that ``&`` or ``|`` combines; none for a plain class."""
+    return [permission.op1_class, permission.op2_class] if hasattr(permission, "op2_class") else []
+
+
+def has_guard(permission: Any, attribute: str = "is_ringward_permission") -> bool:
+    """Return whether a class is a guard, or combines one. With ``is_ringward_guard``, only ``RingwardGuard`` counts."""
+    return hasattr(permission, attribute) or any(has_guard(each, attribute) for each in operands_of(permission))
