@@ -144,7 +144,9 @@ class TenantHead:
         is_kept = snapshot.covers(self.reading.head.horizon)
         if is_kept and (not self.deleted_by or snapshot.sees(self.deleted_by)):
             return ""
-        cause = "the tenant was deleted since, or a subject was erased" if is_kept else "its state has been collected"
+        cause = "its state has been collected, or the database was reset by SQL"
+        if is_kept:
+            cause = "the tenant was deleted since, or a subject was erased"
         return f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}"
 
     def is_outdated(self, snapshot: Snapshot) -> bool:

@@ -54,7 +54,8 @@ DELETE FROM ringward.moments USING (
 ) AS old
 WHERE moments.number = old.number AND date_trunc('hour', old.seen_at) = date_trunc('hour', old.next)
 """
-_MOVE = "UPDATE ringward.horizon SET {} = $1"
+# A reset (``truncation.py``) takes no lock of ours, and may have moved the horizon further since it was read.
+_MOVE = "UPDATE ringward.horizon SET {0} = $1 WHERE {0}::text = $2::pg_snapshot::text RETURNING true"
 _FORGET_DELETIONS = "DELETE FROM ringward.deletions_of_tenants WHERE pg_visible_in_snapshot(id, $1::pg_snapshot)"
 
 _REMOVE_ROWS = """
@@ -126,8 +127,9 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
         await connection.execute(_FORGET_MOMENTS, number)
         moved = snapshot_of(wire)
         if moved != horizon and moved.covers(horizon):
-            await connection.execute(_MOVE.format(await connection.fetchval(SNAPSHOT_COLUMN)), wire)
-            return moved
+            move = _MOVE.format(await connection.fetchval(SNAPSHOT_COLUMN))
+            if await connection.fetchval(move, wire, now["horizon"]):
+                return moved
     return horizon
 
 

@@ -45,6 +45,7 @@ from ringward.storage.postgres.snapshots import (
     text_of,
     trimmed,
 )
+from ringward.storage.postgres.truncation import FILES
 from ringward.storage.versions import (
     MAX_CHANGED_ROWS,
     StoreHead,
@@ -105,7 +106,7 @@ WITH recorded AS MATERIALIZED (
 )"""  # noqa: S608 - names are constants
 _HEAD_ROW = f"""
 SELECT {WRITABLE_TIMELINE}, {POSITION}, snapshot::text, id_offset::text, {CLOCK}::text, {ORIGIN},
-    recorded.id, NULL::xid8, {_HEAD}, 0::bigint
+    recorded.id, {FILES}, {_HEAD}, 0::bigint
 FROM {HORIZON}
 LEFT JOIN (SELECT id, epoch, concurrent FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS recorded ON true
 """  # noqa: S608 - names are constants
@@ -226,7 +227,13 @@ def head_query(
 
 
 class HeadRows:
-    """The rows of a head query. timeline: None if the server refuses writes. id_offset: as stored on the server."""
+    """The rows of a head query.
+
+    Attributes:
+        timeline: None if the server refuses writes.
+        id_offset: As stored on the server.
+        files: See ``truncation.FILES``.
+    """
 
     def __init__(self, rows: Sequence[asyncpg.Record]) -> None:
         self._rows: dict[tuple[int, int], list[Any]] = {}  # the driver types columns as Any
@@ -242,6 +249,7 @@ class HeadRows:
         self._is_truncated = counts[_TUPLE] + counts[_ATTRIBUTE] > max_rows
         self.timeline: str | None = self._head[0]
         self.id_offset = int(self._head[3])
+        self.files: int = self._head[7]
 
     def update(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
         """Return the update for the arguments of the query.

@@ -13,7 +13,8 @@ loaded into the same server, the file does. The timeline of the write-ahead log 
 services do not reveal it.
 
 The full statement also compares the newest transaction stored with the server's own counter. So nodes notice at once
-when their database is replaced by one that counts from a lower id (``readiness.py``).
+when their database is replaced by one that counts from a lower id (``readiness.py``). And it returns the files of
+the tables, which show a TRUNCATE that no trigger has recorded (``truncation.py``).
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ from ringward.storage.postgres.errors import cause_of
 from ringward.storage.postgres.head_query import CLOCK, WRITABLE_TIMELINE, HeadRows, head_query
 from ringward.storage.postgres.pools import Pool
 from ringward.storage.postgres.position import POSITION, POSITION_BY_SESSION
+from ringward.storage.postgres.truncation import record_missed_truncation
 from ringward.storage.statement_batcher import StatementBatcher
 from ringward.storage.versions import NONE_DUE, StoreHead, StoreUpdate, TenantUpdate, Versions
 
@@ -73,6 +75,7 @@ class HeadReader:
         self._has_ended = asyncio.Event()
         self._succeeded_at = -inf
         self._position = POSITION
+        self._files: int | None = None  # as last examined
 
     async def read_head(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float] = NONE_DUE
@@ -122,6 +125,10 @@ class HeadReader:
         """Record that the writer was found usable in another way, and its ``id_offset``."""
         self.id_offset = id_offset
         self._read_at = perf_counter()
+
+    async def examine_files(self) -> None:
+        """Make sure that later heads show every TRUNCATE so far. Raises as ``record_missed_truncation``."""
+        self._files = await record_missed_truncation(self._writer)
 
     async def ensure_usable(self) -> None:
         """Raise as ``read`` if the writer cannot be used; asks it unless it was found usable a moment ago."""
@@ -189,6 +196,7 @@ class HeadReader:
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float]
     ) -> StoreUpdate:
         offset = self.id_offset
+        files = self._files  # before the read: a concurrent one may record a truncation that this one does not show
         statement, arguments = head_query(previous, tenants, due, offset)
         rows = HeadRows(await self._fetch(statement, *arguments))
         if rows.timeline is None:
@@ -197,6 +205,9 @@ class HeadReader:
                 "the database that should take writes is a standby, or set to be read-only", ErrorCode.EXECUTION
             )
         update = rows.update(previous, tenants if rows.id_offset == offset else dict.fromkeys(tenants))
+        if rows.files != files:
+            await self.examine_files()
+            return await self._query(previous, tenants, due)
         if self.timeline and self.timeline != rows.timeline:
             self.former_timeline = self.timeline
             self._writer.replace_connections()

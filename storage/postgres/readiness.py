@@ -25,7 +25,7 @@ from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 OLDEST_SERVER = 13
 
-COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8})
+COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9})
 """The migrations that earlier releases can run on without knowing them.
 
 A node refuses to start if it does not know Alembic's version. So that version stays at the step before these, and only
@@ -55,12 +55,17 @@ _UNSAFE_SETTINGS = """
     SELECT current_setting('synchronous_commit') = 'off' AS synchronous_commit,
            current_setting('session_replication_role') = 'replica' AS session_replication_role,
            EXISTS (SELECT FROM pg_class WHERE relnamespace = 'ringward'::regnamespace AND row_security_active(oid))
-               AS row_security
+               AS row_security,
+           (SELECT source IN ('user', 'database user') FROM pg_settings WHERE name = 'search_path') AS search_path
 """
 _RISKS = {
     "synchronous_commit": "a crash of the database can lose acknowledged revocations; turn the setting on",
     "session_replication_role": "changes are missing from the history; set it to origin",
     "row_security": "policies on Ringward's tables can hide bans; disable them, or give the node's role BYPASSRLS",
+    "search_path": (  # of the role; the configuration warns of one in the address
+        "the role's search_path separates nothing: all nodes on this database share the tables in the schema ringward,"
+        " so each deployment needs a database of its own"
+    ),
 }
 
 

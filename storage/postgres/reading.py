@@ -23,23 +23,25 @@ from ringward.storage.postgres.pools import Pools
 from ringward.storage.postgres.replica import ReplicaReader, RetryPause
 from ringward.storage.postgres.snapshot_query import SnapshotQuery, SnapshotResult, ask
 from ringward.storage.postgres.snapshots import ensure_readable, visible
+from ringward.storage.schedule import PENDING
 from ringward.storage.tables import TUPLES
 
 _TIMELINE = f"ARRAY[{TIMELINE}]"
 _LOST_WRITER_S = 0.5  # for a statement on a writer that gives no heads, and for the pause after one that failed
 
-# The schedule decides about the relationships that it has, and has the same indexes as the tuples. The two parts have
-# no conditions of their own: only then does the planner merge them in the order of an index.
+# The schedule adds the pending relationships that have started, and takes away the tuples that have ended. Its active
+# rows grant nothing by themselves, since they outlive a TRUNCATE of the tuples. It has the same indexes as the tuples.
+# The two parts have no conditions of their own: only then does the planner merge them in the order of an index.
+_HOLDS = "coalesce(starts_at <= {time}, true) AND coalesce(ends_at > {time}, true)"
 _TUPLES_AT_TIME = f"""(
     SELECT * FROM (
         SELECT tenant, {", ".join(TUPLES.columns)}, created, expired, NULL::boolean AS holds FROM ringward.tuples
-        UNION ALL SELECT tenant, {", ".join(TUPLES.columns)}, created, expired,
-            coalesce(starts_at <= {{time}}, true) AND coalesce(ends_at > {{time}}, true)
+        UNION ALL SELECT tenant, {", ".join(TUPLES.columns)}, created, expired, state = '{PENDING}' AND {_HOLDS}
         FROM ringward.schedule
     ) AS stored WHERE coalesce(holds, NOT EXISTS (
         SELECT FROM ringward.schedule
         WHERE tenant = $2 AND {" AND ".join(f"{column} = stored.{column}" for column in TUPLES.columns)}
-            AND {visible("{at}")} OFFSET 0
+            AND {visible("{at}")} AND NOT ({_HOLDS}) OFFSET 0
     ))
 ) AS tuples"""  # noqa: S608 - names are constants
 

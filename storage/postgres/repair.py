@@ -26,10 +26,11 @@ from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.errors import DRIVER_ERRORS, translated
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.lowering import LOWEST, ensure_owner, lock_tables, lower_ids
-from ringward.storage.postgres.readiness import COUNTER, open_connection
+from ringward.storage.postgres.readiness import COUNTER, has_current_tables, open_connection
 from ringward.storage.postgres.sequences import lagging_sequences, set_sequences
 from ringward.storage.postgres.sessions import MAINTENANCE
 from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.truncation import ADD_TRIGGERS, LACKING_TRIGGERS
 
 MARGIN = 1000
 """How far beyond the newest id the counter is brought; tokens that clients hold may lie a little ahead of it."""
@@ -176,6 +177,19 @@ class Repair:
             if not is_dry:
                 await set_sequences(connection.fetch, lagging)
         return [sequence.table for sequence in lagging]
+
+    async def lacking_triggers(self) -> Sequence[str]:
+        """Return the tables that lack the trigger for TRUNCATE. Raises as ``examine``."""
+        async with self._connection() as connection:
+            if not await has_current_tables(connection.fetch):  # the migration will add it
+                return []
+            return [name for (name,) in await connection.fetch(LACKING_TRIGGERS)]
+
+    async def add_triggers(self) -> Sequence[str]:
+        """Add that trigger to the user's own tables; return those that still lack it. Raises as ``examine``."""
+        async with self._connection() as connection, connection.transaction(isolation="read_committed"):
+            await connection.execute(";".join([*MAINTENANCE.local_settings(lock_timeout="10s"), ADD_TRIGGERS]))
+        return await self.lacking_triggers()
 
     async def begin_timeline(self) -> bool:
         """Give restored rows a new timeline, which they lack if they went into the old tables; False if that fails.

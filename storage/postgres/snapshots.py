@@ -126,5 +126,5 @@ def ensure_readable(snapshot: Snapshot, *, view: Snapshot, horizon: Snapshot, is
     if not snapshot.covers(horizon):
         raise SnapshotExpired(
             f"the snap token for transaction {snapshot.xmax - 1} is too old: history before transaction {horizon.xmax}"
-            " has been collected or erased"
+            " has been collected or erased, or the database was reset by SQL"
         )

@@ -131,8 +131,9 @@ class PostgresStorage:
             store = cls(pools, settings, clock)
             ((store.mark, id_offset),) = await pools.writer.fetch(_MARK)
             store._heads.found_usable(id_offset)
-            if replica := store.replica:
-                with suppress(Unavailable, StorageFailed):  # the writer may be a standby now; tried again when needed
+            with suppress(Unavailable, StorageFailed):  # the writer may be a standby now; tried again when needed
+                await store._heads.examine_files()
+                if replica := store.replica:
                     await replica.record_writer_start()
         except BaseException:
             await pools.close()

@@ -30,6 +30,7 @@ STEPS = (
     "0006_replication.py",
     "0007_epochs.py",
     "0008_authors.py",
+    "0009_truncation.py",
 )
 FIRST, LAST = STEPS[0], STEPS[-1]
 
@@ -202,6 +203,22 @@ def test_repair_reports_when_it_is_not_needed(uri: str) -> None:
     result = run("repair", "datastore", f"--database-uri={uri}")
     assert result.exit_code == 0
     assert result.output.endswith("nothing to repair\n")
+
+
+def test_repair_adds_the_trigger_that_a_table_lacks_if_its_owner_runs_it(server: PostgresServer, uri: str) -> None:
+    run("migrate", "up", f"--database-uri={uri}")
+    name = uri.rpartition("/")[2]
+    server.execute("DROP TRIGGER reset ON ringward.tuples; ALTER TABLE ringward.schemas DISABLE TRIGGER ALL", name)
+    server.execute(f"CREATE ROLE reader_{name} LOGIN IN ROLE pg_read_all_data")
+
+    def repair(*options, user="postgres"):
+        result = run("repair", "datastore", f"--database-uri={uri.replace('postgres@', f'{user}@')}", *options)
+        return " ".join(result.output.split())
+
+    assert repair("--dry-run").endswith("TRUNCATE: 2 dry run: nothing was changed")
+    assert "to ringward.tuples, ringward.schemas, run the repair as their owner" in repair(user=f"reader_{name}")
+    assert "TRUNCATE: 2 added the trigger" in repair()
+    assert repair().endswith("nothing to repair")
 
 
 @pytest.mark.slow

@@ -46,7 +46,7 @@ def database_options(command: _Command) -> _Command:
 def database_of(config: Path | None, engine: str | None, uri: str | None) -> DatabaseSettings:
     """The database that a node with this configuration would use, PostgreSQL where no engine is named.
 
-    Prints all problems and ends the process if there are any.
+    Prints the configuration's warnings. Prints all problems and ends the process if there are any.
     """
     given = {"database.engine": engine, "database.uri": uri}
     flags = {key: [text] for key, text in given.items() if text is not None}
@@ -54,6 +54,8 @@ def database_of(config: Path | None, engine: str | None, uri: str | None) -> Dat
     if _names_no_engine(configuration):
         flags["database.engine"] = ["postgres"]
         configuration = load_configuration(flags=flags, file=config, environment=os.environ)
+    for warning in configuration.warnings:
+        say(f"warning: {warning}", style="yellow", is_error=True)
     try:
         database = node_settings(configuration).database
         postgres_of(database)
@@ -214,6 +216,8 @@ def datastore(
     Up to ten million missing ids are used up, and the data stays as it is. If more are missing, the stored ids are
     lowered, which takes a user that owns the tables. Relationships and recent snap tokens are kept either way.
 
+    It also adds the trigger for TRUNCATE to tables that lack it, such as new partitions. Nodes may write meanwhile.
+
     Exit code: 0 on success, 1 on error.
     """
     work = repair_of(
@@ -228,6 +232,9 @@ def datastore(
 async def _repair(work: Repair, *, is_dry: bool, is_verbose: bool) -> None:
     counter = await work.examine()
     say(f"newest transaction stored {counter.newest_id}, next one of the server {counter.next_id}")
+    # Triggers come first: without them, a node would take the tables that a repair rewrites for truncated.
+    if lacking := await work.lacking_triggers():
+        await _repair_triggers(work, lacking, is_dry=is_dry)
     if counter.is_behind:
         await _repair_counter(work, counter, is_dry=is_dry, is_verbose=is_verbose)
     if tables := await work.fix_sequences(is_dry=is_dry):
@@ -235,7 +242,7 @@ async def _repair(work: Repair, *, is_dry: bool, is_verbose: bool) -> None:
     if not (is_dry or await work.begin_timeline()):
         advice = "run the repair as their owner, or restart PostgreSQL, so that newer snap tokens count as lost"
         say(f"if the rows were restored into the existing tables, {advice}", style="yellow")
-    if not (counter.is_behind or tables):
+    if not (counter.is_behind or tables or lacking):
         say("nothing to repair")
     elif is_dry:
         say("dry run: nothing was changed")
@@ -243,6 +250,16 @@ async def _repair(work: Repair, *, is_dry: bool, is_verbose: bool) -> None:
         say(
             f"the subscription {subscription} still brings rows: run the repair again when it has ended", style="yellow"
         )
+
+
+async def _repair_triggers(work: Repair, lacking: Sequence[str], *, is_dry: bool) -> None:
+    say(f"tables without the trigger for TRUNCATE: {len(lacking)}")
+    if is_dry:
+        return
+    if left := await work.add_triggers():
+        say(f"to add the trigger to {', '.join(left)}, run the repair as their owner", style="yellow")
+    else:
+        say("added the trigger")
 
 
 async def _repair_counter(work: Repair, counter: Counter, *, is_dry: bool, is_verbose: bool) -> None:

@@ -68,6 +68,8 @@ async def test_a_switch_keeps_times_and_takes_new_schemas_and_writes(tmp_path):
         async with opened(blue.uri()) as store:
             for _ in range(3):
                 await store.schemas.write("t1", OPEN)
+            await until_copied(blue, green)
+            blue.execute("TRUNCATE ringward.tuples")  # the subscriber must not record a reset of its own
             await write(store, ANN, "doc:1#banned@user:ann")
             with pytest.raises(FailedPrecondition, match="subscribers of the publication moving"):
                 await write_to(store, "t1", [TIMED])

@@ -33,7 +33,7 @@ class SlowDatabase:
         self.newest: int | None = None  # on record; the last commit unless given
 
     async def fetch(self, statement: str, tenants: Sequence[str] = (), _due: object = ()) -> list[object]:
-        if "RECURSIVE" in statement:  # the epochs
+        if "RECURSIVE search" in statement:  # the epochs
             return [{"timeline": self.timeline, "current": 0, "low": None}]
         assert "pg_current_snapshot()" in statement
         seen, end = self.commits, asyncio.get_running_loop().create_future()

@@ -228,6 +228,7 @@ async def test_repair_fails_at_once_without_table_ownership(target: PostgresServ
 async def test_partitioned_tables_are_repaired_too(target: PostgresServer, snapshots: list[Snapshot]) -> None:
     transaction, _, _ = statements_with("PARTITION BY HASH").partition("COMMIT;")
     await run(target, f"{transaction}COMMIT;")
+    await repair_of(target).add_triggers()
     await repair_of(target).run(ignored)
     async with opened(target.uri("app")) as store:
         assert await tuples_at(store, snapshots[1]) == [ANN, BEN]

@@ -18,6 +18,7 @@ from ringward.storage.base import Changeset
 from ringward.storage.postgres import head_query
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.truncation import FILES
 from ringward.storage.versions import MAX_CHANGED_ROWS
 from tests.storage.postgres.documented import statements_with
 from tests.storage.postgres.transactions import SlowWriter
@@ -252,6 +253,7 @@ async def blocks_of_head_read(store: PostgresStorage, connection: asyncpg.Connec
     watch = Watch(store)
     assert changed_tuples(await store.read_head(head, {"t1": since})) == []
     ((statement, arguments),) = watch.ran
+    statement = statement.replace(FILES, "NULL::xid8")  # it reads only the catalogue, whatever the transactions do
     await connection.execute(f"SET plan_cache_mode = 'force_generic_plan'; PREPARE watched AS {statement}")
     values = ", ".join(map(_literal, arguments))
     text = await connection.fetchval(f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) EXECUTE watched ({values})")

@@ -29,3 +29,15 @@ async def test_the_warning_names_the_setting(database, statements, named):
     finally:
         await connection.close()
     assert [entry["setting"] for entry in logs] == named
+
+
+@pytest.mark.parametrize(("of", "named"), [("DATABASE", []), ("ROLE postgres IN DATABASE", ["search_path"])])
+async def test_a_search_path_of_the_role_gives_a_warning(databases, database, of, named):
+    databases.server.execute(f"ALTER {of} {database.rpartition('/')[2]} SET search_path = blue")
+    connection = await asyncpg.connect(database, server_settings={"synchronous_commit": "on"})
+    try:
+        with capture_logs() as logs:
+            await ensure_ready(connection.fetch)
+    finally:
+        await connection.close()
+    assert [entry["setting"] for entry in logs] == named

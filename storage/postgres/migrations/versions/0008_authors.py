@@ -26,7 +26,7 @@ LATERAL (
 _RECORD = _replication.RECORD.replace(_history.AUTHOR, _history.AUTHOR.replace("author", "authors -> place")).replace(
     " ORDER BY kind, is_deletion DESC, id", f", {_PLACE} ORDER BY place, kind, is_deletion DESC, id"
 )
-_BODY = f"""
+BODY = f"""
 DECLARE
     given jsonb = nullif(current_setting('ringward.authors', true), '');
     authors jsonb = coalesce(given -> 0, jsonb_build_array(author));
@@ -39,7 +39,7 @@ END
 
 def upgrade() -> None:
     """Replace the trigger's function. No table is locked."""
-    _schedule.replace_trigger_body(_BODY)
+    _schedule.replace_trigger_body(BODY)
 
 
 def downgrade() -> None:
