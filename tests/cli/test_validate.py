@@ -244,3 +244,8 @@ def test_a_pipe_that_is_an_argument_is_read(tmp_path: Path) -> None:
 )
 def test_a_schema_error_names_its_likely_cause(tmp_path: Path, schema: str, cause: str) -> None:
     assert cause in run(write(tmp_path, f"schema: {json.dumps(schema)}")).stderr
+
+
+def test_a_store_may_have_carriage_returns_for_line_ends(tmp_path: Path) -> None:
+    text = f"name: docs\nmodel: {json.dumps(MODEL)}\ntuples:\n{TUPLES}tests: [{{{CHECK}}}]"
+    assert "1 of 1 assertions hold" in run(write(tmp_path, text.replace("\n", "\r"))).stdout

@@ -170,3 +170,22 @@ def test_a_row_may_have_columns_that_a_body_has(docs):
     docs("import", file('{"tenant_id": "1", "schema": "ann"}'), "--row", "doc:{tenant_id}#owner@user:{schema}")
     docs("import", file(json.dumps({**BEN, "attributes": [PUBLIC]})), "--ignore-column", "attributes")
     assert stored(docs) == ["doc:1#owner@user:ann", "doc:1#owner@user:ben"]
+
+
+def test_a_body_may_have_carriage_returns_for_line_ends(docs):
+    docs("import", file(json.dumps(DATA, indent=2).replace("\n", "\r")))
+    assert stored(docs) == STORED
+
+
+def test_a_comma_before_a_bracket_is_named(docs):
+    text = json.dumps(DATA, indent=2).removesuffix("\n}") + ",\n}"
+    assert "remove the comma before '}'" in docs("import", file(text), code=2).stderr
+
+
+@pytest.mark.parametrize(
+    ("row", "reason"),
+    [({**ANN, "subject": {"id": "ann"}}, "a relation, but"), ({**PUBLIC, "entity": {"id": "1"}}, "an attribute, but")],
+)
+def test_an_incomplete_row_is_rejected_with_what_it_needs(docs, row, reason):
+    docs("import", file(json.dumps({"metadata": {}, "tuples": [row]})), code=1)
+    assert reason in Path("rows.rejected.csv").read_text()

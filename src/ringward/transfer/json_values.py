@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import TextIO
 
+from ringward.schema.source import with_line_feeds
 from ringward.text.documents import UnusableFile
 from ringward.text.limits import TOO_DEEP, parse_json
 from ringward.text.not_json import why_not_json
@@ -18,6 +19,7 @@ _MAX_TOKEN = 16  # an error this close to the end of the buffer may be a literal
 _SEPARATORS = re.compile(r"[\s,]*")
 _LINE_BREAK = re.compile(r"[\r\n]\s*")
 _SPANS_LINES = re.compile(r"\s*(\[|[^\n]*[{\[][ \t\r]*\n|[^\n]*[^}\s],\r?\n[ \t]+\")")
+_TRAILING_COMMA = re.compile(r",\s*([}\]])")
 _WRITE_CALL = re.compile(r'"(writes|deletes)"\s*:\s*[{\[]')
 _BROKEN_SCHEMA = re.compile(r'\s*\{\s*"schema"\s*:\s*"(?:[^"\\\n]|\\.)*+\n')
 _DELETION = re.compile(
@@ -31,7 +33,7 @@ def json_texts(file: TextFile) -> Iterator[tuple[int, str]]:
     A malformed line of JSON lines is yielded as it is. Other malformed JSON raises UnusableFile, because the start of
     the next value is unknown. That includes a body that deletes: line by line, its deletions would read as writes.
     """
-    spans_lines = _spans_lines(file.head())
+    spans_lines = _spans_lines(with_line_feeds(file.head()))
     with file.opened() as text:
         if spans_lines:
             yield from _Scanner(text, file.place).values()
@@ -75,6 +77,10 @@ def _described(error: json.JSONDecodeError) -> str:
     rest = error.doc[error.pos : error.pos + _MAX_TOKEN]
     if advice := why_not_json(rest):
         return f"{error.msg}; {advice}"
+    # Python 3.13 points at the comma, and earlier versions at the bracket.
+    comma = _TRAILING_COMMA.match(error.doc, max(error.doc.rfind(",", 0, error.pos + 1), 0))
+    if comma and comma.end() > error.pos:
+        return f"{error.msg}; remove the comma before {comma[1]!r}"
     if error.msg.startswith("Invalid control") and rest.startswith(("\r", "\n")):
         return "a string does not end in its line; write each line break in it as \\n"
     return f"{error.msg}; is the file whole?" if _may_continue(error) else error.msg

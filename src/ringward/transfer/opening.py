@@ -12,6 +12,7 @@ from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.data_text import DataItem
 from ringward.schema.composition import SchemaFile
 from ringward.schema.faults import schema_problems
+from ringward.schema.source import with_line_feeds
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
@@ -78,7 +79,7 @@ def store_of_schema(document: SourceDocument, key: str) -> YamlMap:
 
 def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> FileReader:
     file = TextFile(place, encoding) if isinstance(place, str) else place
-    head = file.head()
+    head = with_line_feeds(file.head())
     if file.path and any(other.path and file.path.samefile(other.path) for other in context.files):
         raise UnusableFile(f"{file.place} is included more than once")
     context.files.append(file)

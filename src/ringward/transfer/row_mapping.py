@@ -266,9 +266,18 @@ class RowMapper:
 
     def _why_unmatched(self, cells: Cells) -> str:
         if not self._context.options.templates:
-            return "has no relation" if self.templates else "has neither a relation nor an attribute"
+            return "has no relation" if self.templates else _why_no_template(self._columns)
         empty = {self._columns[place] for each in self.templates for place in each.needed if not cells[place]}
         return f"matches no --row template (empty: {', '.join(sorted(empty))}); --skip-unmatched skips such rows"
+
+
+def _why_no_template(columns: Sequence[str]) -> str:
+    names = set(map(column_name, columns))
+    if "relation" in names:
+        return "has a relation, but not both an entity and a subject, each with a type and an id"
+    if "attribute" in names:
+        return "has an attribute, but not both a value and an entity with a type and an id"
+    return "has neither a relation nor an attribute"
 
 
 def restriction_of(column: str) -> tuple[str, frozenset[str]] | None:

@@ -14,6 +14,7 @@ from ringward.model.periods import Relationship
 from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem, without_times
 from ringward.schema.compiler import compile_schema
+from ringward.schema.source import with_line_feeds
 from ringward.text.documents import SourceDocument, UnusableFile
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlMap, YamlNode
@@ -56,9 +57,10 @@ def translated_schema(document: SourceDocument, warn: Callable[[str], None]) -> 
 
 
 def _root_of(document: SourceDocument) -> YamlNode | None:
-    key = "model_file" if Path(document.place).name == "fga.mod" else schema_key(document.text)
-    may_be_store = key or _STORE.search(document.text) or _INLINE_COMPOSABLE.match(document.text)
-    if not may_be_store or _NATIVE.search(document.text):
+    text = with_line_feeds(document.text)
+    key = "model_file" if Path(document.place).name == "fga.mod" else schema_key(text)
+    may_be_store = key or _STORE.search(text) or _INLINE_COMPOSABLE.match(text)
+    if not may_be_store or _NATIVE.search(text):
         return None
     return store_of_schema(document, key) if key else parse_yaml(document)
 
