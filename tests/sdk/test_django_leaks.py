@@ -101,15 +101,19 @@ def test_a_backend_cannot_leave_the_parent_in_the_url(api):
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_a_result_that_is_not_rows_is_refused_unless_it_is_intended(api, caplog, is_async):
+def test_a_result_that_is_not_rows_is_logged_and_refused_in_the_strict_mode(api, caplog, monkeypatch, is_async):
     from django.test import override_settings
 
-    def dictionaries(rows, _):
-        return [*rows.values("title")]
+    monkeypatch.setattr("ringward_client.django.unguarded._logged", set())
 
-    assert listing(api, dictionaries, is_async=is_async).status_code == 403
-    assert "View.filter_queryset responds with 403, because RingwardGuard cannot filter a list of dict" in caplog.text
-    with override_settings(RINGWARD_UNGUARDED=["View.filter_queryset"]):
+    def dictionaries(rows, _):
+        return iter(rows.values("title"))
+
+    assert listing(api, dictionaries, is_async=is_async).data == [{"title": "own"}]
+    assert "View.filter_queryset returns a list of dict, from which RingwardGuard cannot" in caplog.text
+    with override_settings(RINGWARD_STRICT=True):
+        assert listing(api, dictionaries, is_async=is_async).status_code == 403
+    with override_settings(RINGWARD_STRICT=True, RINGWARD_UNGUARDED=["View.filter_queryset"]):
         assert listing(api, dictionaries, is_async=is_async).data == [{"title": "own"}]
         assert listing(api, RESULTS["list"], is_async=is_async).data == [{"title": "own"}]
 

@@ -33,7 +33,7 @@ from .parents import Parent, ParentRules
 from .responses import AuthorizationUnavailable, HiddenRow, responding_to_outages
 from .results import NotRows, restricted_result
 from .serializers import SerializerRules
-from .unguarded import is_intended, log_once, message_of
+from .unguarded import log_once, report
 from .views import is_stock, object_getter, url_arguments, wrap
 
 _ROW_SOURCES = ("queryset", "get_queryset", "filter_queryset", "afilter_queryset", "get_object", "aget_object")
@@ -247,14 +247,16 @@ class GuardedView:
         checks = _loading.get() is not self and self._own.mark != "public" and not _is_superuser(self.user)
         if rows is source or not (checks or (self._parent and self._parent.lookups)):
             return rows
-        name = f"{type(self._view).__name__}.filter_queryset"
+        if isinstance(rows, Iterator):  # it is returned whole if it turns out to hold no rows
+            rows = list(rows)
         try:
             return restricted_result(rows, partial(self._full_condition, checks=checks), source=source)
         except NotRows as error:
-            if is_intended(name):
-                return rows
-            remedy = "Return a queryset or a list of model instances from each filter backend"
-            _refuse(message_of(name, f"responds with 403, because RingwardGuard cannot filter {error}. {remedy}"))
+            # A correct backend may convert the rows that it got, so only the strict mode refuses this.
+            remedy = "return a queryset or a list of model instances from each filter backend"
+            name = f"{type(self._view).__name__}.filter_queryset"
+            report(name, f"returns {error}, from which RingwardGuard cannot remove foreign rows; {remedy}")
+            return rows
 
     def _full_condition(self, model: Any, *, checks: bool) -> Any:
         """Return the condition that a row is under the URL's parent, and with checks that it is permitted."""
