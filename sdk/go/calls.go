@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 )
@@ -30,18 +31,19 @@ type call struct {
 	request, response any
 	isChange          bool
 	budget            *retryBudget
+	options           []grpc.CallOption
 }
 
 // read calls a method that is safe to repeat. It retries while a node is unavailable or busy.
-func read[Response any](ctx context.Context, c *Client, method string, request any) (*Response, error) {
+func read[Response any](ctx context.Context, c *Client, method string, request any, options ...grpc.CallOption) (*Response, error) {
 	response := new(Response)
-	return response, c.invoke(ctx, call{method, request, response, false, &c.readBudget})
+	return response, c.invoke(ctx, call{method, request, response, false, &c.readBudget, options})
 }
 
 // change retries only what a busy node refused. A repeated change could undo a later one of another caller.
 func change[Response any](ctx context.Context, c *Client, method string, request any) (*Response, error) {
 	response := new(Response)
-	return response, c.invoke(ctx, call{method, request, response, true, &c.writeBudget})
+	return response, c.invoke(ctx, call{method, request, response, true, &c.writeBudget, nil})
 }
 
 // invoke repeats a call; all attempts and pauses share the timeout. A retry beyond the budget is skipped, but not its
@@ -82,7 +84,7 @@ func (c *Client) attempt(ctx context.Context, call call) error {
 	if err != nil {
 		return err
 	}
-	if err := c.conn.Invoke(ctx, call.method, call.request, call.response); err != nil {
+	if err := c.conn.Invoke(ctx, call.method, call.request, call.response, call.options...); err != nil {
 		return c.failureOf(ctx, err)
 	}
 	return nil

@@ -3,11 +3,13 @@ package ringward
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
@@ -251,7 +253,18 @@ func ask[Response any](ctx context.Context, c *Client, q *query, method string, 
 		headers.Set("ringward-max-staleness", q.maxStaleness)
 		ctx = metadata.NewOutgoingContext(ctx, headers)
 	}
-	return read[Response](ctx, c, method, request)
+	if q.metadata.SnapToken == "" {
+		return read[Response](ctx, c, method, request)
+	}
+	var headers metadata.MD
+	response, err := read[Response](ctx, c, method, request, grpc.Header(&headers))
+	if slices.Contains(headers.Get("ringward-snap-token"), "replaced") {
+		c.replacedToken.Do(func() {
+			slog.WarnContext(ctx, "ringward: the node answered at the newest state, since it cannot use the snap token of a call; this is logged once",
+				"tenant", c.tenant)
+		})
+	}
+	return response, err
 }
 
 func (q *query) question(subject Subject, target Target) *wire.PermissionBulkCheckRequestItem {

@@ -48,3 +48,17 @@ func TestStalenessBoundReplacesThatOfTheContext(t *testing.T) {
 	found, _ := f.Explain(ctx, ann, view)
 	want(t, found.Text, "7")
 }
+
+func TestReplacedSnapTokenIsLoggedOnce(t *testing.T) {
+	logged := captureLog(t)
+	f := newFake(t, func(number int, stream grpc.ServerStream) error {
+		if number > 1 {
+			stream.SetHeader(metadata.Pairs("ringward-snap-token", "replaced"))
+		}
+		return stream.SendMsg(allowed)
+	})
+	for _, warnings := range []int{0, 1, 1} {
+		wantError(t, f.Require(t.Context(), ann, view, SnapToken("s0")), nil, "")
+		want(t, strings.Count(logged.String(), "answered at the newest state"), warnings)
+	}
+}

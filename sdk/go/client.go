@@ -18,6 +18,7 @@ import (
 	"net"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -38,13 +39,14 @@ type Client struct {
 
 // connection is what clients from [Client.Using] share.
 type connection struct {
-	address     string
-	conn        *grpc.ClientConn
-	dialOptions []grpc.DialOption
-	token       string
-	tokenFunc   func(context.Context) (string, error)
-	readBudget  retryBudget
-	writeBudget retryBudget // separate, so that a flood of checks does not fail a revocation
+	address       string
+	conn          *grpc.ClientConn
+	dialOptions   []grpc.DialOption
+	token         string
+	tokenFunc     func(context.Context) (string, error)
+	readBudget    retryBudget
+	writeBudget   retryBudget // separate, so that a flood of checks does not fail a revocation
+	replacedToken sync.Once   // limits the warning of a replaced snap token
 }
 
 type settings struct {

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import logging
 import math
 import os
 import re
 import sys
 import time
-from collections.abc import AsyncGenerator, Callable, Generator, Sequence
+from collections.abc import AsyncGenerator, Callable, Generator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
@@ -24,6 +25,8 @@ import grpc
 from .errors import CallFailed, Unavailable, failure_of
 from .steps import Call, Items, Pause, Receive, Steps
 from .tokens import TokenFunction, await_token, fetch_token
+
+log = logging.getLogger("ringward_client")
 
 DEFAULT_ADDRESS = "localhost:3478"
 DEFAULT_TENANT = "t1"
@@ -87,6 +90,11 @@ def keepalive_options() -> Options:
         ("grpc.max_reconnect_backoff_ms", 2_000),
         ("grpc.min_reconnect_backoff_ms", 5_000),  # in fact the time limit for connecting; a frozen node still accepts
     ]
+
+
+def is_token_replaced(call: Call, headers: Mapping[str, object]) -> bool:
+    """Return whether the node answered at its newest state in place of the call's snap token."""
+    return headers.get("ringward-snap-token") == "replaced" and _has_snap_token(call)
 
 
 class Channels:
@@ -170,6 +178,19 @@ class _Caller:
         self.access = access
         self._token_function = token_function
         self._metadata = self._metadata_with(access.token, access.reason)
+        self._has_warned = False
+
+    def _wants_headers(self, call: Call) -> bool:
+        """Reading the headers takes time, which most checks are spared."""
+        return not self._has_warned and _has_snap_token(call)
+
+    def _read_headers(self, call: Call, headers: Mapping[str, Any]) -> None:
+        if is_token_replaced(call, headers):
+            self._has_warned = True
+            log.warning(
+                "%s answered at the newest state, since it cannot use the snap token of a call; this is logged once",
+                self.access.address,
+            )
 
     def _metadata_with(self, token: str, reason: str) -> tuple[tuple[str, str], ...]:
         headers = {
@@ -187,10 +208,10 @@ class _Caller:
     def _timeout_of(self, call: Call) -> float:
         return self.access.timeout_s if call.timeout_s is None else call.timeout_s
 
-    def _start(self, call: Call, loop: asyncio.AbstractEventLoop | None, token: str, spent_s: float) -> Any:
+    def _start(self, send: Any, call: Call, token: str, spent_s: float) -> Any:
         left_s = self._timeout_of(call) - spent_s
         timeout_s = None if left_s == math.inf else left_s
-        return self.channels.stub(call, loop)(call.request, timeout=timeout_s, metadata=self._metadata_of(call, token))
+        return send(call.request, timeout=timeout_s, metadata=self._metadata_of(call, token))
 
     def _open(self, call: Call, loop: asyncio.AbstractEventLoop | None, token: str) -> Any:
         return self.channels.stub(call, loop, "unary_stream")(call.request, metadata=self._metadata_of(call, token))
@@ -211,7 +232,7 @@ class Connection(_Caller):
         """Return the result of one step. Raises CallFailed."""
         try:
             if isinstance(step, Call):
-                return self._start(step, None, *self._token())
+                return self._call(step)
             if isinstance(step, Pause):
                 return sleep(step.seconds)
             if step.stream is None:
@@ -219,6 +240,15 @@ class Connection(_Caller):
             return self._receive(step)
         except grpc.RpcError as error:
             raise self._failure(error, step) from error
+
+    def _call(self, call: Call) -> Any:
+        credentials = self._token()
+        stub = self.channels.stub(call, None)
+        if not self._wants_headers(call):
+            return self._start(stub, call, *credentials)
+        response, finished = self._start(stub.with_call, call, *credentials)
+        self._read_headers(call, dict(finished.initial_metadata() or ()))
+        return response
 
     def _receive(self, step: Receive) -> Any:
         if step.idle_s is None:
@@ -286,7 +316,7 @@ class AsyncConnection(_Caller):
         loop = asyncio.get_running_loop()
         try:
             if isinstance(step, Call):
-                return await self._start(step, loop, *await self._token(step))
+                return await self._call(step, loop)
             if isinstance(step, Pause):
                 return await asyncio.sleep(step.seconds)
             if step.stream is None:
@@ -297,6 +327,14 @@ class AsyncConnection(_Caller):
             raise self._silence(step)
         except grpc.RpcError as error:
             raise self._failure(error, step) from error
+
+    async def _call(self, call: Call, loop: asyncio.AbstractEventLoop) -> Any:
+        credentials = await self._token(call)
+        started = self._start(self.channels.stub(call, loop), call, *credentials)
+        response = await started
+        if self._wants_headers(call):
+            self._read_headers(call, dict(iter(await started.initial_metadata())))
+        return response
 
     async def _token(self, call: Call) -> tuple[str, float]:
         if self._token_function is None:
@@ -340,6 +378,11 @@ class AsyncConnection(_Caller):
         """Close the channel, which cancels its calls. A later call opens a new one."""
         if channel := self.channels.remove(asyncio.get_running_loop()):
             await channel.close()
+
+
+def _has_snap_token(call: Call) -> bool:
+    """Requests have it in their ``metadata``, or as a field of their own."""
+    return bool(getattr(getattr(call.request, "metadata", call.request), "snap_token", ""))
 
 
 def _serialized(request: Any) -> Any:

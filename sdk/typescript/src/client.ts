@@ -423,7 +423,7 @@ export class Client<S extends Schema = Schema> {
   #reads(options: ReadOptions, ...otherKeys: string[]): (path: string, body: object) => Call {
     const call = this.#calls(options, "snapToken", "maxStalenessMs", ...otherKeys);
     const maxStaleness = options.maxStalenessMs === undefined ? undefined : encode.staleness(options.maxStalenessMs);
-    return (path, body) => ({ ...call(path, body), maxStaleness });
+    return (path, body) => ({ ...call(path, body), maxStaleness, snapToken: options.snapToken });
   }
 
   /** As `#reads`, for checks and lookups, which share their metadata and context. */

@@ -23,6 +23,8 @@ export interface Call {
   reason?: string | undefined;
   /** The value of the header `ringward-max-staleness`. */
   maxStaleness?: string | undefined;
+  /** The snap token in the body, if the call asks for the state of one. */
+  snapToken?: string | undefined;
 }
 
 /** The addresses, credentials and retry budgets that the clients from `using` share. */
@@ -32,6 +34,7 @@ export class Connection {
   readonly #fetch: ClientOptions["fetch"];
   // Separate, so that a flood of checks does not fail a revocation.
   readonly #budgets = { read: new RetryBudget(), change: new RetryBudget(), watch: undefined };
+  #hasWarned = false;
 
   constructor({ token = "", fetch, ...options }: ClientOptions) {
     this.#addresses = new Addresses(options);
@@ -127,6 +130,7 @@ export class Connection {
     const response = await attempt.connect((address) => send(`${address}/v1/tenants/${call.path}`, init));
     if (response.status === 200) {
       this.#addresses.recordAnswer(attempt.address);
+      if (call.snapToken) this.#warnIfReplaced(response, attempt.address);
       return response;
     }
     const text = await attempt.io(response.text());
@@ -134,6 +138,14 @@ export class Connection {
     // The refusal of a stream is its only line, `{"error": …}`.
     const refusal = nodeError(body) ?? nodeError(isPlainObject(body) && body.error);
     throw refusal ?? proxyError(attempt.address, response.status, text);
+  }
+
+  #warnIfReplaced(response: FetchResponse, address: string): void {
+    if (this.#hasWarned || response.headers.get("ringward-snap-token") !== "replaced") return;
+    this.#hasWarned = true;
+    console.warn(
+      `ringward: ${address} answered at the newest state, since it cannot use the snap token of a call; this is logged once`,
+    );
   }
 
   async #currentToken(): Promise<string | undefined> {

@@ -7,7 +7,7 @@ import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Client, type ClientOptions, type FetchInit } from "../src/index.js";
 import { RetryBudget } from "../src/retries.js";
-import { JSON_TYPE, scripted, trickle } from "./scripted.js";
+import { JSON_TYPE, scripted, trickle, warnings } from "./scripted.js";
 import { all } from "./support.js";
 
 const ALLOWED = { can: "CHECK_RESULT_ALLOWED" };
@@ -264,4 +264,14 @@ test("a count needs a snap token", async () => {
 test("an inherited name is no permission", async () => {
   const found = await scripted(() => Response.json({ results: {} })).permissions("user:ann", "doc:1");
   assert.equal(found.constructor, undefined);
+});
+
+test("a replaced snap token causes one warning", async (t) => {
+  const found = warnings(t);
+  const client = scripted(() => Response.json(ALLOWED, { headers: { "ringward-snap-token": "replaced" } }));
+  await client.check("user:ann", "view", "doc:1");
+  assert.equal(found.length, 0);
+  for (const snapToken of ["s1", "s2"]) assert.ok(await client.check("user:ann", "view", "doc:1", { snapToken }));
+  assert.equal(found.length, 1);
+  assert.match(found.join(), /answered at the newest state/);
 });
