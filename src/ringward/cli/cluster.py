@@ -25,6 +25,7 @@ from ringward.cli.cluster_report import (
 )
 from ringward.cli.node_commands.output import format_options
 from ringward.cli.node_commands.target import describe_variables, read_variables
+from ringward.cli.node_commands.transport_variables import warn_of_unused_tls
 from ringward.cli.setting_options import setting_option
 from ringward.cli.terminal import TextTable, give_up, say, say_json, warn
 from ringward.cluster.invoker.results import NoAnswer
@@ -104,9 +105,12 @@ def access_of(given: dict[str, Any]) -> ClusterAccess:
     flags = {key: given[key.replace(".", "__")] for key in _SETTINGS}
     configuration = load_configuration(flags=flags, file=given["config"], environment=os.environ)
     try:
-        return cluster_access(configuration, given["address"])
+        access = cluster_access(configuration, given["address"])
     except InvalidConfiguration as error:
         give_up(*error.problems)
+    if access.tls is None:
+        warn_of_unused_tls("this command calls the peer port, which the settings distributed.tls.* encrypt")
+    return access
 
 
 @click.group(epilog=_EPILOG, short_help="Inspect a cluster, and drain nodes.")

@@ -12,6 +12,7 @@ from pathlib import Path
 import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to, tenant_in_folder
 from ringward.cli.terminal import give_up, say_line, warn
 from ringward.model.errors import InvalidRequest
@@ -68,10 +69,12 @@ def compare_node(node: NodeClient, place: str | None, other: str | None, all_ten
     """
     if bool(place) == bool(other):
         raise click.UsageError("give either an export or --source")
+    if all_tenants:
+        warn_of_ignored("tenant", reason="with --all-tenants")
     try:
         with ExitStack() as stack:
             if not place:
-                second = stack.enter_context(connected_to(str(other)))
+                second = stack.enter_context(connected_to(str(other), tenant="" if all_tenants else node.tenant))
                 listed = list_tenant_ids(second) if all_tenants else ([node.tenant], True)
                 source = _Source(*listed, lambda tenant: read_state(client_for(second, tenant)))
             elif Path(place).is_dir():

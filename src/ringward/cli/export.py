@@ -13,6 +13,7 @@ import click
 import grpc
 
 from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, warn
@@ -29,6 +30,7 @@ from ringward.transfer.backup.export_file import ExportRun, write_export
 from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
 
 _TELL_EVERY = 1000
+_VALIDATION_SUFFIXES = (".yaml", ".yml")
 
 _EPILOG = """\b
 Examples:
@@ -62,8 +64,11 @@ def export_file(node: NodeClient, place: str, bundles: Sequence[str], all_tenant
         raise click.UsageError("--all-tenants writes a folder, not standard output")
     try:
         if all_tenants:
+            warn_of_ignored("tenant", reason="with --all-tenants")
             _export_all(node, Path(place), bundles)
         else:
+            if place.endswith(_VALIDATION_SUFFIXES):
+                warn_of_ignored("bundles", reason="for a validation file, which holds no bundles")
             _export(node, place, bundles=bundles, run=None)
     except OSError as error:
         give_up(f"cannot write {place}: {(error.strerror or str(error)).lower()}", code=FAILED)
@@ -104,7 +109,7 @@ def _export(node: NodeClient, file: str, *, bundles: Sequence[str], run: ExportR
         warn(f"{node.address} gives no snap token for tenant {state.id!r}: the export may not show a single moment")
     counted = replace(state, read_rows=lambda: _with_progress(state.read_rows()))
     with written_text(file) as emit:
-        if file.endswith((".yaml", ".yml")):
+        if file.endswith(_VALIDATION_SUFFIXES):
             _write_yaml(counted, emit)
             return
         if Gap.BUNDLES in state.gaps and not bundles:

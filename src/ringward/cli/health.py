@@ -17,8 +17,10 @@ import click
 import grpc
 
 from ringward.cli.addresses import refuse_urls
+from ringward.cli.ignored_options import given_flags, warn_of_ignored
 from ringward.cli.node_commands.output import format_options
 from ringward.cli.node_commands.target import read_variables, target_options
+from ringward.cli.node_commands.transport_variables import timeout_from_variable, tls_from_variables, warn_of_unused_tls
 from ringward.config.setting import Value
 from ringward.config.settings_table import SETTINGS_BY_KEY
 from ringward.config.sources import default_file, from_environment, from_file
@@ -31,6 +33,7 @@ UNKNOWN = 2  # the exit code if no node was reached or its address is not known
 _USUAL_ADDRESS = f"localhost:{SETTINGS_BY_KEY['server.grpc.port'].default}"  # the client's constant would load protobuf
 _CHECK = "/grpc.health.v1.Health/Check"
 _STATES = {b"\x08\x01": "serving", b"\x08\x02": "not serving"}  # HealthCheckResponse, too small to load protobuf for
+_OPTION_OF = {"ca": "tls_ca", "cert": "tls_cert", "key": "tls_key", "server_name": "tls_name"}  # in other commands
 _EVERYWHERE = ("", "0.0.0.0", "::")  # noqa: S104  (compared, not bound)
 
 _EPILOG = """\b
@@ -115,6 +118,7 @@ _FILE = click.Path(path_type=Path)
 def health(context: str, address: str | None, timeout: float, output: str, config: Path | None, **given: Any) -> None:
     """Ask a node over gRPC whether it takes requests, and say so in one line."""
     overridden = ("tenant", "address", "context") if address is not None or config else ("tenant",)
+    is_local_by_flag = address == "" or bool(config and not address and not context)
     saved = target_options(
         context=context, overridden=overridden, changes=False, default_address=_USUAL_ADDRESS, uses_current=False
     )
@@ -122,6 +126,14 @@ def health(context: str, address: str | None, timeout: float, output: str, confi
         is_named = context or ("context" in read_variables() and not overridden)
         address = str(saved.get("address", _USUAL_ADDRESS if is_named else ""))
     refuse_urls(address or "")
+    flags = {_OPTION_OF.get(name, name) for name in given_flags(click.get_current_context())}
+    if address:
+        saved = {**saved, **tls_from_variables(saved, flags=flags)}
+        warn_of_ignored("config", reason="with an address or a context")
+    elif not is_local_by_flag:
+        warn_of_unused_tls("no address is given, and the settings of the node here decide")
+    if not is_local_by_flag and (variable := timeout_from_variable(flags=flags)):
+        timeout = parse_duration(variable["timeout"])
     tls = _Tls(**given).completed(saved)
     if bool(tls.cert) != bool(tls.key):
         raise click.UsageError("--cert and --key go together")

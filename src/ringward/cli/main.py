@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import gc
 import io
+import os
 import sys
 from importlib import import_module
 from typing import Any
@@ -24,7 +25,7 @@ First steps:
   ringward serve                          a node of your own
 
 Commands that call a node take --address, --tenant, --context, --token, --timeout and the --tls options, also before
-their name, and read RINGWARD_ADDRESS, RINGWARD_TENANT, RINGWARD_CONTEXT and RINGWARD_TOKEN.
+their name. Each has a variable: RINGWARD_ADDRESS, RINGWARD_TLS_CA and so on.
 
 `ringward COMMAND --help` explains a command. Exit codes of all: 130 for Ctrl-C, 141 if what reads the output has ended,
 74 if the output cannot be written, 2 for a wrong command line."""
@@ -64,6 +65,9 @@ _COMMANDS = {  # where each is, in the order in which help lists them
     "version": "ringward.cli.version:print_version",
     "completion": "ringward.cli.completion:completion",
 }
+
+# The first five refuse an unknown variable. The last runs at the start of each shell.
+_WITHOUT_VARIABLE_WARNINGS = ("serve", "config", "migrate", "repair", "cluster", "completion")
 
 
 class _LazyGroup(click.Group):
@@ -122,6 +126,15 @@ def _print_version(context: click.Context, _option: click.Parameter, is_asked: b
         context.exit()
 
 
+def _warn_of_unknown_variables() -> None:
+    if any(name.startswith("RINGWARD_") for name in os.environ):  # else the imports are saved
+        from ringward.cli.terminal import warn  # noqa: PLC0415 - as the commands are
+        from ringward.config.sources import from_environment  # noqa: PLC0415 - as the commands are
+
+        for problem in from_environment(os.environ).problems:
+            warn(problem)
+
+
 @click.group(
     cls=_LazyGroup,
     invoke_without_command=True,
@@ -144,3 +157,5 @@ def main(context: click.Context) -> None:
         sys.stdout.reconfigure(encoding=encoding, errors="backslashreplace")
     if context.invoked_subcommand is None:
         click.echo(context.get_help())
+    elif context.invoked_subcommand not in _WITHOUT_VARIABLE_WARNINGS:
+        _warn_of_unknown_variables()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import tempfile
 from contextlib import AsyncExitStack
 from dataclasses import replace
@@ -17,7 +18,8 @@ from ringward.cli.running import run_until_signal
 from ringward.cli.sample import demonstrate, read_sample
 from ringward.cli.sample_history import write_earlier_schema, write_later_changes
 from ringward.cli.serve import describe_node, start_logs
-from ringward.cli.terminal import give_up, require_unix, say
+from ringward.cli.terminal import give_up, require_unix, say, warn
+from ringward.config.sources import from_environment
 from ringward.model.errors import Unavailable
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
@@ -45,6 +47,8 @@ def quickstart(once: bool) -> None:
     Exit code: 0 after an orderly stop, also by Ctrl-C or SIGTERM; 1 on error.
     """
     require_unix("running a node")
+    if variables := [setting.place for setting in from_environment(os.environ).given.values()]:
+        warn(f"quickstart has fixed settings, and ignores {', '.join(variables)}; `ringward serve` reads them")
     start_logs(LogLevel.WARN, is_json=False)
     try:
         file = read_sample()

@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.memory import collect_garbage_rarely
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
 from ringward.cli.terminal import give_up, say
@@ -92,6 +93,8 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
     """
     if len(places) != 1:  # click would quote a surplus argument, which may hold a password
         raise click.UsageError(f"expected one database, got {len(places)} arguments; a file of queries is --queries")
+    if not repair:
+        warn_of_ignored("max_deletions", "allow_empty", "allow_mass_deletion", reason="without --repair")
     options = ReconcileOptions(
         repair=repair,
         max_deletions=given["max_deletions"],

@@ -14,7 +14,9 @@ from typing import Any
 
 import click
 import msgpack
+from click.core import ParameterSource
 
+from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
 from ringward.cli.node_commands.output import format_options
 from ringward.cli.running import open_many_files, output_without_waiting, run_until_signal
@@ -103,6 +105,9 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
             raise click.UsageError(
                 f"{address[0]}:{address[1]} is where this command listens; choose other ports for it"
             )
+    if not (given["grpc_tls_cert_path"] or given["http_tls_cert_path"]):
+        warn_of_ignored("primary_ca", "primary_name", reason="without --grpc-tls-cert-path or --http-tls-cert-path")
+    has_timeout = click.get_current_context().get_parameter_source("timeout") is ParameterSource.COMMANDLINE
     shared = {"shares_port": given["take_over"]}
     try:
         routes = [
@@ -117,7 +122,7 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
             is_encrypted=routes[0].target_tls is not None,
             server_name=given["primary_name"],
             ca=given["primary_ca"].read_bytes() if given["primary_ca"] else None,
-            timeout_s=node.access.timeout_s,
+            timeout_s=(node.access if has_timeout else NodeAccess()).timeout_s,  # variables are for --address alone
         ),
         second=node.access,
         folder=given["save"],

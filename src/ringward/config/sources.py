@@ -26,10 +26,18 @@ ENV_PREFIX = "RINGWARD_"
 COMPATIBLE_ENV_PREFIX = "PERMIFY_"
 
 TOKEN_VARIABLE = "RINGWARD_TOKEN"  # noqa: S105 - a name; a token on the command line shows in the list of processes
-TARGET_VARIABLES = {"address": "RINGWARD_ADDRESS", "tenant": "RINGWARD_TENANT", "context": "RINGWARD_CONTEXT"}
-"""The variables that choose whom a command calls, by the option that each stands for."""
+TARGET_VARIABLES = {
+    name: ENV_PREFIX + name.upper()
+    for name in ("address", "tenant", "context", "tls", "tls_ca", "tls_cert", "tls_key", "tls_name", "timeout")
+}
+"""The variables that choose whom a command calls and how, by the option that each stands for."""
 
-_CLIENT_VARIABLES = (TOKEN_VARIABLE, *TARGET_VARIABLES.values())  # no settings, so a node ignores them
+_CLIENT_VARIABLES = (TOKEN_VARIABLE, *TARGET_VARIABLES.values())
+_NO_SETTINGS = (
+    *_CLIENT_VARIABLES,
+    "RINGWARD_NATIVE",
+    "RINGWARD_TAG",
+)  # the last two: of setup.py and deploy/compose.yaml
 
 
 class RawSetting(NamedTuple):
@@ -70,14 +78,22 @@ def from_environment(environment: Mapping[str, str]) -> SourceSettings:
     for prefix in (COMPATIBLE_ENV_PREFIX, ENV_PREFIX):
         for name in sorted(environment):
             suffix, text = name.removeprefix(prefix), environment[name]
-            if suffix == name or not text.strip() or name in _CLIENT_VARIABLES or _is_service_link(suffix, text):
+            if suffix == name or not text.strip() or name in _NO_SETTINGS or _is_service_link(suffix, text):
                 continue
             if suffix in key_of:
                 readings.given[key_of[suffix]] = RawSetting(text, name)
             else:
-                complaint = f"{name}: unknown environment variable{suggestion(name, (prefix + s for s in key_of))}"
+                complaint = f"{name}: unknown environment variable{_suggested_variable(prefix, suffix)}"
                 (readings.problems if prefix == ENV_PREFIX else readings.warnings).append(complaint)
     return readings
+
+
+def _suggested_variable(prefix: str, suffix: str) -> str:
+    """Names are compared without their prefix, which would make any two short ones similar."""
+    of_commands = [name.removeprefix(prefix) for name in _CLIENT_VARIABLES if name.startswith(prefix)]
+    known = [*of_commands, *(setting.env_suffix for setting in SETTINGS)]
+    closest = closest_name(suffix.upper(), known, cutoff=0.5)
+    return f"; did you mean {prefix}{closest}?" if closest else ""
 
 
 _SERVICE_LINK = re.compile(
@@ -157,12 +173,18 @@ class _ConfigFileReader:
             case YamlScalar(value=None):
                 return
             case YamlScalar():
-                self.readings.given[key] = RawSetting(node.text, place)
+                self._store(key, RawSetting(node.text, place))
             case YamlList() if all(isinstance(item, YamlScalar) for item in node.items):
                 items = tuple(item.text for item in node.items if isinstance(item, YamlScalar))
-                self.readings.given[key] = RawSetting(items, place)
+                self._store(key, RawSetting(items, place))
             case _:
                 self._complain(line, f"{key}: expected a value, not a section")
+
+    def _store(self, key: str, setting: RawSetting) -> None:
+        """YAML refuses a repeated key, but not one that is repeated in another case or with dots."""
+        if earlier := self.readings.given.get(key):
+            self.readings.warnings.append(f"{earlier.place}: {key}: ignored, since {setting.place} sets it again")
+        self.readings.given[key] = setting
 
     def _complain(self, line: int, complaint: str) -> None:
         self.readings.problems.append(f"{self._path}:{line}: {complaint}")

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, TypeVar, cast
 
 import grpc
@@ -22,6 +23,7 @@ from ringward.sdk.connection import (
     Connection,
     NodeAccess,
     channel_options,
+    is_token_replaced,
     keepalive_options,
 )
 from ringward.sdk.errors import CallFailed
@@ -38,6 +40,8 @@ __all__ = [
     "connected",
 ]
 
+_log = logging.getLogger(__name__)
+
 _BACKOFF = Backoff(0.05, 2.0, jitter=(0.5, 1.0))  # on top of the node's hint
 
 # A short stall must not cancel minutes of work. Permify disconnects clients after a few pings.
@@ -49,6 +53,14 @@ _PATIENT_PINGS = {
 }
 
 _M = TypeVar("_M", bound=Message)
+
+
+@dataclass(slots=True)
+class Deviations:
+    """How a node's answers so far differ from what was asked, as their headers say."""
+
+    is_token_replaced: bool = False
+    is_stale: bool = False
 
 
 class _WaitingConnection(Connection):
@@ -79,12 +91,13 @@ class _WaitingConnection(Connection):
 
 
 class NodeClient(_WaitingConnection):
-    """Calls any method of one node. tenant: the one that requests are for."""
+    """Calls any method of one node. tenant: the one that requests are for. It logs each deviation once."""
 
     def __init__(self, channels: Channels, access: NodeAccess, *, busy_wait_s: float) -> None:
         super().__init__(channels, access, busy_wait_s=busy_wait_s)
         self.tenant = access.tenant
         self.address = access.address
+        self.deviations = Deviations()
         self._pinged = _WaitingConnection(Channels(access, keepalive_options()), access, busy_wait_s=busy_wait_s)
 
     def acting_for(self, token: str, tenant: str) -> NodeClient:
@@ -92,13 +105,16 @@ class NodeClient(_WaitingConnection):
         access = replace(self.access, token=token, tenant=tenant)
         client = NodeClient(self.channels, access, busy_wait_s=self._busy_wait_s)
         client._pinged.channels = self._pinged.channels
+        client.deviations = self.deviations
         return client
 
     def without_timeout(self) -> NodeClient:
         """A client whose calls wait as long as the node answers pings. It has its own connection, so close it."""
         channels = Channels(self.access, list(_PATIENT_PINGS.items()))
         access = replace(self.access, tenant=self.tenant, timeout_s=math.inf)
-        return NodeClient(channels, access, busy_wait_s=self._busy_wait_s)
+        client = NodeClient(channels, access, busy_wait_s=self._busy_wait_s)
+        client.deviations = self.deviations
+        return client
 
     def call(self, method: str, request: Message, response: type[_M]) -> _M:
         """The answer of a method such as ``/base.v1.Permission/Check``. Raises CallFailed."""
@@ -133,6 +149,23 @@ class NodeClient(_WaitingConnection):
                 raise
             return True
         return False
+
+    def _wants_headers(self, call: Call) -> bool:  # noqa: ARG002 - any answer may be stale
+        return True
+
+    def _read_headers(self, call: Call, headers: Mapping[str, Any]) -> None:
+        if is_token_replaced(call, headers) and not self.deviations.is_token_replaced:
+            self.deviations.is_token_replaced = True
+            _log.warning(
+                f"{self.address} did not use the snap token, and answered at the newest state: the token's state is"
+                " gone or of another database, or a temporary relationship has started or ended since"
+            )
+        if (age_s := headers.get("ringward-staleness")) and not self.deviations.is_stale:
+            self.deviations.is_stale = True
+            _log.warning(
+                f"{self.address} gave a stale answer, which may miss the writes of the last {age_s} s;"
+                " its service.max_staleness or service.max_outage_staleness allows that"
+            )
 
 
 @contextmanager

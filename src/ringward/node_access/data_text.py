@@ -39,6 +39,16 @@ def without_times(item: DataItem) -> Stored:
     return item.key if isinstance(item, Relationship) else item
 
 
+def wildcard_note(text: str) -> str:
+    """Why a filter with a wildcard of SQL or of the shell does not match other ids; empty if the text has none."""
+    if signs := [sign for sign in "%*" if sign in text]:
+        return (
+            f"In a filter, {signs[0]} matches only itself: leave a part out to match all, or give the start of an"
+            " entity's id to `data read` or `data count` with --id-prefix"
+        )
+    return ""
+
+
 @dataclass(frozen=True, slots=True)
 class DataPattern:
     """A relationship or attribute with parts left out, which then may be anything.
@@ -63,7 +73,8 @@ class DataPattern:
         for fault in (*map(name_fault, filter(None, names)), *map(id_fault, filter(None, ids))):
             if fault:
                 hint = f"; for a subject write {text.strip().replace('@', '#@', 1)}" if "@" in entity_type else ""
-                raise InvalidRequest(f"{text!r} cannot match: {fault}{hint}")
+                note = f". {wildcard_note(text)}" if wildcard_note(text) and not hint else ""
+                raise InvalidRequest(f"{text!r} cannot match: {fault}{hint}{note}")
         return pattern
 
     @classmethod

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import click
 import pytest
-from click.testing import CliRunner
 
-from ringward.cli import cluster, health
 from ringward.cli.leading_options import WORDS_OF_OPTION
 from ringward.cli.main import main
 from ringward.cli.node_commands import command
+from tests.cli.node_commands.attempts import CONNECTED, PROD, STAGING
 from tests.support.commands import leaves
 
-PROD, STAGING = "localhost:1", "localhost:2"
 ALL_THREE = {"ADDRESS": STAGING, "TENANT": "test", "CONTEXT": "staging"}
 
 # Every command is in one of these lists, with the arguments that it requires.
@@ -33,29 +30,6 @@ CALLING_NO_GIVEN_NODE = [
     "migrate down", "migrate reset", "migrate status", "migrate up", "migrate wait", "repair datastore",
     "local-cluster", "bench application", "bench compare", "bench run", "config", "version", "completion",
 ]  # fmt: skip
-
-CONNECTED = 42
-
-
-@pytest.fixture
-def attempt(monkeypatch):
-    """Runs a command up to the point where it would connect. The result's ``access`` says to whom; else it is None."""
-    seen = []
-
-    def record(access, *_):
-        seen.append(access)
-        raise click.exceptions.Exit(CONNECTED)
-
-    for module, name in ((command, "connected"), (health, "_state_of"), (cluster, "cluster_admin_of")):
-        monkeypatch.setattr(module, name, record)
-
-    def attempt(words, **variables):
-        seen.clear()
-        result = CliRunner().invoke(main, words.split(), env={f"RINGWARD_{k}": v for k, v in variables.items()})
-        result.access = seen[0] if seen else None
-        return result
-
-    return attempt
 
 
 @pytest.fixture

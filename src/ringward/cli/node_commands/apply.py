@@ -11,7 +11,12 @@ import grpc
 from ringward.cli.arguments import TextForm, texts_to
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_one
-from ringward.cli.node_commands.warnings import deleted_warnings, written_warnings
+from ringward.cli.node_commands.warnings import (
+    deleted_warnings,
+    unmatched_wildcards,
+    warn_of_wildcards,
+    written_warnings,
+)
 from ringward.cli.terminal import give_up, warn
 from ringward.model.errors import InvalidRequest
 from ringward.node_access.change_request import APPLY, PatternChange, apply_request
@@ -56,6 +61,7 @@ def apply(
     change = PatternChange(require, forbid, delete, written)
     if change.is_empty:
         raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")
+    warn_of_wildcards(*unmatched_wildcards(node, [*require, *forbid, *delete]))
     try:
         with (
             long_running(node, "applying", if_cancelled=f"the change {ALL_OR_NOTHING}")

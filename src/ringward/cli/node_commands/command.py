@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
 from typing import Any
@@ -12,8 +12,15 @@ import grpc
 from click.core import ParameterSource
 
 from ringward.cli.addresses import refuse_urls
+from ringward.cli.ignored_options import given_flags, warn_of_dropped_values
 from ringward.cli.node_commands.contexts import load_contexts
 from ringward.cli.node_commands.target import read_variables, target_options
+from ringward.cli.node_commands.transport_variables import (
+    TLS_OPTIONS,
+    flag_of,
+    timeout_from_variable,
+    tls_from_variables,
+)
 from ringward.cli.progress import elapsed_shown
 from ringward.cli.terminal import give_up, print_library_logs, warn
 from ringward.config.sources import TARGET_VARIABLES, TOKEN_VARIABLE
@@ -60,11 +67,24 @@ class ClientCommand(click.Command):
             self.params.append(click.Option(["--reason"], default="", callback=_read_reason, help=explanation))
         self.params += [option for option in _options() if takes_tenant or option.name != "tenant"]
 
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """As click does it, with a warning for each value that it drops."""
+        rest = super().parse_args(ctx, list(args))
+        if not ctx.resilient_parsing:
+            warn_of_dropped_values(ctx, args)
+        return rest
+
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, connected."""
         print_library_logs()
         changes = ctx.params[self._changes] if isinstance(self._changes, str) else self._changes
-        _fill_options(ctx, overridden=_overridden(ctx), changes=bool(changes) and not ctx.params.get("dry_run"))
+        saved = target_options(
+            context=ctx.params["context"],
+            overridden=_overridden(ctx),
+            changes=bool(changes) and not ctx.params.get("dry_run"),
+            default_address=DEFAULT_ADDRESS,
+        )
+        _fill_options(ctx, {**saved, **_transport_options(ctx, saved)})
         given = {name: ctx.params.pop(name) for name in (*_OPTION_NAMES, "reason") if name in ctx.params}
         try:
             with connected(_access_of(given)) as node:
@@ -75,10 +95,11 @@ class ClientCommand(click.Command):
 
 
 @contextmanager
-def connected_to(name: str, *, reason: str = "") -> Iterator[NodeClient]:
+def connected_to(name: str, *, reason: str = "", tenant: str = "") -> Iterator[NodeClient]:
     """A client of a second node while the context lasts. name: of a saved connection, or ``HOST:PORT``.
 
-    What flags and variables say of the command's own node, such as a token, does not count for this one.
+    What flags and variables say of the command's own node, such as a token, does not count for this one. tenant: the
+    one to use, whatever the saved connection has.
     """
     is_saved = ":" not in name or name in load_contexts().named
     options = _options()
@@ -86,7 +107,10 @@ def connected_to(name: str, *, reason: str = "") -> Iterator[NodeClient]:
         option.envvar = None
     words = ["--context" if is_saved else "--address", name]
     context = click.Command(name, params=options).make_context(name, words)
-    _fill_options(context, overridden=TARGET_VARIABLES, changes=False)
+    saved = load_contexts().options_of(name) if is_saved else {}
+    if tenant and saved.get("tenant", tenant) != tenant:
+        warn(f"the tenant {saved['tenant']!r} of the context {name!r} is ignored: both nodes are called for {tenant!r}")
+    _fill_options(context, {**saved, "tenant": tenant} if tenant else saved)
     with connected(_access_of({**context.params, "reason": reason})) as node:
         yield node
 
@@ -103,7 +127,7 @@ def tenant_in_folder(node: NodeClient) -> str | None:
 
 @contextmanager
 def long_running(node: NodeClient, activity: str, *, if_cancelled: str) -> Iterator[NodeClient]:
-    """Yield a client for calls that may take minutes, and show the elapsed time. Only an explicit --timeout applies.
+    """Yield a client for calls that may take minutes, and show the elapsed time. The default --timeout does not apply.
 
     if_cancelled: the warning after Ctrl-C or a timeout; empty for none.
     """
@@ -118,11 +142,14 @@ def long_running(node: NodeClient, activity: str, *, if_cancelled: str) -> Itera
 
 
 def read_file(_context: click.Context, _option: click.Parameter, file: Path | None) -> bytes | None:
-    """The content of an option's file. Ends the command if it cannot be read."""
+    """The content of an option's file. Ends the command if it cannot be read, or is empty."""
     try:
-        return file.read_bytes() if file else None
+        content = file.read_bytes() if file else None
     except OSError as error:
         give_up(f"cannot read {file}: {(error.strerror or '').lower()}", code=FAILED)
+    if content == b"":
+        give_up(f"{file} is empty; expected a certificate or a key in PEM form", code=FAILED)
+    return content
 
 
 def read_duration(_context: click.Context, _option: click.Parameter, text: str) -> float:
@@ -146,7 +173,7 @@ def _overridden(context: click.Context) -> set[str]:
 
     With --address, no context counts unless --context names one: a token goes only to the node it was saved for.
     """
-    flags = {name for name in context.params if context.get_parameter_source(name) is ParameterSource.COMMANDLINE}
+    flags = given_flags(context)
     overridden = {"address", "context"} if "address" in flags else set()
     if "nodes" in flags:
         overridden.add("address")
@@ -155,11 +182,22 @@ def _overridden(context: click.Context) -> set[str]:
     return overridden
 
 
-def _fill_options(context: click.Context, *, overridden: Collection[str], changes: bool) -> None:
-    """Give the connection options that are still at their defaults the values of variables and a saved context."""
-    values = target_options(
-        context=context.params["context"], overridden=overridden, changes=changes, default_address=DEFAULT_ADDRESS
-    )
+def _transport_options(context: click.Context, saved: Mapping[str, str | bool]) -> Mapping[str, str | bool]:
+    """What variables say about TLS and the timeout. They count only for the command's own node, not for --nodes."""
+    flags = given_flags(context)
+    options = {**tls_from_variables(saved, flags=flags), **timeout_from_variable(flags=flags)}
+    if "nodes" not in flags:
+        return options
+    for name in options:
+        problem = f"--nodes does not follow {TARGET_VARIABLES[name]}; give {flag_of(name)}"
+        if name in TLS_OPTIONS:  # going on could send the token unencrypted
+            give_up(problem, code=FAILED)
+        warn(problem)
+    return {}
+
+
+def _fill_options(context: click.Context, values: Mapping[str, str | bool]) -> None:
+    """Give these values to the connection options that are still at their defaults."""
     for option in context.command.params:
         name = str(option.name)
         if name in values and context.get_parameter_source(name) is ParameterSource.DEFAULT:
@@ -190,7 +228,11 @@ def _options() -> list[click.Parameter]:
             show_default=True,
         ),
         text_option("--token", "Preshared key or OIDC token, if the node asks for one.", envvar=TOKEN_VARIABLE),
-        click.Option(["--tls"], is_flag=True, help="The node encrypts gRPC. Every other --tls option says so, too."),
+        click.Option(
+            ["--tls"],
+            is_flag=True,
+            help="The node encrypts gRPC; else $RINGWARD_TLS. Every other --tls option says so, too.",
+        ),
         file_option("--tls-ca", "CA that signed its certificate; else one this system trusts."),
         file_option("--tls-cert", "Certificate to show, for a node that asks for one."),
         file_option("--tls-key", "Key of that certificate."),
@@ -206,7 +248,7 @@ def _options() -> list[click.Parameter]:
     ]
 
 
-_OPTION_NAMES = ("context", "address", "tenant", "token", "tls", "tls_ca", "tls_cert", "tls_key", "tls_name", "timeout")
+_OPTION_NAMES = ("context", "address", "tenant", "token", *TLS_OPTIONS, "timeout")
 
 
 def _access_of(given: dict[str, Any]) -> NodeAccess:
@@ -214,14 +256,14 @@ def _access_of(given: dict[str, Any]) -> NodeAccess:
         raise click.UsageError("the address is empty; give the node's gRPC port as HOST:PORT")
     refuse_urls(given["address"])
     if bool(given["tls_cert"]) != bool(given["tls_key"]):
-        raise click.UsageError("--tls-cert and --tls-key go together")
+        raise click.UsageError("--tls-cert and --tls-key go together, as do RINGWARD_TLS_CERT and RINGWARD_TLS_KEY")
     if not (given["token"].isascii() and given["token"].isprintable()):
         raise click.UsageError("the token has characters that no token has")
     return NodeAccess(
         address=given["address"],
         token=given["token"],
         tenant=given.get("tenant", DEFAULT_TENANT),
-        is_encrypted=any(given[name] for name in _OPTION_NAMES if name.startswith("tls")),
+        is_encrypted=any(given[name] for name in TLS_OPTIONS),
         ca=given["tls_ca"],
         certificate=given["tls_cert"],
         key=given["tls_key"],

@@ -6,6 +6,7 @@ import os
 import sys
 import tempfile
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -18,16 +19,17 @@ from ringward.cli.node_commands.output import output_option, print_each
 from ringward.cli.terminal import give_up, say, warn
 from ringward.config.sources import TARGET_VARIABLES
 from ringward.model.errors import InvalidRequest
-from ringward.model.suggestions import closest_name
+from ringward.model.suggestions import closest_name, suggestion
 from ringward.text.encoding import decode_text
 from ringward.text.limits import read_limited
-from ringward.text.located_yaml import plain, read_yaml
+from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar, plain, read_yaml
 
 UNUSABLE = 2
 
 _TEXTS = ("address", "tenant", "token", "tls-ca", "tls-cert", "tls-key", "tls-name")
 _FILES = ("tls-ca", "tls-cert", "tls-key")
 _KNOWN = (*_TEXTS, "tls")
+_SECTIONS = ("current-context", "contexts")
 
 _EPILOG = """\b
 Examples:
@@ -74,24 +76,47 @@ def load_contexts() -> SavedContexts:
     """The saved contexts; none if there is no file. Ends the command if the file is of no use."""
     file = contexts_file()
     try:
-        read: Any = plain(read_yaml(decode_text(read_limited(file)), name=str(file))) or {}
-        named = {str(name): _options(options) for name, options in (read.get("contexts") or {}).items()}
-        return SavedContexts(named, str(read.get("current-context") or ""))
+        sections = _entries(read_yaml(decode_text(read_limited(file)), name=str(file)))
+        for key in sections:
+            if key not in _SECTIONS:
+                warn(f"{file}: {key}: unknown key, which is ignored{suggestion(key, _SECTIONS)}")
+        named = {name: _options(_entries(options)) for name, options in _entries(sections.get("contexts")).items()}
+        return SavedContexts(named, _text(sections.get("current-context")))
     except FileNotFoundError:
         return SavedContexts()
     except OSError as error:
         give_up(f"cannot read {file}: {error.strerror}", code=UNUSABLE)
     except InvalidRequest as error:
         give_up(str(error), code=UNUSABLE)
-    except (AttributeError, ValueError) as error:
-        reason = error if isinstance(error, ValueError) else "expected what `ringward context set` writes"
-        give_up(f"{file}: {reason}", code=UNUSABLE)
+    except ValueError as error:
+        give_up(f"{file}: {error}", code=UNUSABLE)
 
 
-def _options(given: Mapping[str, object]) -> dict[str, str | bool]:
+def _entries(node: YamlNode | None) -> Mapping[str, YamlNode]:
+    if isinstance(node, YamlMap):
+        return node.entries
+    if node is not None and plain(node):
+        raise ValueError(f"line {node.line}: expected a section with keys, as `ringward context set` writes")
+    return {}
+
+
+def _text(node: YamlNode | None) -> str:
+    """A value as it is written: YAML would read the tenant 007 as 7."""
+    if node is None:
+        return ""
+    if not isinstance(node, YamlScalar):
+        raise ValueError(f"line {node.line}: expected a single value")  # noqa: TRY004 - the file is wrong, not the caller
+    return "" if node.value is None else node.text
+
+
+def _options(given: Mapping[str, YamlNode]) -> dict[str, str | bool]:
     if unknown := [key for key in given if key not in _KNOWN]:
         raise ValueError(f"unknown key {unknown[0]!r}; there are {', '.join(_KNOWN)}")
-    return {key: value if isinstance(value, bool) else str(value) for key, value in given.items()}
+    options: dict[str, str | bool] = {key: _text(node) for key, node in given.items()}
+    if "tls" in options:
+        with suppress(click.BadParameter):  # a command that uses this context refuses the value
+            options["tls"] = click.BOOL(options["tls"])
+    return options
 
 
 def save_contexts(contexts: SavedContexts) -> None:
@@ -141,6 +166,8 @@ def set_context(name: str, **given: Any) -> None:
             options[key] = str(Path(value).expanduser().absolute()) if key in _FILES else value
         elif value is not None:
             options.pop(key, None)
+    if given["tls"] is False and (others := [key for key in options if key.startswith("tls-")]):
+        warn(f"--no-tls is ignored while the context has {', '.join(others)}; an empty value removes each")
     contexts.current = contexts.current or name
     save_contexts(contexts)
     say(f"saved {name}{', which is in use' if contexts.current == name else ''}")

@@ -6,7 +6,6 @@ import signal
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from itertools import chain
 from typing import Any
 
 import click
@@ -16,8 +15,20 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DURATION, MOMENT, TextForm, texts_to
 from ringward.cli.node_commands.apply import apply
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, connected_to, long_running
-from ringward.cli.node_commands.output import output_option, print_each, print_one
-from ringward.cli.node_commands.warnings import deleted_warnings, written_warnings
+from ringward.cli.node_commands.output import (
+    list_output_option,
+    output_option,
+    print_each,
+    print_list,
+    print_one,
+    replacement_field,
+)
+from ringward.cli.node_commands.warnings import (
+    deleted_warnings,
+    unmatched_wildcards,
+    warn_of_wildcards,
+    written_warnings,
+)
 from ringward.cli.terminal import confirm, give_up, say_line, warn
 from ringward.convert import attribute_to_proto, tuple_to_proto
 from ringward.model.attributes import Attribute
@@ -120,7 +131,7 @@ def write(
 @_prefix_option
 @_relations_option
 @_at_option
-@output_option
+@list_output_option
 def read(
     node: NodeClient,
     patterns: Sequence[DataPattern],
@@ -142,7 +153,7 @@ def read(
     if id_prefix is not None or relations:
         request = partial(ReadRelationshipsRequest, tenant_id=node.tenant, snap_token=snap_token, page_size=PAGE_SIZE)
         found = [read_narrowed(node, request(**_selection(each, id_prefix, relations))) for each in patterns]
-    _print_stored(chain.from_iterable(found), output)
+    _print_stored(node, zip(patterns, found, strict=True), output, narrowing=(id_prefix, *relations))
 
 
 @data.command("count", cls=ClientCommand, short_help="Count relationships.")
@@ -169,7 +180,10 @@ def count_matching(
     selection = _selection(pattern or DataPattern(), id_prefix, relations)
     request = CountRelationshipsRequest(tenant_id=node.tenant, snap_token=snap_token, **selection)
     found = node.call("/ringward.v1.Relationships/Count", request, CountRelationshipsResponse)
-    print_one({"count": found.count, "snap_token": found.snap_token}, str(found.count), output)
+    if not found.count:
+        warn_of_wildcards(pattern, id_prefix)
+    value = {"count": found.count, "snap_token": found.snap_token}
+    print_one(value | replacement_field(node.deviations.is_token_replaced), str(found.count), output)
 
 
 @data.command("token", cls=ClientCommand, short_help="Print the snap token of the present state.")
@@ -200,7 +214,7 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
     Exit code: 0 on success, 1 if you decline at the prompt, 2 on error.
     """
     if dry_run:
-        _print_stored(chain.from_iterable(read_items(node, pattern) for pattern in patterns), output)
+        _print_stored(node, ((pattern, read_items(node, pattern)) for pattern in patterns), output)
         return
     for pattern in patterns:
         if pattern.is_relationship and not pattern.subject_relation and not yes:
@@ -208,6 +222,7 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
     if wide := [str(pattern) for pattern in patterns if not (pattern.is_relationship or pattern.is_attribute)]:
         place = f"from tenant {node.tenant!r} at {node.address}"
         confirm(f"Everything that matches {', '.join(wide)} is deleted {place}; --dry-run shows it.", is_confirmed=yes)
+    unmatched = unmatched_wildcards(node, patterns)
     parts = [patterns[start : start + _PATTERNS_PER_CALL] for start in range(0, len(patterns), _PATTERNS_PER_CALL)]
     unit = "the deletion" if len(parts) == 1 else f"the deletion of each batch of {_PATTERNS_PER_CALL} patterns"
     try:
@@ -218,9 +233,11 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
             raise
         *_, token = [delete_by_pattern(node, node.tenant, pattern) for pattern in patterns]
         warn(f"{node.address} does not tell how many rows it deleted")
+        warn_of_wildcards(*unmatched)
         print_one({"snap_token": token}, f"deleted, snap token {token}", output)
         return
     token, count = responses[-1].snap_token, sum(response.deleted for response in responses)
+    warn_of_wildcards(*(unmatched if count else patterns))
     for warning in deleted_warnings(node, patterns, deleted=count):
         warn(warning)
     print_one({"snap_token": token, "deleted": count}, f"deleted: {count}, snap token {token}", output)
@@ -277,9 +294,12 @@ def watch(
         raise click.UsageError("--reason is for the changes that --to makes")
     if other and (types or relations or schemas):
         raise click.UsageError("--to copies all changes, so it takes no --type, --relation or --schemas")
+    if other == "":
+        warn("--to is empty, so nothing is copied")
     if other:
         _copy(node, other, snap_token=snap_token, show=show)
         return
+    warn_of_wildcards(*types, *relations)  # no name has one
     for each in follow(node, snap_token, FeedRequest(entity_types=types, relations=relations, with_schemas=schemas)):
         if version := each.schema_version:
             value = {"schema_version": version, "snap_token": each.changes.snap_token}
@@ -316,8 +336,28 @@ def _timed(item: DataItem, period: Period) -> Relationship:
     return Relationship(item.key, period)
 
 
-def _print_stored(found: Iterable[DataItem], output: str) -> None:
-    print_each(found, text=str, value=_value_of, output=output)
+def _print_stored(
+    node: NodeClient,
+    found: Iterable[tuple[DataPattern, Iterable[DataItem]]],
+    output: str,
+    *,
+    narrowing: Sequence[str | None] = (),
+) -> None:
+    """Print the items of each pattern. narrowing: the texts of the options that narrow all patterns."""
+    unmatched: list[DataPattern] = []
+
+    def items() -> Iterator[DataItem]:
+        for pattern, matches in found:
+            item = None
+            for item in matches:
+                yield item
+            if item is None:
+                unmatched.append(pattern)
+
+    count = print_list(
+        items(), text=str, value=_value_of, output=output, is_replaced=lambda: node.deviations.is_token_replaced
+    )
+    warn_of_wildcards(*unmatched, *(() if count else narrowing))
 
 
 def _value_of(item: DataItem) -> dict[str, Any]:
@@ -341,8 +381,7 @@ def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:
 def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[FeedCommit], None]) -> None:
     """Copy each transaction to the other node, then show it. At the end, print from where to go on."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with connected_to(other, reason=node.access.reason) as target:
-        target.tenant = node.tenant
+    with connected_to(other, reason=node.access.reason, tenant=node.tenant) as target:
         copier = ChangeCopier(node, target)
         snap_token = snap_token or current_snap_token(node)
         try:

@@ -12,13 +12,16 @@ import click
 from google.protobuf import json_format
 
 from ringward.cli.arguments import TIME
+from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.cli.node_commands.explain import say_explanation
 from ringward.cli.node_commands.output import output_option, print_each, print_one
+from ringward.cli.node_commands.warnings import warn_of_wildcards
 from ringward.cli.terminal import give_up, say, say_line, warn
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
+from ringward.node_access.data_text import wildcard_note
 from ringward.node_access.retries import TRANSIENT
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
@@ -73,6 +76,7 @@ def decisions(node: NodeClient, words: Sequence[str], output: str, **given: Any)
         case []:
             _search(node, output, **given)
         case ["show", record_id]:
+            warn_of_ignored(*given, reason="with `show`")
             _show(node, record_id, output)
         case _:
             raise click.UsageError(f"expected nothing or 'show ID', got {' '.join(words)!r}")
@@ -106,6 +110,8 @@ def _search(
     if follow:
         _warn_of_other_nodes(node)
         _warn_of_sampling(node, request)
+        if any(map(wildcard_note, equal.values())) and not _has_records(node, request):
+            warn_of_wildcards(*equal.values())
         output = "jsonl" if output == "json" else output
         print_each(_followed(node, request), text=_line_of, value=_value_of, output=output)
         return
@@ -116,10 +122,19 @@ def _search(
             results.add(decision.can)
             yield decision
 
-    print_each(found(), text=_line_of, value=_value_of, output=output)
+    if not print_each(found(), text=_line_of, value=_value_of, output=output):
+        warn_of_wildcards(*equal.values())
     _warn_of_other_nodes(node)
     if base_pb2.CHECK_RESULT_ALLOWED not in results:
         _warn_of_sampling(node, request)
+
+
+def _has_records(node: NodeClient, request: pb.DecisionsRequest) -> bool:
+    """Whether a record matches already, of those that the request is to follow."""
+    newest = pb.DecisionsRequest(limit=1)
+    newest.MergeFrom(request)
+    newest.follow = False
+    return any(_stream(node, newest))
 
 
 def _warn_of_other_nodes(node: NodeClient) -> None:

@@ -10,9 +10,11 @@ import click
 import grpc
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.addresses import refuse_urls
+from ringward.cli.addresses import is_same_address, refuse_urls
+from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_one
+from ringward.cli.node_commands.warnings import warn_of_wildcards
 from ringward.cli.terminal import confirm, give_up
 from ringward.model.erasure import OTHER_NODES, REDACTED
 from ringward.model.errors import InvalidRequest
@@ -66,6 +68,8 @@ def erase(
     if nodes and not addresses:
         raise click.UsageError("--nodes has no address")
     refuse_urls(*addresses)
+    if nodes and not any(is_same_address(node.address, each) for each in addresses):
+        warn_of_ignored("address", reason="with --nodes; list that node there too")
     request = pb.EraseSubjectRequest(
         tenant_id=node.tenant,
         subject={"type": type_, "id": id_},
@@ -75,6 +79,8 @@ def erase(
     )
     addresses = addresses or [node.address]
     erased = _erase_at(node, addresses, request)
+    if not erased.found:
+        warn_of_wildcards(subject)
     if not dry_run:
         warning = f"{subject} is erased from tenant {node.tenant!r} at {', '.join(addresses)}, with its history."
         confirm(printable("\n".join([warning, *_ban_lines(erased, request)])), is_confirmed=yes)

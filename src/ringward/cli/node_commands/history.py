@@ -13,6 +13,7 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TIME
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each
+from ringward.cli.node_commands.warnings import warn_of_wildcards
 from ringward.cli.terminal import say_line
 from ringward.convert import period_from_proto
 from ringward.model.errors import InvalidRequest
@@ -72,6 +73,10 @@ def history(node: NodeClient, limit: int | None, output: str, **given: Any) -> N
     request.tenant_id, request.page_size = node.tenant, min(limit + 1, PAGE_SIZE) if limit else PAGE_SIZE
     entries = _entries(node, request)
     count = print_each(islice(entries, limit or None), text=_line_of, value=to_object, output=output)
+    if not count:
+        warn_of_wildcards(
+            *(given[name] for name in ("pattern", "entity", "subject", "relation", "caller", "request_id"))
+        )
     if not count and output == "text":
         say_line(f"no matching changes in the history of tenant {node.tenant!r}", style="dim", is_error=True)
     elif next(entries, None):

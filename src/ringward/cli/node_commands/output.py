@@ -11,6 +11,8 @@ from click.core import ParameterSource
 
 from ringward.text.escapes import one_line, printable, printable_json
 
+_REPLACED = "snap_token_replaced"
+
 _T = TypeVar("_T")
 _F = TypeVar("_F", bound=Callable[..., Any])
 
@@ -37,6 +39,14 @@ def output_option(command: _F) -> _F:
     return format_options(["text", "json", "jsonl"], "Lines for people, one JSON value, or one on each line.")(command)
 
 
+def list_output_option(command: _F) -> _F:
+    """Give a command the formats of ``print_list``."""
+    explanation = (
+        "Lines for people, a JSON list, a value on each line, or an object with results and snap_token_replaced."
+    )
+    return format_options(["text", "json", "jsonl", "json-object"], explanation)(command)
+
+
 def print_one(value: object, text: str, output: str) -> None:
     """Print a single result: the text, or the JSON value."""
     if output == "text":
@@ -54,6 +64,28 @@ def print_each(items: Iterable[_T], *, text: Callable[[_T], str], value: Callabl
     for count, line in enumerate(lines, 1):  # noqa: B007 - the last is returned
         click.echo(line)
     return count - 2 if output == "json" else count
+
+
+def print_list(
+    items: Iterable[_T],
+    *,
+    text: Callable[[_T], str],
+    value: Callable[[_T], object],
+    output: str,
+    is_replaced: Callable[[], bool],
+) -> int:
+    """As ``print_each``, for a list at a snap token. is_replaced: says after the last item whether it was replaced."""
+    if output != "json-object":
+        return print_each(items, text=text, value=value, output=output)
+    click.echo('{"results": ', nl=False)
+    count = print_each(items, text=text, value=value, output="json")
+    click.echo(f', "{_REPLACED}": {_json(is_replaced())}}}')  # last, since a later page may replace the token
+    return count
+
+
+def replacement_field(is_replaced: bool) -> dict[str, bool]:
+    """The field that marks a JSON object as an answer at the newest state, in place of a snap token's; else none."""
+    return {_REPLACED: True} if is_replaced else {}
 
 
 def _note_json(context: click.Context, _option: click.Parameter, is_given: bool) -> None:

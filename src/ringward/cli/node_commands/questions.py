@@ -14,7 +14,15 @@ from google.protobuf.json_format import MessageToDict
 
 from ringward.cli.arguments import TextForm, texts_to
 from ringward.cli.node_commands.command import ClientCommand
-from ringward.cli.node_commands.output import output_option, print_each
+from ringward.cli.node_commands.output import (
+    list_output_option,
+    output_option,
+    print_each,
+    print_list,
+    replacement_field,
+)
+from ringward.cli.node_commands.warnings import warn_of_wildcards
+from ringward.cli.terminal import warn
 from ringward.convert import checked_context_to_proto, context_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
@@ -95,13 +103,15 @@ def context_of(added: Sequence[Stored], data: dict[str, Any]) -> Context:
 def _question_options(command: _F) -> _F:
     """The options that checks and lookups share."""
     version = click.option("--schema-version", default="", metavar="VERSION", help="Else the latest.")
-    at = click.option("--at", "snap_token", default="", metavar="TOKEN", help="Answer at the state of this snap token.")
-    return context_options(version(at(output_option(command))))
+    explanation = "Answer at the state of this snap token, unless the node has service.snap_tokens: at-least-as-new."
+    at = click.option("--at", "snap_token", default="", metavar="TOKEN", help=explanation)
+    return context_options(version(at(command)))
 
 
 @click.command(cls=ClientCommand, epilog=_CHECK_EPILOG, short_help="Ask whether a subject may do something.")
 @click.argument("texts", nargs=-1, required=True, metavar="QUESTION...")
 @_question_options
+@output_option
 def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> None:
     """Ask whether a subject has a permission on an entity.
 
@@ -120,7 +130,11 @@ def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> 
     print_each(
         answers(),
         text=lambda answer: f"{answer[0]}  {answer[1]}",
-        value=lambda answer: {"question": str(answer[0]), "result": answer[1]},
+        value=lambda answer: {
+            "question": str(answer[0]),
+            "result": answer[1],
+            **replacement_field(node.deviations.is_token_replaced),
+        },
         output=output,
     )
     if not all(results):
@@ -130,6 +144,7 @@ def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> 
 @click.command(cls=ClientCommand, epilog=_LOOKUP_EPILOG, short_help="List entities, subjects or permissions.")
 @click.argument("texts", nargs=-1, required=True, metavar="QUESTION")
 @_question_options
+@list_output_option
 def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> None:
     """List on which entities a subject has a permission, which subjects have it, or which permissions a subject has.
 
@@ -144,7 +159,8 @@ def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) ->
         found = _found(_Asker.of(node, given), texts)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
-    print_each(found, text=str, value=str, output=output)
+    if not print_list(found, text=str, value=str, output=output, is_replaced=lambda: node.deviations.is_token_replaced):
+        warn_of_wildcards(*texts)
 
 
 @click.command(
@@ -159,6 +175,7 @@ def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) ->
     help="A relation or attribute that the rows have. May be given often.",
 )
 @_question_options
+@output_option
 def list_filter(node: NodeClient, texts: Sequence[str], columns: Sequence[str], output: str, **given: Any) -> None:
     """Print the condition that selects the rows on which a subject has a permission.
 
@@ -173,8 +190,11 @@ def list_filter(node: NodeClient, texts: Sequence[str], columns: Sequence[str], 
     if len(texts) not in (1, 3) or not (forms := [each for each in forms if not each.entity_id]):
         raise click.UsageError(f"expected a question such as document#view@user:ann, got {' '.join(texts)!r}")
     response = first_known(forms, partial(_Asker.of(node, given).filter, columns=columns))
-    as_json = partial(MessageToDict, always_print_fields_with_no_presence=True)
-    print_each([response], text=lambda each: _condition_text(each.condition), value=as_json, output=output)
+    is_replaced = node.deviations.is_token_replaced
+    if given["snap_token"] not in ("", response.snap_token) and not is_replaced:
+        warn("a filter always shows the newest state; --at only makes sure that it is not older than the token")
+    value = MessageToDict(response, always_print_fields_with_no_presence=True) | replacement_field(is_replaced)
+    print_each([value], text=lambda _: _condition_text(response.condition), value=dict, output=output)
 
 
 def _condition_text(condition: Condition, *, is_inner: bool = False) -> str:

@@ -10,6 +10,7 @@ from ringward.cli.node_commands.contexts import UNUSABLE, load_contexts
 from ringward.cli.terminal import give_up, warn
 from ringward.config.sources import TARGET_VARIABLES, TOKEN_VARIABLE
 
+_CHOOSING = ("address", "tenant", "context")
 _CREDENTIALS = ("token", "tls_cert", "tls_key")
 
 
@@ -26,16 +27,16 @@ def describe_variables(names: Sequence[str]) -> str:
 def target_options(
     *, context: str, overridden: Collection[str], changes: bool, default_address: str, uses_current: bool = True
 ) -> Mapping[str, str | bool]:
-    """The values of the connection options that the command line leaves open, by parameter name.
+    """The options of a saved context and the variables for address, tenant and context, by parameter name.
 
-    context: of --context, which overrides all variables. overridden: the keys of ``TARGET_VARIABLES`` that other flags
+    context: of --context, which overrides the three. overridden: the keys of ``TARGET_VARIABLES`` that other flags
     override; "context" turns off the context in use too. changes: whether the command changes data, so that it must end
     if a variable contradicts the context. default_address: that of a context without one. uses_current: False for a
     command that ignores the context in use.
     """
     if context:
         return load_contexts().options_of(context)
-    variables = {name: text for name, text in read_variables().items() if name not in overridden}
+    variables = {name: text for name, text in read_variables().items() if name in _CHOOSING and name not in overridden}
     selected = variables.pop("context", "")
     if "context" in overridden and "context" in read_variables() and "tenant" not in {*overridden, *variables}:
         warn(

@@ -1,4 +1,4 @@
-"""Warns about ``type:*`` and about grants that outlast a deletion, as far as the caller may read schema and data."""
+"""Warns about wildcards and about grants that outlast a deletion, as far as the caller may read schema and data."""
 
 from __future__ import annotations
 
@@ -10,15 +10,35 @@ from itertools import islice
 
 import grpc
 
+from ringward.cli.terminal import warn
 from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.node_access.connection import CallFailed, NodeClient
-from ringward.node_access.data_text import DataItem, DataPattern
+from ringward.node_access.data_text import DataItem, DataPattern, wildcard_note
 from ringward.node_access.pages import PAGE_SIZE, read_items, read_schema
 from ringward.node_access.schema_text import declares_wildcard
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.warnings import is_undeclared_wildcard, new_wildcard_warning, plain_id_warning
 from ringward.transfer.foreign.grants import grant_id
+
+_MAX_PROBES = 100  # each is a call, and must not hold up the deletion of thousands of percent-encoded ids
+
+
+def warn_of_wildcards(*filters: object) -> None:
+    """Explain the first of these filters that has a % or a *. Call it when they have found nothing."""
+    for text in map(str, filters):
+        if note := wildcard_note(text):
+            warn(f"nothing matches {text!r}. {note}")
+            return
+
+
+def unmatched_wildcards(node: NodeClient, patterns: Sequence[DataPattern]) -> list[DataPattern]:
+    """The first pattern with a % or a * that matches nothing now, as a list. Call it before a change."""
+    with suppress(CallFailed):  # the change reports an outage, and needs no right to read
+        for pattern in islice((each for each in patterns if wildcard_note(str(each))), _MAX_PROBES):
+            if not any(read_items(node, pattern, page_size=1)):
+                return [pattern]
+    return []
 
 
 def written_warnings(node: NodeClient, items: Iterable[DataItem]) -> Iterator[str]:

@@ -10,6 +10,7 @@ import click
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.api.rest.json_form import to_object
+from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
@@ -94,6 +95,8 @@ def write(
     many = pop_rollout_options(more)
     composed = schema_in(sources, translates=dry_run, tenant="" if many else node.tenant)
     text, options = composed.text, ImpactOptions(**more)
+    if not (dry_run or options.may_fail):
+        warn_of_ignored("examples", "time_limit", reason="without --dry-run, --fail-on-gain or --fail-on-loss")
     if many:
         rollout = Rollout(options=many, impact=options, output=output, dry_run=dry_run, fail_on_orphans=fail_on_orphans)
         rollout.run(node, composed)
