@@ -377,7 +377,8 @@ def test_a_heartbeat_too_slow_for_the_window_of_collection_warns() -> None:
     given = {**collected, f"{COLLECTION}.enabled": "true", "service.watch.heartbeat_interval": "31s"}
     (warning,) = load({**given, "service.watch.enabled": "true"}).warnings
     assert "service.watch.heartbeat_interval: more than half" in warning
-    assert load(given).warnings == ()
+    (warning,) = load(given).warnings
+    assert "ignored, since service.watch.enabled is false" in warning
     assert load({**given, "service.watch.enabled": "true", "service.watch.heartbeat_interval": "30s"}).warnings == ()
 
 

@@ -38,6 +38,7 @@ database:
   [The variables that point client commands at a node](commands.md#choose-the-node) are no error: a node ignores them.
   The prefix `{COMPATIBLE_ENV_PREFIX}` works too, with lower priority. Telemetry also reads
   [the `OTEL_*` variables](../guides/tracing.md#the-otel_-variables).
+- **Settings that don't apply** cause a warning, such as `metrics.port` without `metrics.enabled`.
 - **Durations** have units: `30s`, `15m`, `1h30m`.
 - **Sizes** are `10MiB`, `512kB` or a number of bytes; `5%` is a share of the memory that the process may use.
 - **Switches** are `true` or `false`; a flag without a value means `true`.

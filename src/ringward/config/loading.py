@@ -34,6 +34,7 @@ from ringward.config.postgres_uri import PostgresUri, is_postgres_address
 from ringward.config.setting import Secrecy, Setting, Value
 from ringward.config.settings_table import SETTINGS, SETTINGS_BY_KEY
 from ringward.config.sources import RawSetting, SourceSettings, default_file, from_environment, from_file, from_flags
+from ringward.config.unused_settings import unused_setting_warnings
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import InvalidRequest
 from ringward.node.cluster_access import ClusterAccess
@@ -162,6 +163,7 @@ def load_configuration(
     if warning := overcommit_warning(values, limit=limit):
         warnings.append(warning)
     more_problems, more_warnings = check_together(values, places)
+    more_warnings += unused_setting_warnings(values, places)
     return Configuration(values, origins, (*problems, *more_problems), (*warnings, *more_warnings))
 
 

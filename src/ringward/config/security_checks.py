@@ -141,9 +141,7 @@ def _method_warnings(values: Mapping[str, Value]) -> Iterator[str]:
             yield f"{name}: a key is shorter than {_SHORT_KEY} characters and may be guessed"
     if is_preshared and set(_items(values, "insight.keys")) & set(_items(values, "authn.preshared.keys")):
         yield "insight.keys: a key is among authn.preshared.keys, too, so clients that have it may have insight"
-    for name in ("authn.oidc.roles_claim", "authn.oidc.tenants_claim") if is_preshared else ():
-        if values[name]:
-            yield f"{name}: ignored, since authn.method is preshared; authn.keys_file limits keys"
+    yield from _other_method_warnings(values)
     if values["authn.method"] == "oidc":
         issuer = str(values["authn.oidc.issuer"])
         if issuer.lower().startswith("http:") and not _is_loopback(urlsplit(issuer).hostname or ""):
@@ -151,6 +149,20 @@ def _method_warnings(values: Mapping[str, Value]) -> Iterator[str]:
         skew = values["authn.oidc.clock_skew"]
         if isinstance(skew, float) and skew > _LONG_SKEW_S:
             yield "authn.oidc.clock_skew: expired tokens are accepted for longer than five minutes"
+
+
+def _other_method_warnings(values: Mapping[str, Value]) -> Iterator[str]:
+    """Warnings of the settings of the method that is not chosen."""
+    if values["authn.method"] == "oidc" and values["authn.preshared.keys"]:
+        yield "authn.preshared.keys: clients cannot use them, since authn.method is oidc; authn.keys_file adds keys"
+    if values["authn.method"] != "preshared":
+        return
+    for name in ("authn.oidc.roles_claim", "authn.oidc.tenants_claim"):
+        if values[name]:
+            yield f"{name}: ignored, since authn.method is preshared; authn.keys_file limits keys"
+    for name in ("authn.oidc.issuer", "authn.oidc.audience", "authn.oidc.client_ids"):
+        if values[name]:
+            yield f"{name}: ignored, since authn.method is preshared"
 
 
 def _plain_text_warnings(values: Mapping[str, Value]) -> Iterator[str]:
