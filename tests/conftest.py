@@ -41,7 +41,8 @@ sys.dont_write_bytecode = False
 # Nodes of tests send only to the tests' own collectors, and Google's libraries look for no metadata server.
 for _name in [name for name in os.environ if name.startswith("OTEL_")]:
     del os.environ[_name]
-for _name in ("ADDRESS", "TENANT", "CONTEXT", "TOKEN"):  # a developer's shell may name a real node
+# A developer's shell may name a real node.
+for _name in ("ADDRESS", "TENANT", "CONTEXT", "TOKEN", "TIMEOUT", "TLS", "TLS_CA", "TLS_CERT", "TLS_KEY", "TLS_NAME"):
     os.environ.pop(f"RINGWARD_{_name}", None)
 os.environ["NO_GCE_CHECK"] = "true"
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # its threads also log between tests, when nothing is captured

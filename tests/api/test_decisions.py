@@ -115,6 +115,12 @@ async def test_repeated_checks_are_each_recorded(channel: grpc.aio.Channel) -> N
     assert [one.request_id for one in await records(channel, request_id="mine")] == ["mine"]
 
 
+async def test_a_search_for_an_undefined_verdict_is_refused(channel: grpc.aio.Channel) -> None:
+    with pytest.raises(grpc.aio.AioRpcError) as refusal:
+        await records(channel, can=7)
+    assert refusal.value.code() is StatusCode.INVALID_ARGUMENT
+
+
 async def test_records_can_be_searched(channel: grpc.aio.Channel) -> None:
     client = Client(channel)
     await client.write("doc:1#owner@user:ann")

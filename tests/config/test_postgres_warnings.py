@@ -3,7 +3,7 @@
 import pytest
 
 from ringward.config.loading import load_configuration
-from ringward.config.postgres_warnings import OVERRIDDEN
+from ringward.config.postgres_warnings import OVERRIDDEN, foreign_uri
 from ringward.storage.postgres.connection import keepalive_settings
 from ringward.storage.postgres.sessions import POOLED
 from tests.support.programs import finished
@@ -63,6 +63,16 @@ def test_an_option_without_effect_is_named(uri, named):
 )
 def test_options_that_work_give_no_warning(uri):
     assert warnings_for(uri) == ()
+
+
+def test_the_address_of_another_programs_database_may_have_a_search_path(monkeypatch):
+    warnings = []
+    monkeypatch.setattr("ringward.config.postgres_warnings._log.warning", warnings.append)
+    assert foreign_uri("postgres://h/d?search_path=app") == "postgres://h/d?search_path=app"
+    assert warnings == []
+    foreign_uri("postgres://h/d?schema=app&dbname=other&connect_timeout=1")
+    for name, warning in zip(("schema", "dbname", "connect_timeout"), warnings, strict=True):
+        assert name in warning
 
 
 def test_the_options_of_libpqs_variable_are_not_read():

@@ -40,7 +40,7 @@ def warn(text: str) -> None:
 
 def print_library_logs() -> None:
     """From now on, print what the packages below the commands log as lines on the error stream."""
-    for name in ("ringward.node_access", "ringward.shadow", "ringward.transfer"):
+    for name in ("ringward.config", "ringward.node_access", "ringward.shadow", "ringward.transfer"):
         logger = logging.getLogger(name)
         logger.handlers = [_LineHandler()]
         logger.setLevel(logging.INFO)

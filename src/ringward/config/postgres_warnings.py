@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterator
 from urllib.parse import parse_qsl, urlsplit
 
 from ringward.config.postgres_uri import PostgresUri
+
+_log = logging.getLogger(__name__)
 
 OVERRIDDEN = frozenset(
     {
@@ -33,17 +36,9 @@ _SHARED_SCHEMA = (
 _SETTING_IN_OPTIONS = re.compile(r"(?:^|\s)(?:-c\s*|--)([\w.-]+)=")
 
 
-def address_warnings(address: PostgresUri) -> Iterator[str]:
-    """Yield the warnings that apply to the address of any database, also to one that a command only reads."""
-    if address.ignored:
-        yield f"ignored options, which have no effect here: {', '.join(address.ignored)}"
-    if names := _given_twice(address.uri):
-        yield f"ignored options, since the part before the ? decides them; write their values there: {', '.join(names)}"
-
-
 def store_warnings(address: PostgresUri) -> Iterator[str]:
     """Yield the warnings for the address of a node's own database."""
-    yield from address_warnings(address)
+    yield from _common_warnings(address)
     options = dict(parse_qsl(urlsplit(address.uri).query))
     names = [*options, *_SETTING_IN_OPTIONS.findall(options.get("options", ""))]
     settings = {name.lower().replace("-", "_") for name in names}  # as the server reads them
@@ -53,6 +48,24 @@ def store_warnings(address: PostgresUri) -> Iterator[str]:
         yield f"search_path {_SHARED_SCHEMA}"
     if "schema" in address.ignored:
         yield f"schema {_SHARED_SCHEMA}"
+
+
+def foreign_uri(text: str) -> str:
+    """Return the driver's address of another program's database, and log its warnings. Raises as ``parse``."""
+    address = PostgresUri.parse(text)
+    warnings = [*_common_warnings(address)]
+    if address.settings:
+        warnings.append("ignored options, which apply only to a node: connect_timeout, keepalives_idle and pool_…")
+    for warning in warnings:
+        _log.warning(f"the address of the database: {warning}")
+    return address.uri
+
+
+def _common_warnings(address: PostgresUri) -> Iterator[str]:
+    if address.ignored:
+        yield f"ignored options, which have no effect here: {', '.join(address.ignored)}"
+    if names := _given_twice(address.uri):
+        yield f"ignored options, since the part before the ? decides them; write their values there: {', '.join(names)}"
 
 
 def _given_twice(uri: str) -> list[str]:

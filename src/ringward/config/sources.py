@@ -33,11 +33,8 @@ TARGET_VARIABLES = {
 """The variables that choose whom a command calls and how, by the option that each stands for."""
 
 _CLIENT_VARIABLES = (TOKEN_VARIABLE, *TARGET_VARIABLES.values())
-_NO_SETTINGS = (
-    *_CLIENT_VARIABLES,
-    "RINGWARD_NATIVE",
-    "RINGWARD_TAG",
-)  # the last two: of setup.py and deploy/compose.yaml
+_BUILD_VARIABLES = ("RINGWARD_NATIVE", "RINGWARD_TAG")  # of setup.py and deploy/compose.yaml
+_NO_SETTINGS = (*_CLIENT_VARIABLES, *_BUILD_VARIABLES)
 
 
 class RawSetting(NamedTuple):

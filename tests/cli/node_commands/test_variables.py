@@ -113,9 +113,7 @@ def test_variables_do_not_apply_to_a_second_node(attempt, files, monkeypatch):
 
 
 def test_erase_sends_no_token_unencrypted_to_listed_nodes(attempt):
-    result = attempt(f"erase user:zoe --nodes {PROD}", TLS="true", TOKEN="key")
-    assert (result.exit_code, "--nodes does not follow RINGWARD_TLS; give --tls" in result.stderr) == (2, True)
-    assert attempt(f"erase user:zoe --nodes {PROD} --tls", TLS="true").access.is_encrypted
+    assert attempt(f"erase user:zoe --nodes {PROD}", TLS="true", TOKEN="key").access.is_encrypted
 
 
 def test_health_follows_the_variables_except_for_the_local_node(attempt):

@@ -18,7 +18,7 @@ from ringward.storage.postgres.repair import Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, Wanted
-from tests.storage.postgres.documented import statements_with
+from tests.support.documented_sql import statements_with
 from tests.support.eventually import eventually
 from tests.support.pipeline import Pipeline, write
 from tests.support.postgres import migrate

@@ -16,7 +16,7 @@ from ringward.storage.postgres import repair
 from ringward.storage.postgres.repair import MARGIN, Counter, Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.storage.postgres.documented import statements_with
+from tests.support.documented_sql import statements_with
 from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of

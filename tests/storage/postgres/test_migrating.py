@@ -21,7 +21,7 @@ from ringward.storage.postgres.migrating import Migrations
 from ringward.storage.postgres.readiness import ensure_ready, ensure_server_supported, open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from tests.storage.postgres.documented import statements_with
+from tests.support.documented_sql import statements_with
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.store_examples import head_of, tuples, tuples_at

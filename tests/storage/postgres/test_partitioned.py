@@ -14,7 +14,7 @@ from ringward.storage.postgres import readiness
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, PageRequest, TupleFilter, Wanted
-from tests.storage.postgres.documented import statements_with
+from tests.support.documented_sql import statements_with
 from tests.support.patience import PATIENCE_S
 from tests.support.writes import write_to
 

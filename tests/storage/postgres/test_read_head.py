@@ -20,8 +20,8 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.truncation import FILES
 from ringward.storage.versions import MAX_CHANGED_ROWS
-from tests.storage.postgres.documented import statements_with
 from tests.storage.postgres.transactions import SlowWriter
+from tests.support.documented_sql import statements_with
 from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases, PostgresServer, migrate, postgres_server, replica_of

@@ -15,12 +15,7 @@ from ringward.cli.addresses import refuse_urls
 from ringward.cli.ignored_options import given_flags, warn_of_dropped_values
 from ringward.cli.node_commands.contexts import load_contexts
 from ringward.cli.node_commands.target import read_variables, target_options
-from ringward.cli.node_commands.transport_variables import (
-    TLS_OPTIONS,
-    flag_of,
-    timeout_from_variable,
-    tls_from_variables,
-)
+from ringward.cli.node_commands.transport_variables import TLS_OPTIONS, timeout_from_variable, tls_from_variables
 from ringward.cli.progress import elapsed_shown
 from ringward.cli.terminal import give_up, print_library_logs, warn
 from ringward.config.sources import TARGET_VARIABLES, TOKEN_VARIABLE
@@ -84,7 +79,8 @@ class ClientCommand(click.Command):
             changes=bool(changes) and not ctx.params.get("dry_run"),
             default_address=DEFAULT_ADDRESS,
         )
-        _fill_options(ctx, {**saved, **_transport_options(ctx, saved)})
+        flags = given_flags(ctx)
+        _fill_options(ctx, {**saved, **tls_from_variables(saved, flags=flags), **timeout_from_variable(flags=flags)})
         given = {name: ctx.params.pop(name) for name in (*_OPTION_NAMES, "reason") if name in ctx.params}
         try:
             with connected(_access_of(given)) as node:
@@ -180,20 +176,6 @@ def _overridden(context: click.Context) -> set[str]:
     if "tenant" not in context.params or flags & {"tenant", "tenants", "all_tenants"}:
         overridden.add("tenant")
     return overridden
-
-
-def _transport_options(context: click.Context, saved: Mapping[str, str | bool]) -> Mapping[str, str | bool]:
-    """What variables say about TLS and the timeout. They count only for the command's own node, not for --nodes."""
-    flags = given_flags(context)
-    options = {**tls_from_variables(saved, flags=flags), **timeout_from_variable(flags=flags)}
-    if "nodes" not in flags:
-        return options
-    for name in options:
-        problem = f"--nodes does not follow {TARGET_VARIABLES[name]}; give {flag_of(name)}"
-        if name in TLS_OPTIONS:  # going on could send the token unencrypted
-            give_up(problem, code=FAILED)
-        warn(problem)
-    return {}
 
 
 def _fill_options(context: click.Context, values: Mapping[str, str | bool]) -> None:

@@ -33,7 +33,7 @@ def tls_from_variables(saved: Mapping[str, str | bool], *, flags: Collection[str
             continue
         # Even a context without a CA or a name has chosen whom to trust: the system's CAs, and its own host.
         if saved.get(name) or (is_saved_encrypted and name in _TRUST):
-            _warn_of_ignored(name, f"the context has its own TLS; {flag_of(name)} overrides that")
+            _warn_of_ignored(name, f"the context has its own TLS; {_flag_of(name)} overrides that")
             continue
         if name in _FILES:
             _ensure_exists(name, text)
@@ -65,7 +65,7 @@ def warn_of_unused_tls(reason: str) -> None:
             _warn_of_ignored(name, reason)
 
 
-def flag_of(name: str) -> str:
+def _flag_of(name: str) -> str:
     """The flag of a connection option."""
     return "--" + name.replace("_", "-")
 

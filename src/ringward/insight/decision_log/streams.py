@@ -12,7 +12,7 @@ from ringward.convert import VERDICTS, time_from_proto
 from ringward.insight.decision_log.deleted_tenants import tenant_after_deletion
 from ringward.insight.decision_log.search import DecisionSearch
 from ringward.model.decision_log import DecisionQuery
-from ringward.model.errors import NotServed, Unavailable
+from ringward.model.errors import InvalidRequest, NotServed, Unavailable
 from ringward.proto.ringward.v1.insight_pb2 import DecisionsRequest, DecisionsResponse
 from ringward.storage.base import Storage
 
@@ -66,6 +66,8 @@ class DecisionStreams:
 
 
 def _query(request: DecisionsRequest) -> DecisionQuery:
+    if request.can and request.can not in VERDICTS:  # it would select all decisions
+        raise InvalidRequest(f"can: expected CHECK_RESULT_ALLOWED or CHECK_RESULT_DENIED, got {request.can}")
     return DecisionQuery(
         tenant=request.tenant_id,
         since=time_from_proto(request.since) if request.HasField("since") else None,

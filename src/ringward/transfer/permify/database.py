@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 import asyncpg
 
-from ringward.config.postgres_uri import PostgresUri
+from ringward.config.postgres_warnings import foreign_uri
 from ringward.model.errors import ErrorCode, Unavailable
 from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, translated
@@ -60,7 +60,7 @@ class PermifyDatabase:
 
     def __init__(self, address: str) -> None:
         try:
-            self._uri = PostgresUri.parse(address).uri
+            self._uri = foreign_uri(address)
         except ValueError as error:
             raise UnusableFile(f"the address of the database cannot be read: {error}") from error
         self.place = place_of(self._uri)

@@ -16,7 +16,8 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 from pathlib import Path
 from typing import Protocol, TypeVar
 
-from ringward.config.postgres_uri import PostgresUri, is_postgres_address
+from ringward.config.postgres_uri import is_postgres_address
+from ringward.config.postgres_warnings import foreign_uri
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
 from ringward.storage.postgres.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
@@ -109,7 +110,7 @@ def open_database(place: str) -> SqlDatabase:
 class _Postgres:
     def __init__(self, address: str) -> None:
         try:
-            uri = PostgresUri.parse(address).uri
+            uri = foreign_uri(address)
         except ValueError as error:
             raise ReadFailed(f"the address of the database cannot be read: {error}") from error
         self._place = place_of(uri)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-_PAGES = [Path(__file__).parents[3] / "docs" / folder / "postgres.md" for folder in ("guides", "reference")]
+_PAGES = [Path(__file__).parents[2] / "docs" / folder / "postgres.md" for folder in ("guides", "reference")]
 
 
 def statements_with(word: str) -> str:
