@@ -14,8 +14,10 @@ moves its position up to the head now and then, since the store refuses to read 
 from __future__ import annotations
 
 import asyncio
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from itertools import accumulate
 from typing import Generic, NamedTuple, TypeVar
 
 from ringward.model.snapshot import Snapshot
@@ -154,11 +156,20 @@ class ChangeCursor(Generic[T]):
     have been returned, and are skipped. Nothing is lost under any order of snapshots, and nothing is repeated if they
     are totally ordered, as those of a feed are.
 
-    at: the snapshot up to which all commits have been returned.
+    at: the snapshot up to which all commits have been returned. readers: limits the cursors that read from the store.
     """
 
-    def __init__(self, tail: Tail[T], storage: Storage, make: Callable[[Commit], Awaitable[T]], at: Snapshot) -> None:
+    def __init__(
+        self,
+        tail: Tail[T],
+        storage: Storage,
+        make: Callable[[Commit], Awaitable[T]],
+        at: Snapshot,
+        *,
+        readers: asyncio.Semaphore,
+    ) -> None:
         self.at = at
+        self._readers = readers
         self._tail = tail
         self._storage = storage
         self._make = make
@@ -218,14 +229,20 @@ class ChangeCursor(Generic[T]):
         A read takes several round trips, so one commit at a time would never catch up with steady writes. The number
         doubles while commits are small, and slow readers still hold little.
         """
-        if not self._read_ahead:
+        if self._read_ahead:
+            return await self._take_read_ahead()
+        async with self._readers:  # until it is made, a commit takes ten times its size on the wire
             ahead = (await self._storage.head(self._tail.tenant)).snapshot
             if not (commits := await self._storage.feed.commits_since(self._tail.tenant, self.at, self._at_once)):
                 self.at = ahead
                 return None
-            changes = sum(1 + len(commit.with_times or commit.changes) for commit in commits)
-            self._at_once = max(1, min(2 * len(commits), _CHANGES_READ_AHEAD * len(commits) // changes))
-            self._read_ahead.extend(commits)
+            totals = [*accumulate(1 + len(commit.with_times or commit.changes) for commit in commits)]
+            self._at_once = max(1, min(2 * len(commits), _CHANGES_READ_AHEAD * len(commits) // totals[-1]))
+            # A large commit among small ones is read again when it is the first.
+            self._read_ahead.extend(commits[: max(1, bisect_right(totals, 2 * _CHANGES_READ_AHEAD))])
+            return await self._take_read_ahead()
+
+    async def _take_read_ahead(self) -> T:
         item = await self._make(self._read_ahead[0])
         self.at = self._read_ahead.popleft().snapshot
         return item

@@ -16,6 +16,8 @@ from ringward.storage.base import Commit, Storage
 
 T = TypeVar("T")
 
+_MAX_READERS = 8  # cursors that read from the store at once, each up to some megabytes
+
 
 class Tails(Generic[T]):
     """Starts a tail for its first follower and stops it after its last. ``running`` owns their tasks.
@@ -44,6 +46,7 @@ class Tails(Generic[T]):
         self._refresh_s = refresh_s
         self._tails: dict[str, tuple[Tail[T], asyncio.Task[None]]] = {}
         self._group: asyncio.TaskGroup | None = None
+        self._readers = asyncio.Semaphore(_MAX_READERS)
         self.commits = 0
 
     def __len__(self) -> int:
@@ -90,7 +93,7 @@ class Tails(Generic[T]):
         tail = self._tail_of(tenant, head)
         tail.followers += 1
         try:
-            yield ChangeCursor(tail, self._storage, self._make, head if since is None else since)
+            yield ChangeCursor(tail, self._storage, self._make, head if since is None else since, readers=self._readers)
         finally:
             tail.followers -= 1
             if not tail.followers:

@@ -153,3 +153,9 @@ def test_shared_message_is_serialized_once() -> None:
     assert serialize(equal) == raw
     assert serialize(equal) is not raw
     assert pb.WatchResponse.FromString(serialize(MESSAGES[1])) == MESSAGES[1]
+
+
+def test_equal_large_messages_are_one_object() -> None:
+    serialize, first = SharedSerializer(), bytes(1000)
+    assert serialize.shared(first) is serialize.shared(bytes(1000)) is first
+    assert serialize.shared(b"other") == b"other"

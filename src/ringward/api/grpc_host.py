@@ -26,6 +26,7 @@ from ringward.api.ignored_input import warn_of_headers
 from ringward.api.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.request_memory import Reservation
+from ringward.api.send_budget import LargeResponse
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.time_limits import TimeLimits
 from ringward.api.tls import ListenerTls
@@ -243,8 +244,11 @@ class _GrpcResponses:
         self._serialize = serialize
         self.open = call.open
 
-    async def send(self, response: Message) -> None:
-        await self._call.send(self._serialize(response))
+    async def send(self, response: Message | LargeResponse) -> None:
+        if isinstance(response, LargeResponse):
+            await self._call.send(self._serialize.shared(response.hand_over()))
+        else:
+            await self._call.send(self._serialize(response))
 
 
 class SharedSerializer:
@@ -255,10 +259,16 @@ class SharedSerializer:
 
     def __init__(self) -> None:
         self._last: Message | None = None
-        self._raw = b""
+        self._raw = self._last_large = b""
 
     def __call__(self, message: Message) -> bytes:
         """The bytes of a message."""
         if message is not self._last:
             self._last, self._raw = message, message.SerializeToString()
         return self._raw
+
+    def shared(self, raw: bytes) -> bytes:
+        """One object for equal bytes in a row, since grpcio keeps it until the client has read them."""
+        if raw != self._last_large:
+            self._last_large = raw
+        return self._last_large

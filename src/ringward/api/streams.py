@@ -3,7 +3,7 @@
 A handler yields responses. If its client must know when the stream is open, it first yields ``StreamOpened``: whatever
 happens from then on will be sent. If a client does not take a response in time, ``StreamStalled`` is raised where the
 handler yielded, which can tell the client how to go on. So a client that has stopped reading costs what the transport
-buffers and one response, for a bounded time.
+buffers and one response, for a bounded time. ``send_budget`` bounds the large responses of all streams together.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Protocol
 from google.protobuf.message import Message
 
 from ringward.api.headers import staleness_headers
+from ringward.api.send_budget import LargeResponse
 from ringward.model.caller import current_caller
 from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.transport.calls import Metadata
@@ -31,7 +32,7 @@ class StreamOpened:
     stall_timeout_s: float
 
 
-Responses = AsyncGenerator[Message | StreamOpened]
+Responses = AsyncGenerator[Message | LargeResponse | StreamOpened]
 
 
 class StreamStalled(LimitExceeded):
@@ -44,7 +45,7 @@ class ResponseStream(Protocol):
     async def open(self, metadata: Metadata = ()) -> None:
         """Open the stream before there is a response; called once at most."""
 
-    async def send(self, response: Message) -> None:
+    async def send(self, response: Message | LargeResponse) -> None:
         """Send a response; waits while the transport's buffers are full. It may be cancelled."""
 
 
@@ -78,7 +79,7 @@ async def pour(responses: Responses, stream: ResponseStream) -> None:
         await _open_with_staleness(stream)
 
 
-async def _is_taken(stream: ResponseStream, response: Message, within_s: float) -> bool:
+async def _is_taken(stream: ResponseStream, response: Message | LargeResponse, within_s: float) -> bool:
     limit = asyncio.timeout(within_s)
     try:
         async with limit:

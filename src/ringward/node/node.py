@@ -19,7 +19,7 @@ from ringward.api.observation import CallIds, CallObserver, Observation
 from ringward.api.rest.host import RestHost
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
-from ringward.api.rpc.commit_messages import CommitMessages, messages_of
+from ringward.api.rpc.commit_messages import CommitEncoder, CommitMessages
 from ringward.api.rpc.data import ChangesService, DataService
 from ringward.api.rpc.feed_options import FeedOptions
 from ringward.api.rpc.inspect import InspectService
@@ -29,6 +29,7 @@ from ringward.api.rpc.relationships import RelationshipService
 from ringward.api.rpc.schema import SchemaService
 from ringward.api.rpc.tenancy import TenancyService
 from ringward.api.rpc.watch import WatchService
+from ringward.api.send_budget import SendBudget
 from ringward.api.services import Services, StreamEndpoint
 from ringward.api.slow_calls import SlowCalls
 from ringward.api.tls import ListenerTls
@@ -282,7 +283,7 @@ async def _listening(hosts: Sequence[GrpcHost | RestHost], health: Health, grace
 def _tails(settings: NodeSettings, storage: Storage) -> Tails[CommitMessages]:
     return Tails(
         storage,
-        partial(messages_of, mark=storage.mark),
+        CommitEncoder(storage.mark).messages_of,
         kept_commits=settings.database.watch_buffer_size,
         refresh_s=settings.watch.heartbeat_interval_s,
         size_of=CommitMessages.size_bytes,
@@ -305,6 +306,7 @@ def _services(  # noqa: PLR0913 - the composition root
     forwarder = cluster.forwarder if cluster else None
     data = DataService(storage, invoker, settings.database.max_data_per_write)
     permission = PermissionService(invoker, decisions.recorder, forwarder, bulks)
+    budget = SendBudget()
     return Services.of(
         {
             "Permission": permission,
@@ -321,8 +323,8 @@ def _services(  # noqa: PLR0913 - the composition root
             "Erasure": erasure,
             "Playground": playground or PlaygroundService(is_enabled=False),
             "Tenancy": TenancyService(storage.tenants, invoker),
-            "Watch": WatchService(tails, settings.watch, storage.mark),
-            "Feed": WatchService(tails, settings.watch, storage.mark, partial(FeedOptions, storage, invoker)),
+            "Watch": WatchService(tails, settings.watch, storage.mark, budget),
+            "Feed": WatchService(tails, settings.watch, storage.mark, budget, partial(FeedOptions, storage, invoker)),
             "Insight": InsightService(
                 Explainer(storage, invoker),
                 Replayer(invoker, mark=storage.mark),

@@ -105,6 +105,7 @@ class SendSide:
         Does nothing if the call has ended.
         """
         if not self._call.send(message):
+            del message  # the transport has a copy, and the wait may be long
             self._room = asyncio.get_running_loop().create_future()
             await self._room
 
@@ -220,7 +221,9 @@ class NativeCall:
 
     async def send(self, message: bytes) -> None:
         """See ``Call``."""
-        await self._send_side().send(message)
+        sending = self._send_side().send(message)
+        del message  # as in ``SendSide.send``
+        await sending
 
     def stream(self) -> NativeStream:
         """See ``Call``."""

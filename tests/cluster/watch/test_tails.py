@@ -435,3 +435,34 @@ async def test_a_new_follower_does_not_join_a_tail_of_a_lost_history(storage, ta
             assert new._tail is not old._tail
         with pytest.raises(SnapshotExpired, match="restore"):
             await old.next(PATIENCE_S)
+
+
+async def test_few_followers_hold_rows_from_the_store_at_once(storage, monkeypatch):
+    monkeypatch.setattr("ringward.cluster.watch.tails._MAX_READERS", 2)
+    making, all_were_read = [0], asyncio.Event()
+
+    async def make(commit):
+        making.append(making[-1] + 1)
+        await all_were_read.wait()
+        making.append(making[-1] - 1)
+        return await number_of(commit)
+
+    await write(storage)
+    tails = Tails(storage, make, kept_commits=KEPT, refresh_s=60.0)
+    async with asyncio.timeout(PATIENCE_S), tails.running(), AsyncExitStack() as stack:
+        cursors = [await stack.enter_async_context(tails.following("t1", Snapshot.at_commit(0))) for _ in range(6)]
+        taking = asyncio.gather(*(take(cursor, 1) for cursor in cursors))
+        await wait_until(lambda: making[-1] >= 2)
+        await storage.head("t1")  # behind the reads of any others
+        all_were_read.set()
+        assert await taking == [[1]] * 6
+    assert max(making) == 2
+
+
+async def test_a_large_commit_among_small_ones_is_not_held_ahead(storage, tails):
+    await write(storage, times=2)
+    await write_to(storage, "t1", [Changeset(tuples(*(f"doc:1#viewer@user:{n}" for n in range(500))))])
+    async with tails.following("t1", Snapshot.at_commit(0)) as cursor:
+        assert await take(cursor, 2) == [1, 2]
+        storage.commits_read.clear()
+        assert await take(cursor, 1) == storage.commits_read == [3]

@@ -31,7 +31,9 @@ from ringward.api.rest.dropped_input import (
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.field_names import DroppedField
 from ringward.api.rest.json_form import from_json, to_json
+from ringward.api.rest.long_lines import LongLines, line_of
 from ringward.api.rest.request import ClientLeft
+from ringward.api.send_budget import LargeResponse
 from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
 from ringward.api.time_limits import TimeLimits
 from ringward.model.errors import InvalidRequest
@@ -120,24 +122,24 @@ class StreamCall:
 
     async def _answer(self, exchange: Exchange) -> None:
         async with self._context.opened(exchange, self._endpoint.rpc, self._binding) as request:
-            await self._endpoint.pour(request, _Lines(exchange))
+            await self._endpoint.pour(request, _Lines(exchange, self._context.long_lines))
 
 
 class _Lines:
     """Sends into one response, a line for each message."""
 
-    def __init__(self, exchange: Exchange) -> None:
+    def __init__(self, exchange: Exchange, long_lines: LongLines) -> None:
         self._exchange = exchange
+        self._long_lines = long_lines
 
     async def open(self, metadata: Metadata = ()) -> None:
         self._exchange.begin(headers=metadata)
 
-    async def send(self, response: Message) -> None:
-        await self._exchange.send_line(await aside(_line_of, response, size_bytes=response.ByteSize()))
-
-
-def _line_of(response: Message) -> bytes:
-    return b'{"result":' + to_json(response) + b"}\n"
+    async def send(self, response: Message | LargeResponse) -> None:
+        if isinstance(response, LargeResponse):
+            await self._exchange.send_line(await self._long_lines.line_for(self._exchange.request, response))
+        else:
+            await self._exchange.send_line(await aside(line_of, response, size_bytes=response.ByteSize()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +149,7 @@ class HttpCallContext:
     admission: AdmissionControl
     limits: TimeLimits
     max_message_bytes: int
+    long_lines: LongLines
 
     def opened(self, exchange: Exchange, rpc: Rpc, binding: Binding) -> AbstractAsyncContextManager[Message]:
         """``admitted`` for the request of an RPC."""

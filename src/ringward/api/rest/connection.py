@@ -139,6 +139,8 @@ class HttpConnection(asyncio.Protocol):
     def resume_writing(self) -> None:
         """Undo ``pause_writing``."""
         self.writable.set()
+        if self._answering is not None:
+            self._answering.write_on()
         self._loop.call_soon(self._advance)
 
     def begin_response(self, request: HttpRequest) -> None:

@@ -102,7 +102,7 @@ class Exchange:
         if not self.request.has_response:
             self.request.begin_stream(http_status, self._encoded(headers))
 
-    async def send_line(self, line: bytes) -> None:
+    async def send_line(self, line: bytes | bytearray) -> None:
         """Send a line, once the client has taken enough of the earlier ones."""
         self.begin()
         await self.request.send_chunk(line)

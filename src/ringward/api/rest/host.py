@@ -33,6 +33,7 @@ from ringward.api.rest.console.routes import console_routes
 from ringward.api.rest.description import description_routes
 from ringward.api.rest.exchange import RPC_HEADERS, ErrorResponse, Exchange, PathFields
 from ringward.api.rest.health import health_routes
+from ringward.api.rest.long_lines import LongLines
 from ringward.api.rest.request import HttpRequest, encode_headers
 from ringward.api.rest.server import HttpServer
 from ringward.api.services import StreamEndpoint
@@ -77,7 +78,8 @@ class RestHost:
         connection_age_s: float = math.inf,
     ) -> None:
         self._limits = TimeLimits()
-        context = HttpCallContext(edge.admission, self._limits, max_message_bytes)
+        long_lines = LongLines(edge.admission.memory.max_received)
+        context = HttpCallContext(edge.admission, self._limits, max_message_bytes, long_lines)
         self._server = HttpServer(
             _Router(edge, context, settings, is_encrypted=ssl_context is not None).handle,
             host=host,

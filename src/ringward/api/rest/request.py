@@ -21,6 +21,7 @@ HttpHandler = Callable[["HttpRequest"], Coroutine[Any, Any, None] | None]
 PLAIN_TEXT = b"content-type: text/plain; charset=utf-8\r\n"
 
 _MOST_SKIPPED_BYTES = 256 * 1024  # of a body that arrives after its response; a new connection is cheaper than more
+_PIECE_BYTES = 64 * 1024  # of a long chunk; the transport may copy what it is given
 
 
 class ClientLeft(AuthzError):
@@ -64,6 +65,8 @@ class HttpRequest:
         self._connection = connection
         self._changed: asyncio.Event | None = None
         self._bytes_sent_early = 0
+        self._unsent: memoryview | None = None  # the rest of a long chunk
+        self._next_chunk: bytes | bytearray | None = None
 
     def __repr__(self) -> str:
         return f"<HttpRequest {self.method} {self.path}>"
@@ -92,6 +95,7 @@ class HttpRequest:
     def set_disconnected(self) -> None:
         """Note that the connection is lost."""
         self.is_disconnected = True
+        self._unsent = None
         if self._changed is not None:
             self._changed.set()
         if self.on_disconnect is not None:
@@ -130,13 +134,39 @@ class HttpRequest:
         headers += b"x-accel-buffering: no\r\n"  # nginx would hold lines without chunks back until its buffer is full
         self._write(self._head(status, headers if self.is_http_1_0 else headers + b"transfer-encoding: chunked\r\n"))
 
-    async def send_chunk(self, chunk: bytes) -> None:
-        """Send a chunk that is not empty, once the client has taken enough of the earlier ones."""
-        await self._connection.writable.wait()
-        self._write(chunk if self.is_http_1_0 else b"%x\r\n%b\r\n" % (len(chunk), chunk))
+    async def send_chunk(self, chunk: bytes | bytearray) -> None:
+        """Send a chunk that is not empty, once the client has taken enough of the earlier ones.
+
+        A long one is not copied, but written in pieces as the client reads, also after this has returned.
+        """
+        self._next_chunk = chunk
+        try:
+            while not self._connection.writable.is_set():  # the rest of a long chunk may have filled the buffer again
+                await self._connection.writable.wait()
+        finally:
+            self._next_chunk = None
+        if len(chunk) <= _PIECE_BYTES:
+            self._write(chunk if self.is_http_1_0 else b"%x\r\n%b\r\n" % (len(chunk), bytes(chunk)))
+            return
+        if not self.is_http_1_0:
+            self._write(b"%x\r\n" % len(chunk))
+        self._unsent = memoryview(chunk)
+        self.write_on()
+
+    def write_on(self) -> None:
+        """Write more of a long chunk, until the send buffer is full."""
+        while self._unsent is not None and self._connection.writable.is_set():
+            self._write_piece(self._unsent, _PIECE_BYTES)
+
+    def close_if_holding(self, chunk: bytearray) -> None:
+        """Close the connection at once if this chunk still waits for the client."""
+        if self._next_chunk is chunk or (self._unsent is not None and self._unsent.obj is chunk):
+            self._connection.transport.abort()
 
     def end_stream(self) -> None:
         """End a response of unknown length."""
+        if self._unsent is not None:
+            self._write_piece(self._unsent, len(self._unsent))
         if not self.is_http_1_0:
             self._write(b"0\r\n\r\n")
         self._end()
@@ -166,7 +196,13 @@ class HttpRequest:
         end = b"\r\n" if self.keep_alive else b"connection: close\r\n\r\n"
         return _status_and_date(status, int(time.time()))[self._bytes_sent_early :] + headers + end
 
-    def _write(self, data: bytes) -> None:
+    def _write_piece(self, unsent: memoryview, size_bytes: int) -> None:
+        self._unsent = unsent[size_bytes:] or None
+        self._write(bytes(unsent[:size_bytes]))  # a view in the transport's buffer would keep the whole chunk
+        if self._unsent is None and not self.is_http_1_0:
+            self._write(b"\r\n")
+
+    def _write(self, data: bytes | bytearray) -> None:
         transport = self._connection.transport
         if not self.is_disconnected and not transport.is_closing():
             transport.write(data)

@@ -3,28 +3,31 @@
 A transaction that is too large for one message takes several. All but the last carry the token from before it, so a
 client that resumes in between gets the whole transaction again.
 
-Only the first *stretch* of a transaction, some megabytes, is encoded ahead. Each further one is read when a stream
-needs it, and is shared with other streams for as long as any of them holds it.
+A commit keeps only what the store returned at first, which for a large transaction is nothing. The rest is read in
+*stretches* of some megabytes when a stream needs them, and the node keeps the latest ones for the streams that follow.
+A stream holds a stretch or a large message only while it has room in the node's ``SendBudget``.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
 from ringward.api.rpc.pages import MAX_RESPONSE_BYTES
+from ringward.api.send_budget import SMALL_RESPONSE_BYTES, LargeResponse, Room
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.convert import attribute_to_proto, fill_period, fill_tuple
 from ringward.model.periods import Relationship
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import RelationTuple
-from ringward.model.turns import in_turns
+from ringward.model.turns import give_way, in_turns
+from ringward.proto.base.v1.base_pb2 import DataChanges
 from ringward.proto.base.v1.service_pb2 import WatchResponse
-from ringward.proto.ringward.v1.feed_pb2 import FeedResponse
+from ringward.proto.ringward.v1.feed_pb2 import FeedCommit, FeedResponse
 from ringward.storage.base import Change, ChangeKind, Commit
 
 Response = WatchResponse | FeedResponse
@@ -33,16 +36,45 @@ Admits = Callable[[Any], bool]
 _CHANGES_PER_CHUNK = 100  # half a millisecond
 _MAX_CHUNK_BYTES = 2**17
 _STRETCH_BYTES = 2**21
-_MAX_SHARED_BYTES = 2**19  # of a commit whose one message is kept
+_RECENT_BYTES = 12 * 2**20  # the stretches of one message, in the forms of both services
 _OPERATIONS = {kind: f"OPERATION_{kind.name}" for kind in ChangeKind}
+_CHANGES_OF: dict[type[Response], type[DataChanges | FeedCommit]] = {
+    WatchResponse: DataChanges,
+    FeedResponse: FeedCommit,
+}
+_CHANGES_TAG = b"\x0a"  # field 1 of both responses, with a length
+_INCOMPLETE = FeedCommit(incomplete=True).SerializeToString()
+
+
+class CommitEncoder:
+    """Encodes the commits of one node. mark: see ``Storage.mark``."""
+
+    def __init__(self, mark: int) -> None:
+        self._mark = mark
+        self._recent: deque[_Stretch] = deque()
+        self._recent_bytes = 0
+
+    async def messages_of(self, commit: Commit) -> CommitMessages:
+        """The messages of a commit."""
+        first = await _stretch_from(commit, read_until_bytes=0)
+        return CommitMessages(encode_snap_token(commit.snapshot, self._mark), first, self._read)
+
+    async def _read(self, rest: _Rest) -> _Stretch:
+        stretch = await _stretch_from(await rest(), read_until_bytes=_STRETCH_BYTES)
+        self._recent.append(stretch)
+        self._recent_bytes += stretch.size_bytes
+        while self._recent_bytes > _RECENT_BYTES:
+            self._recent_bytes -= self._recent.popleft().size_bytes
+        return stretch
 
 
 class CommitMessages:
-    """A commit for all streams that send it. Use ``messages_of``."""
+    """A commit for all streams that send it. Use ``CommitEncoder``."""
 
-    def __init__(self, token: str, first: _Stretch) -> None:
+    def __init__(self, token: str, first: _Stretch, read: Callable[[_Rest], Awaitable[_Stretch]]) -> None:
         self._token = token
         self._first = first
+        self._read = read
         self._shared: dict[type[Response], Response] = {}
         self._stretches: WeakValueDictionary[int, _Stretch] = WeakValueDictionary()
         self._reading: SingleFlight[int, _Stretch] = SingleFlight()
@@ -52,53 +84,85 @@ class CommitMessages:
         return self._first.size_bytes
 
     async def responses(
-        self, kind: type[Response], token_before: str, admits: Admits | None
-    ) -> AsyncGenerator[Response]:
-        """The messages for one stream; none if a filter admits no change. token_before: that of its previous message.
+        self, kind: type[Response], token_before: str, *, admits: Admits | None, room: Room
+    ) -> AsyncGenerator[tuple[Response | LargeResponse, str]]:
+        """The messages for one stream, each with its token; none if a filter admits no change.
 
-        Raises as ``Commit.rest``.
+        token_before: that of the stream's previous message. Raises as ``Commit.rest``.
         """
         if admits is None and kind in self._shared:  # many streams send it, and it is serialized once
-            yield self._shared[kind]
+            yield self._shared[kind], self._token
             return
-        message, size_bytes, is_whole = kind(), 0, True
-        async with aclosing(self._chunks(kind)) as chunks:
-            async for whole in chunks:
-                chunk = whole if admits is None else _filtered(kind, whole, admits)
-                if size_bytes and chunk and size_bytes + len(chunk) > MAX_RESPONSE_BYTES:
-                    message.changes.snap_token = token_before
-                    if isinstance(message, FeedResponse):
-                        message.changes.incomplete = True
-                    yield message
-                    message, size_bytes, is_whole = kind(), 0, False
-                size_bytes += message.MergeFromString(chunk)
-        message.changes.snap_token = self._token
-        if admits is None and is_whole and size_bytes <= _MAX_SHARED_BYTES:
-            yield self._shared.setdefault(kind, message)
-        elif admits is None or size_bytes:
-            yield message
+        place: _Place | None = _START
+        try:
+            while place is not None:
+                is_first = place is _START
+                chunks, place = await self._gather(kind, place, admits=admits, room=room)
+                if admits is not None and not chunks:
+                    return
+                token = self._token if place is None else token_before
+                response = _response(kind, chunks, token=token, is_last=place is None, room=room)
+                del chunks  # the client may take long
+                if admits is None and is_first and place is None and not isinstance(response, LargeResponse):
+                    response = self._shared.setdefault(kind, response)
+                yield response, token
+                room.release()
+        finally:
+            room.release()
 
-    async def _chunks(self, kind: type[Response]) -> AsyncGenerator[bytes]:
-        stretch, number = self._first, 0
+    async def _gather(
+        self, kind: type[Response], place: _Place, *, admits: Admits | None, room: Room
+    ) -> tuple[list[bytes], _Place | None]:
+        """Return the chunks of one message, and where the next one begins, if there is one."""
+        gathered, size_bytes = list[bytes](), 0
         while True:
-            is_timed = kind is FeedResponse and stretch.feed is not None
-            async for (chunk,) in in_turns(stretch.feed or () if is_timed else stretch.watch, 1):
-                yield chunk
+            if place.rest is not None or self._first.size_bytes > SMALL_RESPONSE_BYTES:
+                await room.take(MAX_RESPONSE_BYTES)
+            stretch = await self._stretch_at(place)
+            chunks = stretch.feed if kind is FeedResponse and stretch.feed is not None else stretch.watch
+            for number in range(place.chunk, len(chunks)):
+                if number:
+                    await give_way()
+                chunk = chunks[number] if admits is None else _filtered(kind, chunks[number], admits)
+                if not chunk:
+                    continue
+                if gathered and size_bytes + len(chunk) > MAX_RESPONSE_BYTES:
+                    return gathered, place._replace(chunk=number)
+                gathered.append(chunk)
+                size_bytes += len(chunk)
             if stretch.rest is None:
-                return
-            number, read = number + 1, partial(_next_stretch, stretch.rest)
-            stretch = self._stretches.get(number) or await self._reading.join(number, read)
-            self._stretches[number] = stretch
+                return gathered, None
+            place = _Place(place.stretch + 1, stretch.rest, 0)
+            del stretch, chunks
+            if size_bytes <= SMALL_RESPONSE_BYTES:  # so streams with narrow filters keep pace, and share the reads
+                room.release()
+
+    async def _stretch_at(self, place: _Place) -> _Stretch:
+        if place.rest is None:
+            return self._first
+        read = partial(self._read, place.rest)
+        stretch = self._stretches.get(place.stretch) or await self._reading.join(place.stretch, read)
+        self._stretches[place.stretch] = stretch
+        return stretch
 
 
-async def messages_of(commit: Commit, *, mark: int) -> CommitMessages:
-    """The messages of a commit. mark: see ``Storage.mark``. Raises as ``Commit.rest``."""
-    return CommitMessages(encode_snap_token(commit.snapshot, mark), await _stretch_from(commit))
+_Rest = Callable[[], Awaitable[Commit]]
+
+
+class _Place(NamedTuple):
+    """A chunk of a stretch, both by number. rest: reads the first part of the stretch; None for the first stretch."""
+
+    stretch: int
+    rest: _Rest | None
+    chunk: int
+
+
+_START = _Place(0, None, 0)
 
 
 @dataclass(frozen=True, slots=True, weakref_slot=True)
 class _Stretch:
-    """Consecutive changes of a commit in *chunks*: serialized responses, which merge into a larger one.
+    """Consecutive changes of a commit in *chunks*: serialized lists of changes, which join into a longer one.
 
     feed: None if no times changed; the chunks of the other service then have its wire form too.
     """
@@ -106,39 +170,58 @@ class _Stretch:
     watch: Sequence[bytes]
     feed: Sequence[bytes] | None
     size_bytes: int
-    rest: Callable[[], Awaitable[Commit]] | None
+    rest: _Rest | None
 
 
-async def _stretch_from(part: Commit) -> _Stretch:
+async def _stretch_from(part: Commit, *, read_until_bytes: int) -> _Stretch:
     watch, feed, size_bytes = list[bytes](), list[bytes](), 0
     while True:
         for chunks, kind, changes in ((watch, WatchResponse, part.changes), (feed, FeedResponse, part.with_times)):
             async for some in in_turns(changes or (), _CHANGES_PER_CHUNK):
                 chunks.extend(encoded := _encoded(kind, some))
                 size_bytes += sum(map(len, encoded))
-        if part.rest is None or size_bytes > _STRETCH_BYTES:
+        if part.rest is None or size_bytes >= read_until_bytes:
             return _Stretch(watch, None if part.with_times is None else feed, size_bytes, part.rest)
         part = await part.rest()
 
 
-async def _next_stretch(rest: Callable[[], Awaitable[Commit]]) -> _Stretch:
-    return await _stretch_from(await rest())
+def _response(
+    kind: type[Response], chunks: Sequence[bytes], *, token: str, is_last: bool, room: Room
+) -> Response | LargeResponse:
+    """Join chunks into the bytes that protobuf would write. Parsing them would take several times their size."""
+    fields = [DataChanges(snap_token=token).SerializeToString(), *chunks]
+    if kind is FeedResponse and not is_last:
+        fields.append(_INCOMPLETE)
+    raw = b"".join([_CHANGES_TAG, _varint(sum(map(len, fields))), *fields])
+    if len(raw) > SMALL_RESPONSE_BYTES:
+        return LargeResponse(kind, raw, room)
+    room.release()
+    return kind.FromString(raw)
+
+
+def _varint(number: int) -> bytes:
+    """Seven bits in each byte, the lowest first. The eighth bit says that more follow."""
+    digits = bytearray()
+    while higher := number >> 7:
+        digits.append(number & 0x7F | 0x80)
+        number = higher
+    return bytes([*digits, number])
 
 
 def _encoded(kind: type[Response], changes: Sequence[Change]) -> Sequence[bytes]:
     """One chunk; or one for each change, if values are long."""
-    message = kind()
+    message = _CHANGES_OF[kind]()
     for change in changes:
-        _fill(message.changes.data_changes.add(), change)
+        _fill(message.data_changes.add(), change)
     if len(chunk := message.SerializeToString()) <= _MAX_CHUNK_BYTES or len(changes) == 1:
         return [chunk]
     return [_encoded(kind, [change])[0] for change in changes]
 
 
 def _filtered(kind: type[Response], chunk: bytes, admits: Admits) -> bytes:
-    changes: Any = kind.FromString(chunk).changes.data_changes
+    changes: Any = _CHANGES_OF[kind].FromString(chunk).data_changes
     kept = [*filter(admits, changes)]
-    return kind(changes={"data_changes": kept}).SerializeToString() if kept else b""
+    return _CHANGES_OF[kind](data_changes=kept).SerializeToString() if kept else b""
 
 
 def _fill(message: Any, change: Change) -> None:

@@ -8,8 +8,9 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from math import inf
 
-from ringward.api.rpc.commit_messages import CommitMessages
+from ringward.api.rpc.commit_messages import CommitMessages, Response
 from ringward.api.rpc.feed_options import FeedOptions
+from ringward.api.send_budget import LargeResponse, Room, SendBudget
 from ringward.api.settings import WatchSettings
 from ringward.api.streams import StreamOpened, StreamStalled
 from ringward.cluster.watch.tail import ChangeCursor
@@ -31,16 +32,18 @@ class WatchService:
         tails: Tails[CommitMessages],
         settings: WatchSettings,
         mark: int,
+        budget: SendBudget,
         feed_of: Callable[[FeedRequest], FeedOptions] | None = None,
     ) -> None:
         self._tails = tails
         self._settings = settings
         self._mark = mark
+        self._budget = budget
         self._feed_of = feed_of
 
     async def watch(
         self, request: WatchRequest | FeedRequest
-    ) -> AsyncGenerator[WatchResponse | FeedResponse | StreamOpened]:
+    ) -> AsyncGenerator[Response | LargeResponse | StreamOpened]:
         """What is committed after the token, or from now on; without end.
 
         Raises NotServed where watching is switched off, InvalidRequest for a bad token, SnapshotExpired for one behind
@@ -57,10 +60,11 @@ class WatchService:
             token = encode_snap_token(cursor.at, self._mark)
             try:
                 yield StreamOpened(settings.stall_timeout_s)
-                async with aclosing(self._responses(cursor, token, feed)) as responses:
-                    async for response in responses:
+                room = Room(self._budget, request.tenant_id)
+                async with aclosing(self._responses(cursor, token, feed, room)) as responses:
+                    async for response, its_token in responses:
                         yield response
-                        token = response.changes.snap_token
+                        token = its_token
                 raise Unavailable("the stream has lasted as long as a connection may")
             except StreamStalled as error:
                 raise LimitExceeded(f"{error}; {_remedy(token)}") from error
@@ -68,30 +72,33 @@ class WatchService:
                 raise type(error)(f"{error}; {_remedy(token)}", error.code) from error
 
     async def _responses(
-        self, cursor: ChangeCursor[CommitMessages], token: str, feed: FeedOptions | None
-    ) -> AsyncGenerator[WatchResponse | FeedResponse]:
-        """Heartbeats also go on while a filter leaves out all commits, so that the client's token stays young."""
+        self, cursor: ChangeCursor[CommitMessages], token: str, feed: FeedOptions | None, room: Room
+    ) -> AsyncGenerator[tuple[Response | LargeResponse, str]]:
+        """Yield each message with its token.
+
+        Heartbeats also go on while a filter leaves out all commits, so that the client's token stays young.
+        """
         now_s, interval_s = asyncio.get_running_loop().time, self._settings.heartbeat_interval_s
         ends_at_s = now_s() + self._settings.most_s * random.uniform(0.7, 0.9)  # noqa: S311 - lest all come back at once
         kind = FeedResponse if feed else WatchResponse
         if feed and (start := await feed.start(token)):
-            yield start
+            yield start, token
         due_at_s = min(now_s() + interval_s, ends_at_s)
         while now_s() < ends_at_s:
             commit = await cursor.next(min(due_at_s - now_s(), feed.poll_s if feed else inf))
             if feed and (version := await feed.new_version(cursor.at if commit else None)):
-                yield FeedResponse(changes={"snap_token": token}, schema_version=version)
+                yield FeedResponse(changes={"snap_token": token}, schema_version=version), token
             is_sent = False
             if commit:
                 admits = feed.admits if feed and feed.has_filter else None
-                async with aclosing(commit.responses(kind, token, admits)) as responses:
+                async with aclosing(commit.responses(kind, token, admits=admits, room=room)) as responses:
                     async for response in responses:
                         yield response
                         is_sent = True
             if is_sent or now_s() >= due_at_s:
                 token, due_at_s = encode_snap_token(cursor.at, self._mark), min(now_s() + interval_s, ends_at_s)
                 if not is_sent:
-                    yield kind(changes={"snap_token": token})
+                    yield kind(changes={"snap_token": token}), token
 
     def _start_of(self, token: str) -> Snapshot:
         if not is_of_store(token, self._mark, accepts_short=True):
