@@ -1,7 +1,8 @@
 """Measures the latency of checks beside each job of ``jobs.py``, and the rates of import and export, for ``--jobs``.
 
 New checks go at a fixed rate to a large tenant, and at a fifth of it to a small one that no job touches. The nodes and
-the callers get the processor before PostgreSQL, and a job's client gets it last, so that a delay is the node's own.
+the callers get the processor before PostgreSQL, and a job's client or further node gets it last, as if it had a machine
+of its own. PostgreSQL keeps its usual priority, because the same backends serve both the checks and the job.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from ringward.bench.load import WRONG, Call, LoadResult, Schedule, generate_load
 from ringward.bench.operations import BenchEndpoint, Check, RequestFailed
 from ringward.bench.options import BenchOptions
 from ringward.bench.postgres_server import server_folder
-from ringward.bench.processes import cpu_s, preferred
+from ringward.bench.priorities import preferred
+from ringward.bench.processes import cpu_s
 from ringward.bench.results import BenchRun
 from ringward.bench.runner import RunProgress
 from ringward.bench.systems.choice import choose_systems
@@ -85,8 +87,8 @@ class JobsRunner:
                     running = await stack.enter_async_context(system.start_on(database.server, folder))
                     started[system] = await _Callers.start(running, database), Jobs(system, running, database, folder)
                     pids += running.server_pids
-                is_preferred = stack.enter_context(preferred(pids))
-                results.conditions["priority"] = "nodes first" if is_preferred else "equal, since it needs root"
+                if jobs:
+                    results.conditions["priority"] = stack.enter_context(preferred(pids))
                 for job, (system, (callers, on_system)) in product(jobs, started.items()):
                     progress.describe(f"{job} on {system.name}")
                     async with JOBS[job](on_system) as work:

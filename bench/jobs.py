@@ -1,4 +1,4 @@
-"""Prepares and runs the large jobs of ``--jobs``: imports, exports, deletes, schema writes, merges, collections.
+"""Prepares and runs the large jobs of ``--jobs``: imports, exports, deletes, schema writes, merges, loads and more.
 
 Each job is a context: entering it prepares, and its value does the work that checks are measured beside.
 """
@@ -14,13 +14,14 @@ from functools import partial
 from itertools import count, islice
 from pathlib import Path
 
-from ringward.bench.large_database import TENANT, LargeDatabase
+from ringward.bench.large_database import TENANT, USER_RELATIONS, LargeDatabase
 from ringward.bench.node_metrics import read_metric
 from ringward.bench.operations import Request
-from ringward.bench.processes import LOWEST_PRIORITY
+from ringward.bench.priorities import LOWEST_PRIORITY, give_lowest_priority
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import NotStarted, RunningSystem, run_program
+from ringward.bench.tenant_index import IndexNotLoaded, wait_until_loaded
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.write_loads import LONGEST_S, write_csv
 from ringward.cluster.task_group import kept_running
@@ -29,7 +30,7 @@ from ringward.proto.base.v1.service_pb2 import SchemaWriteRequest
 Work = Callable[[], Awaitable[None]]
 
 _USUAL_SIZE = 1_100_000  # the rows of the jobs are given for this size, and scale with it
-_IMPORTED, _DELETED, _INSERTED_AT_ONCE = 200_000, 60_000, 10_000
+_IMPORTED, _DELETED, _INSERTED_AT_ONCE, _LOADED = 200_000, 60_000, 10_000, 500_000
 _SCHEMA_WRITES, _SCHEMA_TYPES = 60, 100
 _QUIET_S = 8.0
 _POLL_S = 0.2
@@ -38,7 +39,7 @@ _COLLECTING = tuple(f"--database-garbage-collection-{each}" for each in ("enable
 
 
 class Jobs:
-    """The jobs on one running system. They raise NotStarted, RequestFailed and MetricsUnavailable."""
+    """The jobs on one running system. They raise NotStarted, RequestFailed, IndexNotLoaded and MetricsUnavailable."""
 
     def __init__(self, system: RingwardSystem, running: RunningSystem, database: LargeDatabase, folder: Path) -> None:
         self._system = system
@@ -56,7 +57,10 @@ class Jobs:
 
     @asynccontextmanager
     async def busy_loops(self) -> AsyncIterator[Work]:
-        """Keep each core busy with a process that has nothing to do with the node: the floor for the other jobs."""
+        """Keep each core busy with a process that has nothing to do with the node: the floor for the other jobs.
+
+        They have the usual priority, like the backends of PostgreSQL that work for a job.
+        """
         loop = partial(run_program, _BUSY_LOOP, log=self._folder / "job.log", within_s=LONGEST_S)
 
         async def work() -> None:
@@ -96,6 +100,14 @@ class Jobs:
         user = f"leaver{next(self._numbers)}"
         await self._database.add_viewer(user, rows=round(_DELETED * self._scale))
         yield partial(self._command, "data", "delete", "--yes", f"document#viewer@user:{user}")
+
+    @asynccontextmanager
+    async def deleting_all_types(self) -> AsyncIterator[Work]:
+        """Delete one user's relationships to entities of every type, in one transaction."""
+        user = f"leaver{next(self._numbers)}"
+        await self._database.add_to_all_types(user, rows=round(_DELETED * self._scale))
+        patterns = [f"{entity_type}#{relation}@user:{user}" for entity_type, relation in USER_RELATIONS.items()]
+        yield partial(self._command, "data", "delete", "--yes", *patterns)
 
     @asynccontextmanager
     async def deleting_watched(self) -> AsyncIterator[Work]:
@@ -157,6 +169,24 @@ class Jobs:
         async with self._further_node(*_COLLECTING) as other:
             yield work
 
+    @asynccontextmanager
+    async def loading_other_tenant(self) -> AsyncIterator[Work]:
+        """Send the first check to another tenant, and wait until it is completely in the index."""
+        endpoint = PermifyEndpoint(self._running.addresses[:1], f"other{next(self._numbers)}")
+        await self._database.add_tenant(endpoint.tenant, rows=round(_LOADED * self._scale))
+        first_check = endpoint.request(next(self._database.data.checks()))
+        loads = partial(self._running.metric_total, "ringward_index_loads_total")
+
+        async def work() -> None:
+            before = await loads()
+            await connection.call(first_check)
+            await wait_until_loaded(self._running)
+            if await loads() == before:
+                raise IndexNotLoaded("the other tenant was not loaded whole; raise --service-permission-index-max-size")
+
+        async with endpoint.connect(1) as connection:
+            yield work
+
     @property
     def imported_rows(self) -> int:
         """The size of each import."""
@@ -172,9 +202,12 @@ class Jobs:
     def _scale(self) -> float:
         return self._database.data.size / _USUAL_SIZE
 
-    def _further_node(self, *options: str) -> AbstractAsyncContextManager[RunningSystem]:
+    @asynccontextmanager
+    async def _further_node(self, *options: str) -> AsyncIterator[RunningSystem]:
         system = replace(self._system, cluster_size=0, options=(*self._system.options, *options))
-        return system.start_on(self._database.server, self._folder)
+        async with system.start_on(self._database.server, self._folder) as running:
+            give_lowest_priority(running.processes["server"])
+            yield running
 
     async def _command(
         self, *words: str | Path, tenant: str = TENANT, address: str = "", log: Path | None = None
@@ -194,9 +227,11 @@ JOBS: Mapping[str, Callable[[Jobs], AbstractAsyncContextManager[Work]]] = {
     "import-other-tenant": Jobs.importing_other_tenant,
     "delete": Jobs.deleting,
     "delete-watched": Jobs.deleting_watched,
+    "delete-all-types": Jobs.deleting_all_types,
     "merge": Jobs.merging,
     "import": Jobs.importing,
     "import-other-node": Jobs.importing_elsewhere,
     "garbage-collection": Jobs.collecting,
+    "load-other-tenant": Jobs.loading_other_tenant,  # last, because its rows stay in the database and in the index
 }
 """By name, in the order in which they run."""

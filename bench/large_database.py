@@ -15,6 +15,8 @@ from ringward.bench.systems.system import NotStarted, run_program
 from ringward.bench.workloads.large import UUID_SQL, LargeData
 
 TENANT = "t1"
+USER_RELATIONS = {"document": "viewer", "folder": "viewer", "group": "member"}
+"""For each entity type that has rows, a relation that a user can have."""
 
 _ROWS_PER_TRANSACTION = 100
 _LONGEST_SCRIPT_S = 6 * 3_600.0
@@ -63,6 +65,19 @@ INSERT INTO ringward.transactions (tenant) VALUES ('{TENANT}');
 COMMIT;
 """
 
+_ADD_TENANT = f"""
+SET session_replication_role = replica;
+BEGIN;
+INSERT INTO ringward.transactions (tenant) VALUES ('{{tenant}}');
+INSERT INTO ringward.schemas (tenant, version, text, created_at)
+SELECT '{{tenant}}', version, text, created_at FROM ringward.schemas WHERE tenant = '{TENANT}';
+INSERT INTO ringward.tuples (tenant, {_COLUMNS})
+SELECT '{{tenant}}', {_COLUMNS} FROM ringward.tuples WHERE tenant = '{TENANT}' AND id <= {{rows}} ORDER BY id;
+COMMIT;
+VACUUM ANALYZE ringward.tuples;
+CHECKPOINT;
+"""
+
 _RESTORE = f"""
 SET enable_seqscan = off;
 DELETE FROM ringward.tuples WHERE created > (TABLE filled);
@@ -103,6 +118,21 @@ class LargeDatabase:
             FROM drive, generate_series(0, {self.data.copies} - 1) AS copy
             WHERE entity_type = 'document' AND relation = 'owner' ORDER BY place LIMIT {rows}"""
         await _run(self.server, _CHANGE.format(statement))
+
+    async def add_to_all_types(self, user: str, *, rows: int) -> None:
+        """Give a new user the relation of ``USER_RELATIONS`` to the same share of each type, in one transaction."""
+        relations = ", ".join(map(str, USER_RELATIONS.items()))
+        statement = f"""INSERT INTO ringward.tuples (tenant, {_COLUMNS})
+            SELECT '{TENANT}', entity_type, {UUID_SQL.format("entity_id")}, relation, 'user', '{user}', ''
+            FROM (SELECT entity_type, entity_id, min(place) AS place FROM drive GROUP BY 1, 2) AS entities
+                JOIN (VALUES {relations}) AS relations (entity_type, relation) USING (entity_type),
+                generate_series(0, {self.data.copies} - 1) AS copy
+            ORDER BY percent_rank() OVER (PARTITION BY entity_type ORDER BY place, copy) LIMIT {rows}"""
+        await _run(self.server, _CHANGE.format(statement))
+
+    async def add_tenant(self, tenant: str, *, rows: int) -> None:
+        """Create a tenant with the schema and the first rows of the large one."""
+        await _run(self.server, _ADD_TENANT.format(tenant=tenant, rows=rows))
 
 
 @asynccontextmanager

@@ -12,7 +12,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
@@ -24,10 +24,6 @@ _BLOCK_SIZE = 50
 _EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _ROOT = Path(__file__).resolve().parents[1]
-_PREFERRED = -10  # a nice value
-
-LOWEST_PRIORITY = ("sh", "-c", '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 39 "$@"', "sh")
-"""Precedes a command. Linux may share the processor among sessions first, each of which has an *autogroup*."""
 
 
 def machine() -> str:
@@ -122,29 +118,6 @@ def peak_bytes(pids: Iterable[int]) -> int:
 def reset_peak(pid: int) -> None:
     """Lower the highest memory of a process to what it holds now."""
     Path(f"/proc/{pid}/clear_refs").write_text("5")
-
-
-@contextmanager
-def preferred(pids: Sequence[int]) -> Iterator[bool]:
-    """Give processes the processor before others while the context lasts. Its value is False if that is not allowed."""
-
-    def set_nice(value: int) -> bool:
-        try:
-            for pid in pids:
-                for thread in Path(f"/proc/{pid}/task").iterdir():
-                    with suppress(ProcessLookupError):
-                        os.setpriority(os.PRIO_PROCESS, int(thread.name), value)
-                with suppress(FileNotFoundError):
-                    Path(f"/proc/{pid}/autogroup").write_text(str(value))
-        except OSError:
-            return False
-        return True
-
-    usual = os.getpriority(os.PRIO_PROCESS, 0)
-    try:
-        yield set_nice(_PREFERRED)
-    finally:
-        set_nice(usual)
 
 
 def is_port_free(port: int) -> bool:

@@ -36,6 +36,7 @@ from ringward.bench.operations import (
     Write,
 )
 from ringward.bench.postgres_server import PostgresServer, postgres_server
+from ringward.bench.priorities import usual_priority
 from ringward.bench.processes import free_port, port_open
 from ringward.bench.results import CheckCounts, Parameter
 from ringward.config.sources import TARGET_VARIABLES
@@ -254,7 +255,7 @@ async def _start(command: Command, log: Path, environment: Mapping[str, str] | N
     inherited = {name: text for name, text in os.environ.items() if name not in TARGET_VARIABLES.values()}
     with log.open("wb") as output:
         return await asyncio.create_subprocess_exec(
-            *(*die_with_parent.command_prefix(), program, *command[1:]),
+            *(*usual_priority(), *die_with_parent.command_prefix(), program, *command[1:]),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=output,
             stderr=output,

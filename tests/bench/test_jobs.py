@@ -1,12 +1,19 @@
 """``--jobs`` measures what its targets name, beside each job, and draws it."""
 
+import asyncio
+from collections import Counter
+
+import asyncpg
 import pytest
 from click.testing import CliRunner
 
 from ringward.bench.jobs import JOBS
+from ringward.bench.large_database import large_database
 from ringward.bench.plots import draw_overview
+from ringward.bench.postgres_server import server_folder
 from ringward.bench.results import BenchRun, from_json
 from ringward.bench.targets import Outcome, compare_with_targets, read_targets
+from ringward.bench.workloads.large import LargeData
 from ringward.cli.bench import bench
 
 MEASURES = {"ringward-postgres: export: p99, ms": 12.0, "ringward-postgres: import: p99, ms": 31.0}
@@ -14,7 +21,7 @@ MEASURES = {"ringward-postgres: export: p99, ms": 12.0, "ringward-postgres: impo
 
 def test_jobs_are_selected_by_name():
     result = CliRunner().invoke(bench, ["--jobs", "--list", "-w", "delete*", "-w", "rates"])
-    assert result.output.splitlines() == ["delete", "delete-watched", "rates"]
+    assert result.output.splitlines() == ["delete", "delete-watched", "delete-all-types", "rates"]
 
 
 @pytest.mark.parametrize(
@@ -37,6 +44,27 @@ def test_one_target_limits_each_job_and_the_chart_has_each():
     compared = compare_with_targets(run, read_targets().of_benchmark("jobs"))
     assert [each.outcome for each in compared[:3]] == [Outcome.MET, Outcome.MISSED, Outcome.NOT_MEASURED]
     assert all(f">{text}<" in draw_overview(run) for text in ("export", "import", "12", "31"))
+
+
+@pytest.mark.extended
+def test_prepared_rows_have_the_size_asked_for_and_reach_each_type():
+    data = LargeData(5_000)
+
+    async def prepare(parent):
+        async with large_database(parent, data) as database:
+            await database.add_to_all_types("leaver", rows=300)
+            await database.add_tenant("other", rows=2_000)
+            connection = await asyncpg.connect(database.server.uri())
+            rows = await connection.fetch("SELECT tenant, entity_type, subject_id FROM ringward.tuples")
+            await connection.close()
+            return rows
+
+    with server_folder() as parent:
+        rows = asyncio.run(prepare(parent))
+    added = Counter(row["entity_type"] for row in rows if row["subject_id"] == "leaver")
+    assert added.total() == 300
+    assert set(added) == {row.entity_type for row in data.drive.tuples()}
+    assert Counter(row["tenant"] for row in rows) == {"t1": data.relationships + 300, "other": 2_000}
 
 
 @pytest.mark.extended
