@@ -8,6 +8,7 @@ import pytest
 from ringward.api import grpc_host
 from ringward.api.settings import WatchSettings
 from ringward.node.settings import NodeSettings
+from ringward.proto.ringward.v1.feed_pb2 import FeedResponse
 from tests.api.test_feed import feed, texts
 from tests.support.client import TENANT
 
@@ -32,6 +33,9 @@ def sending(monkeypatch):
     counts, send = [0], grpc_host._GrpcResponses.send
 
     async def counted(self, response):
+        if isinstance(response, FeedResponse) and response.HasField("start"):
+            await send(self, response)
+            return
         counts.append(counts[-1] + 1)
         for _ in range(200):
             await asyncio.sleep(0)
