@@ -24,6 +24,8 @@ from ringward.transfer.reading import ReadOptions
 from ringward.transfer.source import RowRules
 
 TEMPLATES = ("doc:{id}#viewer@user:{viewer}", "doc:{id}#banned@user:{banned}")
+PERMIFY_WRITES = ("write.json", "writes.jsonl", "seed.json")
+PERMIFY_TEMPLATES = ("doc:{entity}#viewer@user:{subject}", "doc:{entity}#banned@user:{relation}")
 USERS = st.sampled_from(["ann", "ann", "bob", "", "", "*", "a b", "refused"])
 ROWS = st.fixed_dictionaries(
     {"id": st.sampled_from("12"), "viewer": USERS, "banned": USERS, "expires": st.sampled_from(["", "", "2020"])}
@@ -57,17 +59,24 @@ def run_import(file: Path, options: ReadOptions, writer: FakeWriter) -> ImportLo
     return log
 
 
+def with_permify_keys(row: dict[str, str]) -> dict[str, str]:
+    """The rows of a Permify write may have no other keys, so ``expires`` rejects its row."""
+    known = {"entity": row["id"], "subject": row["viewer"], "relation": row["banned"]}
+    return {**known, "expires": row["expires"]} if row["expires"] else known
+
+
 def formats(rows: list[dict[str, str]]) -> dict[str, str]:
     columns = ("id", "viewer", "banned", "expires")
+    tuples = list(map(with_permify_keys, rows))
     return {
         "a.csv": "".join(",".join(cells) + "\n" for cells in [columns, *([row[c] for c in columns] for row in rows)]),
         "a.jsonl": "\n".join(map(json.dumps, rows)),
         "one-line.json": json.dumps(rows),
         "indented.json": json.dumps(rows, indent=2),
         "page.json": json.dumps({"tuples": rows}),
-        "write.json": json.dumps({"_comment": "seed", "metadata": {}, "tuples": rows}, indent=2),
-        "writes.jsonl": "\n".join(json.dumps({"metadata": {}, "tuples": [{**row, "_note": 1}]}) for row in rows),
-        "seed.json": json.dumps([{"schema": "entity user {}"}, {"tuples": rows, "attributes": None}]),
+        "write.json": json.dumps({"_comment": "seed", "metadata": {}, "tuples": tuples}, indent=2),
+        "writes.jsonl": "\n".join(json.dumps({"metadata": {}, "tuples": [{**row, "_note": 1}]}) for row in tuples),
+        "seed.json": json.dumps([{"schema": "entity user {}"}, {"tuples": tuples, "attributes": None}]),
         "openfga.json": json.dumps({"_note": "seed", "writes": {"tuple_keys": rows}}),
         "a.yaml": yaml.dump({"tuples": rows}),
         "one-line.yaml": f"tuples: {json.dumps(rows)}",
@@ -79,16 +88,18 @@ def formats(rows: list[dict[str, str]]) -> dict[str, str]:
 def test_every_row_has_one_outcome(rows: list[dict[str, str]], name: str, skip: bool, fails_at: int) -> None:
     expected: list[str] = []
     rejected = skipped = 0
+    is_write = name in PERMIFY_WRITES
     for row in rows:
         users = {relation: row[relation] for relation in ("viewer", "banned") if row[relation]}
-        if not users and skip:
+        if not users and skip and not (is_write and row["expires"]):
             skipped += 1
         elif not users or row["expires"] or {"*", "a b"} & set(users.values()):
             rejected += 1
         else:
             rejected += "refused" in users.values()
             expected += [f"doc:{row['id']}#{key}@user:{user}" for key, user in users.items() if user != "refused"]
-    writer, options = FakeWriter(fails_at), ReadOptions(templates=TEMPLATES, skip_unmatched=skip)
+    templates = PERMIFY_TEMPLATES if is_write else TEMPLATES
+    writer, options = FakeWriter(fails_at), ReadOptions(templates=templates, skip_unmatched=skip)
     with TemporaryDirectory() as folder:
         for each, content in formats(rows).items():
             Path(folder, each).write_text(content)

@@ -187,5 +187,52 @@ def test_a_comma_before_a_bracket_is_named(docs):
     [({**ANN, "subject": {"id": "ann"}}, "a relation, but"), ({**PUBLIC, "entity": {"id": "1"}}, "an attribute, but")],
 )
 def test_an_incomplete_row_is_rejected_with_what_it_needs(docs, row, reason):
-    docs("import", file(json.dumps({"metadata": {}, "tuples": [row]})), code=1)
+    docs("import", file(json.dumps({"metadata": {}, "tuples" if "relation" in row else "attributes": [row]})), code=1)
     assert reason in Path("rows.rejected.csv").read_text()
+
+
+PRIVATE = {**PUBLIC, "value": {**PUBLIC["value"], "data": False}}
+MISSPELT = {**BEN, "subject": {"type": "user", "id": "ben", "relaton": "member"}}
+
+
+@pytest.mark.parametrize(
+    ("text", "value", "warns"),
+    [
+        (lines({"metadata": {}, "attributes": [PRIVATE, PUBLIC, PUBLIC]}), "false", True),
+        (lines({"metadata": {}, "attributes": [PUBLIC, PUBLIC]}), "true", False),
+        (lines({"metadata": {}, "attributes": [PRIVATE]}, {"metadata": {}, "attributes": [PUBLIC]}), "true", False),
+        (lines({"attributes": [PRIVATE, PUBLIC], "continuous_token": ""}), "true", False),
+    ],
+)
+def test_the_first_value_of_an_attribute_counts_only_within_a_write(docs, text, value, warns):
+    assert ("the first counts" in docs("import", file(text)).stderr) == warns
+    assert stored(docs) == [f"doc:1$public|boolean:{value}"]
+
+
+@pytest.mark.parametrize(
+    ("name", "row", "key"),
+    [
+        ("tuples", MISSPELT, "subject.relaton"),
+        ("tuples", {**BEN, "entity": {**BEN["entity"], "relation": "x"}}, "entity.relation"),
+        ("tuples", {**BEN, "status": "revoked"}, "status"),
+        ("attributes", {**PUBLIC, "subject": BEN["subject"]}, "subject"),
+    ],
+)
+def test_a_row_of_a_write_with_an_unknown_key_is_rejected_until_it_is_corrected(docs, name, row, key):
+    body = {"metadata": {}, "tuples": [ANN], "attributes": []}
+    body[name].append(row)
+    docs("import", file(json.dumps(body)), code=1)
+    assert f"unexpected key {key!r}" in Path("rows.rejected.csv").read_text()
+    docs("import", "rows.rejected.csv", code=1)
+    assert stored(docs) == STORED[:1]
+
+
+def test_a_row_with_a_corrected_key_is_imported(docs):
+    docs("import", file(json.dumps({"metadata": {}, "tuples": [{**ANN, "x": 1}]})), code=1)
+    docs("import", file(Path("rows.rejected.csv").read_text().replace('""x""', '""_note""'), "again.csv"))
+    assert stored(docs) == STORED[:1]
+
+
+def test_an_unknown_key_in_a_row_of_a_page_only_warns(docs):
+    assert "'subject_relaton' is not imported" in docs("import", file(json.dumps({"tuples": [MISSPELT]}))).stderr
+    assert stored(docs) == ["doc:1#owner@user:ben"]

@@ -1,7 +1,7 @@
 """Imports the rows of a source: reads and checks them in order, and writes them concurrently.
 
-Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request or because it has
-ended. Writes only add, or replace a relationship that no other row has, so their order makes no difference.
+Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request or with a warning.
+Writes only add, or replace a relationship that no other row has, so their order makes no difference.
 """
 
 from __future__ import annotations

@@ -20,6 +20,8 @@ _PERMIFY_LISTS = ("tuples", "attributes")
 _TENANT_KEYS = ("tenant_id", "tenantId")
 _VERSION_KEYS = ("schema_version", "schemaVersion")
 _PERMIFY_KEYS = frozenset({*_PERMIFY_LISTS, *_TENANT_KEYS, "metadata", "schema"})
+_ROW_KEYS = {"tuples": {"entity", "relation", "subject"}, "attributes": {"entity", "attribute", "value"}}
+_ROW_PART_KEYS = {"entity": {"type", "id"}, "subject": {"type", "id", "relation"}}
 _DELETE_FILTERS = ("tuple_filter", "tupleFilter", "attribute_filter", "attributeFilter")
 _ENTITY = re.compile(r"\bentity\s+\w+\s*\{")
 _ROW_COLUMNS = frozenset({"relation", "attribute", "relationship", "tuple", "key"})  # a row needs one, or a template
@@ -36,12 +38,23 @@ _BODY_KEYS = frozenset({*_PAGE_LISTS, *_WRITE_PARTS, *_DELETE_FILTERS, "schema",
 
 
 class Body(NamedTuple):
-    """What a page or a request holds. tenants: those that it names. warnings: about its keys without an effect."""
+    """What a page or a request holds. tenants: those that it names. warnings: about its keys without an effect.
+
+    keeps_first_value: of several values for an attribute the first counts, as in Permify's data write.
+    """
 
     rows: Sequence[object]
     schema: str | None = None
     tenants: Sequence[object] = ()
     warnings: Sequence[str] = ()
+    keeps_first_value: bool = False
+
+
+class RefusedRow(NamedTuple):
+    """A row that its call would refuse. body: a body with only this row, so that a second import rejects it too."""
+
+    reason: str
+    body: Mapping[str, object]
 
 
 class InvalidSchemaBody(InvalidRequest):
@@ -107,7 +120,7 @@ def _permify_write(fields: Mapping[str, Any]) -> Body:
     if problem := _permify_problem(fields):
         raise InvalidRequest(problem) if schema is None else InvalidSchemaBody(problem)
     return Body(
-        rows=[row for key in _PERMIFY_LISTS for row in fields.get(key) or ()],
+        rows=[_permify_row(key, row) for key in _PERMIFY_LISTS for row in fields.get(key) or ()],
         schema=schema,
         tenants=[fields[key] for key in _TENANT_KEYS if fields.get(key) not in (None, "")],
         warnings=[
@@ -115,7 +128,22 @@ def _permify_write(fields: Mapping[str, Any]) -> Body:
             for key in _VERSION_KEYS
             if metadata.get(key)
         ],
+        keeps_first_value=True,
     )
+
+
+def _permify_row(list_name: str, row: object) -> object:
+    """Return the row, or a RefusedRow if it has an unknown key: without that key it may be another grant."""
+    if not isinstance(row, dict):
+        return row
+    unknown = _without_comments(row).keys() - _ROW_KEYS[list_name]
+    for part, known in _ROW_PART_KEYS.items():
+        if isinstance(row.get(part), dict):
+            unknown |= {f"{part}.{key}" for key in _without_comments(row[part]).keys() - known}
+    if not unknown:
+        return row
+    reason = f"unexpected key {min(unknown)!r} in a row of {list_name!r}; correct it, or rename it to _comment"
+    return RefusedRow(reason, {"metadata": {}, list_name: [row]})
 
 
 def _permify_problem(fields: Mapping[str, Any]) -> str:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from ringward.model.attributes import AttributeKind
+from ringward.model.attributes import Attribute, AttributeKind, AttributeValue, EntityAttribute
 from ringward.model.errors import InvalidRequest
 from ringward.schema.composition import SchemaFile
 from ringward.text.documents import UnusableFile
@@ -17,7 +17,7 @@ from ringward.text.not_json import why_not_json
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.columns import column_name, references_in
 from ringward.transfer.condition_cells import parse_limited_item
-from ringward.transfer.json_bodies import Body, InvalidSchemaBody, body_of, is_comment_key
+from ringward.transfer.json_bodies import Body, InvalidSchemaBody, RefusedRow, body_of, is_comment_key
 from ringward.transfer.json_values import json_texts
 from ringward.transfer.reading import FileReader, ReadContext, checked_schema, with_unique_positions
 from ringward.transfer.row_mapping import FirstRow, RowMapper, restriction_of
@@ -25,6 +25,9 @@ from ringward.transfer.source import Rejected, Row, RowItem
 
 _MAX_NAME_LENGTH = 200  # of a nested column, which bounds the depth
 _MAX_SHAPES = 1000  # sets of keys whose mappers are cached
+_LATER_VALUE = (
+    "a body has different values for one attribute; the first counts, as in data/write, and the rest are skipped"
+)
 
 
 class JsonFile(FileReader):
@@ -101,10 +104,13 @@ class JsonMapper:
             return [Row(line, self._items(value, line), [text])]
         for warning in body.warnings:
             self._context.warnings.add(warning, line)
-        return [self.row(each, line) for each in body.rows]
+        rows = [self.row(each, line) for each in body.rows]
+        return list(self._without_later_values(rows, line)) if body.keeps_first_value else rows
 
     def row(self, value: object, line: int) -> Row:
         """Return the row of a decoded value."""
+        if isinstance(value, RefusedRow):
+            return Row(line, [Rejected(value.reason)], [json.dumps(value.body, ensure_ascii=False)])
         return Row(line, self._items(value, line), [json.dumps(value, ensure_ascii=False)])
 
     def check(self, texts: Iterable[tuple[int, str]], place: str) -> Sequence[str]:
@@ -122,6 +128,21 @@ class JsonMapper:
                 if found := mapper.check(cells, line):
                     errors = found | errors
         return [f"{place}: {error}" for error in errors.values()]
+
+    def _without_later_values(self, rows: Iterable[Row], line: int) -> Iterator[Row]:
+        """Yield the rows without the values that differ from the first one of their attribute."""
+        first_values: dict[EntityAttribute, AttributeValue] = {}
+        for row in rows:
+            kept: list[RowItem] = []
+            for item in row.items:
+                if isinstance(item, Attribute):
+                    if item.key not in first_values:
+                        first_values[item.key] = item.value
+                    elif item.value != first_values[item.key]:
+                        self._context.warnings.add(_LATER_VALUE, line, str(item))
+                        continue
+                kept.append(item)
+            yield row._replace(items=kept)
 
     def _body_of(self, value: object, line: int) -> Body | None:
         body = body_of(value, self._named_columns)

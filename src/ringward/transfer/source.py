@@ -53,8 +53,8 @@ RowItem = Writable | Conditional | Rejected
 class Row(NamedTuple):
     """A row of a source: what it says, and its cells as they were.
 
-    position: where it ends; it grows from row to row. items: none only if the row is skipped on request. line: where
-    it is in the file, if that differs from the position.
+    position: where it ends; it grows from row to row. items: none only if the row is skipped, on request or with a
+    warning. line: where it is in the file, if that differs from the position.
     """
 
     position: int
