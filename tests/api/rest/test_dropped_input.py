@@ -68,6 +68,9 @@ READS = [
     ({"filter": ROOMS, "subject": "person:kim"}, "filter.subject"),
     ({"tuple_filter": ROOMS}, "filter.entity"),
     ({"fitler": ROOMS}, "filter"),
+    ({"user_id": "kim"}, "filter.subject.ids"),
+    ({"filter": {"user": "kim"}}, "filter.subject"),
+    ({"filter": {"permission": "guest"}}, "relations"),
     *((body, "snap_token") for body in ({"at": "x"}, {"snapToken": "x"}, {"metadata": {"snap_token": "x"}})),
 ]
 
@@ -83,6 +86,9 @@ READS = [
         ("Insight/History", {"kind": "schema"}, "kinds"),
         ("Insight/History", {"deleted": True}, "operation"),
         ("Insight/History", {"filter": {"subject": "person:kim"}}, "subject"),
+        ("Insight/History", {"actor": "kim"}, "caller"),
+        *((f"Insight/{name}", {"user": "person:kim"}, "subject") for name in ("History", "Decisions")),
+        ("Inspect/ListIds", {"search": "n"}, "prefix"),
         ("Insight/Decisions", {"denied": True}, "can"),
         ("Insight/Decisions", {"permision": "enter"}, "permission"),
         ("Insight/CompareSchema", {"schemaVersion": "x"}, "schema_version"),
@@ -115,6 +121,19 @@ def test_a_misspelt_filter_is_refused_with_the_right_name(call, body, meant):
         ("Feed/Watch", {}, "entity_types=room", "send 'entity_types'"),
         ("Erasure/Erase", {}, "dry_run", "send 'dry_run'"),
         ("Changes/Delete", {}, "dry_run=true", "no such option"),
+        *(
+            (f"Changes/{call}", {}, f"{name}={TIME}", f"send 'relationships.{field}'")
+            for call in ("Apply", "Add")
+            for name, field in (("ends_at", "ends_at"), ("endsAt", "ends_at"), ("starts_at", "starts_at"))
+        ),
+        ("Relationships/Read", {"pending": True}, "", "restricted only by"),
+        ("Relationships/Read", {"filter": {"colour": "red"}}, "", "no field 'filter.colour'"),
+        ("Relationships/Read", {"filter": {"active": False}}, "", "no field 'filter.active'"),
+        ("Relationships/Read", {"filter": {"metadata": {"a": 1}}}, "", "no field 'filter.metadata.a'"),
+        ("Relationships/Read", {"filter": {"x" * 999: 1}}, "", "no field 'filter.x{93}'"),
+        ("Relationships/Read", {"filter": {"subject": {"type": "person", "name": "kim"}}}, "", "filter.subject.name"),
+        ("Relationships/Read", {"filter": {"subject": {"type": "person"}, "user": "kim"}}, "", "filter.user"),
+        ("Insight/History", {"filter": {"colour": "red"}}, "", "no field 'filter.colour'"),
     ],
 )
 def test_other_lost_filters_are_refused(call, body, query, message):
@@ -135,6 +154,9 @@ def test_other_lost_filters_are_refused(call, body, query, message):
         ("Changes/Apply", {}, {"tenantId": "t1", "notAfter": None}, "trace=1"),
         ("Data/ReadRelationships", {"filter": ROOMS}, {"id_prefix": "n", "relation": "guest"}, "id_prefix=n"),
         ("Watch/Watch", {}, {"entity_type": "room"}, ""),
+        ("Relationships/Read", {"filter": ROOMS}, {"filter": {**ROOMS, "_comment": "x", "comment": "x", "a": ""}}, ""),
+        ("Insight/History", {}, {"filter": {"//": "x", "a": {"b": None}}}, ""),
+        ("Data/ReadRelationships", {"filter": ROOMS}, {"filter": {**ROOMS, "colour": "red"}}, ""),
     ],
 )
 def test_harmless_extras_and_those_of_base_v1_change_nothing(call, body, extra, query):
@@ -154,6 +176,8 @@ async def test_a_node_refuses_lost_filters_and_changes_nothing(rest):
     for path, body in [
         ("relationships/list", {"filter": ROOMS, "id_prefix": "north-"}),
         ("relationships/list?entity_id_prefix=north-", {"filter": ROOMS}),
+        ("relationships/list", {"filter": {**ROOMS, "colour": "red"}}),
+        (f"changes/add?ends_at={TIME}", {"relationships": [{"tuple": {**GUEST, "entity": {**LAB, "id": "b"}}}]}),
         ("feed/watch", {"entity_type": "room"}),
         ("erasures", {"subject": KIM, "dryRun": True}),
         ("changes/delete?dry_run=true", {"filters": [{"tuple": GUEST}]}),

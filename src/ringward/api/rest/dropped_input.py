@@ -1,7 +1,8 @@
 """Refuses or logs the parts of a REST request that do not reach its message.
 
 A dropped filter makes a call return or change too much. So a dropped part is refused if it stands for a restriction in
-``filter_names``, and the request does not set that restriction too. Any other dropped part is logged.
+``filter_names``, and the request does not set that restriction too. Inside ``filter``, every dropped value but a
+comment is refused. Any other dropped part is logged.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from google.protobuf.message import Message
 
 from ringward.api.ignored_input import warn_ignored, warn_of_headers
 from ringward.api.rest.field_names import DroppedField
-from ringward.api.rest.filter_names import RESTRICTIONS, WRAPPERS, Restriction, key_of, restriction_named
+from ringward.api.rest.filter_names import RESTRICTIONS, WRAPPERS, Restriction, is_comment, key_of, restriction_named
 from ringward.api.rest.request import HttpRequest
 from ringward.model.errors import InvalidRequest
 
@@ -26,19 +27,12 @@ _MOST_LEVELS = 4  # of a dropped value that are examined
 _INDEX = re.compile(r"\[.*?\]")
 
 
-def refuse_dropped_filters(rpc: str, dropped: Iterable[DroppedField], request: Message) -> None:
+def refuse_dropped_filters(rpc: str, dropped: Sequence[DroppedField], request: Message) -> None:
     """Raise InvalidRequest for a dropped field of the body that was meant to restrict the call."""
-    if rpc not in RESTRICTIONS:
-        return
-    for field in dropped:
-        if field.choices:
-            if any(field.path == each.field for each in RESTRICTIONS[rpc]):
-                choices = ", ".join(field.choices)
-                raise InvalidRequest(f"{field.path}: expected one of {choices}, got {str(field.value)[:100]!a}")
-            continue
-        for path in _paths_with_values(field.path, field.value):
-            if restriction := _lost_restriction(rpc, path, request):
-                raise InvalidRequest(f"{request.DESCRIPTOR.name} has no field {path!r}; {_advice(rpc, restriction)}")
+    if rpc in RESTRICTIONS:  # first, since this error names the right field
+        _refuse_lost_restrictions(rpc, dropped, request)
+    if rpc.startswith("/ringward.v1."):
+        _refuse_keys_in_filter(dropped, request)
 
 
 def refuse_filters_in_query(rpc: str, query: bytes, request: Message) -> None:
@@ -68,6 +62,41 @@ def warn_of_head(call: str, request: HttpRequest) -> None:
     if request.query:
         for name, _ in _parameters(request.query)[:_MOST_LOGGED]:
             warn_ignored(call, "the query parameter", "send fields in the JSON body", name=name)
+
+
+def _refuse_keys_in_filter(dropped: Iterable[DroppedField], request: Message) -> None:
+    for field in dropped:
+        is_whole_filter = field.path == "filter" and isinstance(field.value, dict)  # of a call that has none
+        if not (is_whole_filter or field.path.startswith("filter.")):
+            continue
+        if path := next(_filter_paths(field.path, field.value), None):
+            raise InvalidRequest(
+                f"{request.DESCRIPTOR.name} has no field {path[:_LONGEST_PATH]!r}, so it cannot filter by it;"
+                " the API reference lists the fields of each call"
+            )
+
+
+def _filter_paths(path: str, value: Any, level: int = 0) -> Iterator[str]:
+    """The paths of the values in a part of a filter, without comments. ``false`` and ``0`` can select rows too."""
+    if is_comment(path.rpartition(".")[2]):
+        return
+    if isinstance(value, dict) and level < _MOST_LEVELS:
+        for name, member in value.items():
+            yield from _filter_paths(f"{path[:_LONGEST_PATH]}.{name}", member, level + 1)
+    elif value not in (None, "", [], {}):
+        yield path
+
+
+def _refuse_lost_restrictions(rpc: str, dropped: Iterable[DroppedField], request: Message) -> None:
+    for field in dropped:
+        if field.choices:
+            if any(field.path == each.field for each in RESTRICTIONS[rpc]):
+                choices = ", ".join(field.choices)
+                raise InvalidRequest(f"{field.path}: expected one of {choices}, got {str(field.value)[:100]!a}")
+            continue
+        for path in _paths_with_values(field.path, field.value):
+            if restriction := _lost_restriction(rpc, path, request):
+                raise InvalidRequest(f"{request.DESCRIPTOR.name} has no field {path!r}; {_advice(rpc, restriction)}")
 
 
 def _parameters(query: bytes) -> list[tuple[str, str]]:

@@ -17,6 +17,9 @@ from ringward.api.rest.misspellings import typos_of
 WRAPPERS = frozenset(("filter", "filters", "tuplefilter", "match", "where", "query", "options", "params", "metadata"))
 """Keys of objects that only group other fields."""
 
+is_comment = re.compile(r"comments?|(_+|\$)(comment|note)s?(_\w*|\d+)?|//", re.IGNORECASE).fullmatch
+"""Matches the keys that a filter may have besides its fields."""
+
 _PUNCTUATION = str.maketrans(".[]", "   ", "-_")
 _SHORTEST_WITH_TYPOS = 5  # letters; a shorter name is one typo away from too many other words
 
@@ -65,6 +68,7 @@ _ID = "(?:entity|object|resource)id"
 _ENTITY = "entity|entitie|object|resource"
 _RELATION = "rel|relation|relationname"
 _SUBJECT = "subject(?:type|id|relation)?"
+_USER = "user(?:type|id)?"
 _SNAPSHOT = "at|snap|snapshot(?:token)?"
 _SINCE = "from|after|start(?:time)?"
 _UNTIL = "to|before|end(?:time)?"
@@ -72,19 +76,22 @@ _ANY_FILTER = "|".join((_PREFIX, _TYPE, _ID, _ENTITY, _RELATION, _SUBJECT, "attr
 
 _READS = (
     Restriction("entity_id_prefix", _PREFIX),
-    Restriction("relations", _RELATION, "filter.relation"),
+    Restriction("relations", f"{_RELATION}|permission", "filter.relation"),
     Restriction("snap_token", _SNAPSHOT),
     Restriction("filter", "tuplefilter|tuple|match|where|pattern"),
     Restriction("filter.entity", _ENTITY),
     Restriction("filter.entity.type", _TYPE),
     Restriction("filter.entity.ids", f"{_ID}|ids|filterid"),
-    Restriction("filter.subject"),
-    Restriction("filter.subject.type"),
-    Restriction("filter.subject.ids"),
+    Restriction("filter.subject", "user"),
+    Restriction("filter.subject.type", "usertype"),
+    Restriction("filter.subject.ids", "userid"),
     Restriction("filter.subject.relation", "subjectrel"),
-    Restriction("", "attribute|attributefilter"),
+    Restriction("", "attribute|attributefilter|pending"),
 )
-_TIMES = (Restriction("relationships.starts_at"), Restriction("relationships.ends_at", "until|expiresat"))
+_TIMES = (
+    Restriction("relationships.starts_at", "starts?at"),
+    Restriction("relationships.ends_at", "ends?at|until|expiresat"),
+)
 _ERASURES = (Restriction("dry_run"), Restriction("keep_bans"), Restriction("node_count", "nodes"))
 _TENANTS = Restriction("", f"{_PREFIX}|filter|search|tenantsearch")
 
@@ -95,14 +102,14 @@ RESTRICTIONS: Mapping[str, tuple[Restriction, ...]] = {
         Restriction("entity_types", f"{_TYPE}|{_ENTITY}"),
         Restriction("relations", _RELATION),
         Restriction("snap_token", f"{_SNAPSHOT}|since|resumetoken"),
-        Restriction("", _ANY_FILTER),
+        Restriction("", f"{_ANY_FILTER}|{_USER}"),
     ),
     "/ringward.v1.Insight/History": (
         Restriction("entity", f"{_ENTITY}|{_TYPE}|{_ID}"),
-        Restriction("subject", _SUBJECT),
+        Restriction("subject", f"{_SUBJECT}|{_USER}"),
         Restriction("involving", "involve|involved"),
         Restriction("relation", f"{_RELATION}|attribute"),
-        Restriction("caller", "author"),
+        Restriction("caller", "author|actor"),
         Restriction("request_id"),
         Restriction("kinds"),
         Restriction("operation", "written|deleted"),
@@ -112,7 +119,7 @@ RESTRICTIONS: Mapping[str, tuple[Restriction, ...]] = {
     ),
     "/ringward.v1.Insight/Decisions": (
         Restriction("entity", f"{_ENTITY}|{_TYPE}|{_ID}"),
-        Restriction("subject", _SUBJECT),
+        Restriction("subject", f"{_SUBJECT}|{_USER}"),
         Restriction("permission", f"{_RELATION}|action"),
         Restriction("id", "decisionid"),
         Restriction("request_id"),
@@ -121,12 +128,12 @@ RESTRICTIONS: Mapping[str, tuple[Restriction, ...]] = {
         Restriction("since", _SINCE),
         Restriction("until", _UNTIL),
         Restriction("limit"),
-        Restriction("", f"{_ANY_FILTER}|caller|involving"),
+        Restriction("", f"{_ANY_FILTER}|caller|actor|involving"),
     ),
     "/ringward.v1.Insight/Explain": (Restriction("at"), Restriction("without")),
     "/ringward.v1.Insight/Replay": (Restriction("schema", "draft"),),
     "/ringward.v1.Insight/CompareSchema": (Restriction("schema_version", "version"),),
-    "/ringward.v1.Inspect/ListIds": (Restriction("prefix", _PREFIX), Restriction("type", _TYPE)),
+    "/ringward.v1.Inspect/ListIds": (Restriction("prefix", f"{_PREFIX}|search"), Restriction("type", _TYPE)),
     "/ringward.v1.Inspect/DescribeCluster": (Restriction("tenant_search", "search"),),
     "/ringward.v1.Inspect/ValidateSchema": (Restriction("find_orphans", "orphan|failonorphan"),),
     "/ringward.v1.Lookup/Filter": (Restriction("", f"scope|{_PREFIX}|{_ID}"),),
