@@ -189,3 +189,9 @@ def test_saved_values_are_read_as_they_are_written(attempt, tenant):
 def test_no_tls_warns_if_another_saved_option_keeps_it_on(attempt):
     attempt("context set prod --tls-name node")
     assert "--no-tls is ignored while the context has tls-name" in attempt("context set prod --no-tls").stderr
+
+
+@pytest.mark.parametrize("output", ["json", "json-object"])
+@pytest.mark.parametrize("words", ["data read document:plan", "lookup document#view@user:kim"])
+def test_a_list_whose_first_call_fails_prints_nothing(ringward, words, output):
+    assert ringward(*words.split(), "--at", "no-token", "-o", output, code=2).stdout == ""

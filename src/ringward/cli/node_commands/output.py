@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain, islice
 from typing import Any, TypeVar
 
 import click
@@ -57,6 +58,7 @@ def print_one(value: object, text: str, output: str) -> None:
 
 def print_each(items: Iterable[_T], *, text: Callable[[_T], str], value: Callable[[_T], object], output: str) -> int:
     """Print a line for each item, or a JSON list, as they come; return how many there were."""
+    items = _started(items)
     lines = (
         _json_lines(map(value, items), output) if output != "text" else (printable(one_line(text(i))) for i in items)
     )
@@ -77,6 +79,7 @@ def print_list(
     """As ``print_each``, for a list at a snap token. is_replaced: says after the last item whether it was replaced."""
     if output != "json-object":
         return print_each(items, text=text, value=value, output=output)
+    items = _started(items)
     click.echo('{"results": ', nl=False)
     count = print_each(items, text=text, value=value, output="json")
     click.echo(f', "{_REPLACED}": {_json(is_replaced())}}}')  # last, since a later page may replace the token
@@ -86,6 +89,13 @@ def print_list(
 def replacement_field(is_replaced: bool) -> dict[str, bool]:
     """The field that marks a JSON object as an answer at the newest state, in place of a snap token's; else none."""
     return {_REPLACED: True} if is_replaced else {}
+
+
+def _started(items: Iterable[_T]) -> Iterator[_T]:
+    """Fetch the first item now, so that a call that fails at once leaves no opening bracket on stdout."""
+    rest = iter(items)
+    first = list(islice(rest, 1))
+    return chain(first, rest)
 
 
 def _note_json(context: click.Context, _option: click.Parameter, is_given: bool) -> None:
