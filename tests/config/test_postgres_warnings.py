@@ -89,3 +89,27 @@ def test_commands_that_change_the_database_warn_too(database, tmp_path, command)
     result = finished(*command, f"--database-uri={database}?search_path=blue", home=tmp_path)
     assert result.returncode == 0
     assert SHARED in " ".join(result.stderr.split())
+
+
+@pytest.mark.parametrize(
+    ("uri", "named"),
+    [
+        ("postgres://h/d?sslmode=require&sslmode=disable", "sslmode"),
+        ("postgres://h/d?sslmode=disable&sslmode=verify-full&sslrootcert=hush", "sslmode"),
+        ("postgres://h/d?sslrootcert=hush&sslrootcert=system", "sslrootcert"),
+        (
+            "postgres://h/d?pgbouncer=true&pgbouncer=false&pool_max_conns=8&pool_max_conns=9",
+            "pgbouncer, pool_max_conns",
+        ),
+        ("host=h host=g password=hush password=hush2 sslmode=require sslmode=disable", "host, password, sslmode"),
+    ],
+)
+def test_an_option_with_two_values_is_named(uri, named):
+    assert [each.partition("database.uri: ")[2] for each in warnings_for(uri)] == [
+        f"options with several values, of which only one counts; give each once: {named}"
+    ]
+
+
+@pytest.mark.parametrize("uri", ["postgres://h/d?sslmode=require&sslmode=require", "host=h user=u user='u'"])
+def test_an_option_may_repeat_its_value(uri):
+    assert warnings_for(uri) == ()

@@ -22,12 +22,14 @@ class PostgresUri:
 
     keeps_statements: False behind pgbouncer in transaction mode and its like, None if the address does not say.
     settings: texts by key, which count where no other source gives the setting. ignored: options without effect.
+    repeated: options that are given with several different values.
     """
 
     uri: str = field(repr=False)
     keeps_statements: bool | None = None
     settings: Mapping[str, str] = field(default_factory=dict)
     ignored: Sequence[str] = ()
+    repeated: Sequence[str] = ()
 
     @classmethod
     def parse(cls, text: str) -> Self:
@@ -38,7 +40,7 @@ class PostgresUri:
         if options.for_driver:
             uri += f"?{urlencode(options.for_driver, quote_via=quote, safe='/,')}"
         ignored = (*options.ignored, "everything after #") if parts.has_fragment else options.ignored
-        return cls(uri, options.keeps_statements, options.settings, ignored)
+        return cls(uri, options.keeps_statements, options.settings, ignored, parts.repeated)
 
 
 def is_postgres_address(text: str) -> bool:
@@ -54,6 +56,7 @@ class _Parts(NamedTuple):
     hosts: str
     path: str
     options: Sequence[tuple[str, str]]
+    repeated: Sequence[str]
     has_fragment: bool = False
 
 
@@ -104,7 +107,14 @@ def _cut(scheme: str, rest: str, at: int) -> _Parts | None:
         return None
     credentials = f"{_encoded(user)}{colon}{_encoded(password)}"
     path = _encoded(slash + database, also="/")
-    return _Parts(scheme, credentials, hosts, path, parse_qsl(query, keep_blank_values=True), bool(fragment))
+    options = parse_qsl(query, keep_blank_values=True)
+    return _Parts(scheme, credentials, hosts, path, options, _repeated(options), bool(fragment))
+
+
+def _repeated(options: Sequence[tuple[str, str]]) -> Sequence[str]:
+    """The names that have several different values."""
+    last = dict(options)
+    return tuple(dict.fromkeys(name for name, value in options if value != last[name]))
 
 
 def _is_host(text: str) -> bool:
@@ -120,7 +130,7 @@ def _encoded(text: str, *, also: str = "") -> str:
 
 
 def _parts_of_keywords(text: str) -> _Parts:
-    options: dict[str, str] = {}
+    given: list[tuple[str, str]] = []
     position, end = 0, len(text.rstrip())
     while position < end:
         match = _KEYWORD.match(text, position)
@@ -129,8 +139,9 @@ def _parts_of_keywords(text: str) -> _Parts:
                 "expected host=… user=… password=… dbname=…, a value with blanks or quotes in single quotes"
             )
         value = match[2][1:-1] if match[2].startswith("'") else match[2]
-        options[match[1]] = re.sub(r"\\(.)", r"\1", value, flags=re.DOTALL)
+        given.append((match[1], re.sub(r"\\(.)", r"\1", value, flags=re.DOTALL)))
         position = match.end()
+    options = dict(given)
     user, password, database = (quote(options.pop(name, ""), safe="") for name in ("user", "password", "dbname"))
     return _Parts(
         "postgres",
@@ -138,6 +149,7 @@ def _parts_of_keywords(text: str) -> _Parts:
         _hosts_of_keywords(options),
         f"/{database}" if database else "",
         tuple(options.items()),
+        _repeated(given),
     )
 
 

@@ -64,6 +64,8 @@ def foreign_uri(text: str) -> str:
 def _common_warnings(address: PostgresUri) -> Iterator[str]:
     if address.ignored:
         yield f"ignored options, which have no effect here: {', '.join(address.ignored)}"
+    if address.repeated:
+        yield f"options with several values, of which only one counts; give each once: {', '.join(address.repeated)}"
     if names := _given_twice(address.uri):
         yield f"ignored options, since the part before the ? decides them; write their values there: {', '.join(names)}"
 
