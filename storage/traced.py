@@ -5,7 +5,7 @@ A read that serves several calls at once appears in the trace of each.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Coroutine, Sequence
+from collections.abc import AsyncGenerator, Collection, Coroutine, Sequence
 from typing import Any
 
 from ringward.model.snapshot import Snapshot
@@ -53,10 +53,10 @@ class TracedReads:
         return found if current_span() is None else _traced("storage.read", found, len(entities))
 
     def read_changes(
-        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int
+        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int, types: Collection[str] | None = None
     ) -> Coroutine[Any, Any, Sequence[VersionPage] | None]:
         """See IndexedStore. It has no span, since it runs apart from any call."""
-        return self._reads.read_changes(tenant, gap, max_rows=max_rows, max_bytes=max_bytes)
+        return self._reads.read_changes(tenant, gap, max_rows=max_rows, max_bytes=max_bytes, types=types)
 
     def scan_timed(
         self, tenant: str, snapshot: Snapshot, relation: TypedRelation, *, since: Snapshot | None = None

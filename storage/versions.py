@@ -248,11 +248,12 @@ class IndexedStore(GraphReader, Protocol):
         """Return the versions of each entity that are visible at a snapshot; None for an entity with too many."""
 
     async def read_changes(
-        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int
+        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int, types: Collection[str] | None = None
     ) -> Sequence[VersionPage] | None:
         """Return what ``TenantUpdate.changes`` would have without its limit; None if that is more than these limits.
 
-        Raises SnapshotExpired if rows may have been removed, or the timeline has ended.
+        types: only the rows of these entity types count. Raises SnapshotExpired if rows may have been removed, or the
+        timeline has ended.
         """
 
     def scan_timed(
@@ -278,6 +279,9 @@ class VersionReader(IndexedStore, Protocol):
         store the search among applied transitions. Raises Unavailable if the server does not accept writes,
         since another server may.
         """
+
+    async def count_changes(self, tenant: str, gap: Gap, *, max_rows: int) -> Mapping[str, int] | None:
+        """Count the rows of ``read_changes`` by entity type; None if they are too many. Raises as that."""
 
     async def apply_due(self, tenant: str) -> None:
         """Apply the tenant's starts and ends that are due, earliest first, in transactions of limited size.

@@ -32,10 +32,10 @@ from ringward.telemetry.histogram import Histogram
 log = structlog.get_logger(__name__)
 
 GAP_WAIT_S = 0.05
-"""For so long after a gap was noticed, checks wait for the index instead of reading the store.
+"""For so long after a gap was noticed, checks wait until the index knows what it touches, instead of reading the store.
 
-A batch of an import is read within that time. Without the wait, the checks that read the store would take the time that
-reading the gap needs, and at a high rate the index would never catch up.
+A batch of an import is read within that time, and a larger gap is counted. Without the wait, the checks that read the
+store would take the time that reading the gap needs, and at a high rate the index would never catch up.
 """
 
 _WARNING_INTERVAL_S = 60
@@ -61,8 +61,10 @@ class Evaluator:
 
     def evaluate(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         """The results at once, unless facts have to be read."""
-        if at.tenant and (gap := at.tenant.last_gap) and gap.left_s(GAP_WAIT_S) and self._indexes.is_behind(at.tenant):
-            return Pending(partial(self._after_gap, gap, request, at))
+        if at.tenant and at.tenant.unread_gaps:
+            gap = at.tenant.unread_gaps[-1]
+            if gap.left_s(GAP_WAIT_S) and self._indexes.is_behind(at.tenant):
+                return Pending(partial(self._after_gap, gap, request, at))
         return self._run(request, at)
 
     async def _after_gap(self, gap: UnreadGap, request: CheckRequest, at: ResolvedRequest) -> CheckResults:

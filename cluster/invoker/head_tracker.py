@@ -72,23 +72,30 @@ class HeadReading:
 
 @dataclass(slots=True, eq=False)
 class UnreadGap:
-    """A gap with its step of the tenant's log. is_read: set once an index has it, or has given up on it."""
+    """A gap that the index does not have yet.
+
+    Attributes:
+        step: That of the tenant's log.
+        before: The tenant's last reading that does not show the gap.
+        is_known: Set once the index knows which entity types it touches, or ``is_read`` is set.
+        is_read: Set once the index has it, or has given up on it.
+    """
 
     gap: Gap
     step: int
+    before: HeadReading
     noticed_at: float = field(default_factory=time.monotonic)
+    is_known: asyncio.Event = field(default_factory=asyncio.Event)
     is_read: asyncio.Event = field(default_factory=asyncio.Event)
 
     def left_s(self, limit_s: float) -> float:
         """For how long ``wait`` may still wait."""
-        return 0.0 if self.is_read.is_set() else max(0.0, self.noticed_at + limit_s - time.monotonic())
+        return 0.0 if self.is_known.is_set() else max(0.0, self.noticed_at + limit_s - time.monotonic())
 
     async def wait(self, limit_s: float) -> None:
-        """Wait until it is read, but not beyond this time after it was noticed."""
+        """Wait until it is known, but not beyond this time after it was noticed."""
         if left_s := self.left_s(limit_s):
-            with suppress(TimeoutError), waiting_for("store"):
-                async with asyncio.timeout(left_s):
-                    await self.is_read.wait()
+            await _wait_for(self.is_known, left_s)
 
 
 @dataclass(slots=True, eq=False)
@@ -98,8 +105,8 @@ class TenantHead:
     changed_at: every snapshot between this one and the head shows the same data. revision: replaced whenever an answer
     may change. written_at: when this node last acknowledged a write. serves_stale: a call has accepted an older head.
     busy_until: it changed recently, so until then each read asks for its changes right away. due_at, timed_by: see
-    ``TenantUpdate``. lineage: that of the ``StoreHead``, and how often a timeline may have gone back. last_gap: the
-    newest, which may have been read since.
+    ``TenantUpdate``. lineage: that of the ``StoreHead``, and how often a timeline may have gone back. unread_gaps:
+    oldest first. next_load_at: before this time, the index makes no attempt to load what it lacks of the tenant.
     """
 
     name: str
@@ -118,7 +125,14 @@ class TenantHead:
     timed_by: int = 0
     columns: ColumnTracker = field(default_factory=ColumnTracker)
     lineage: tuple[str, int] = ("", 0)
-    last_gap: UnreadGap | None = None
+    unread_gaps: tuple[UnreadGap, ...] = ()
+    next_load_at: float = -inf
+
+    def end_gap(self, unread: UnreadGap) -> None:
+        """Say that the index has a gap, or has given up on it."""
+        self.unread_gaps = tuple(each for each in self.unread_gaps if each is not unread)
+        unread.is_known.set()
+        unread.is_read.set()
 
     @property
     def is_due(self) -> bool:
@@ -148,6 +162,11 @@ class TenantHead:
         if is_kept:
             cause = "the tenant was deleted since, or a subject was erased"
         return f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}"
+
+    def accepts(self, reading: HeadReading, limit_s: float, now: float) -> bool:
+        """Whether a call that accepts an age may be answered at an earlier reading."""
+        snapshot = reading.head.snapshot
+        return self.is_within(limit_s, now, reading) and not self.expiry_of(snapshot) and not self.is_outdated(snapshot)
 
     def is_outdated(self, snapshot: Snapshot) -> bool:
         """Whether a snapshot shows other data than the head, and may miss a transaction that applied or replaced times.
@@ -225,10 +244,11 @@ class HeadTracker:
             return await self._batcher.ask(names) or ()
 
     async def read_back(self, name: str) -> None:
-        """Bring a write into this node's memory; for a large one, wait only a while. Raises as ``read``."""
+        """Bring a write into this node's memory, with all large changes before it. Raises as ``read``."""
         (tenant,) = await self.read([name])
-        if tenant.last_gap is not None:
-            await tenant.last_gap.wait(_READ_BACK_S)
+        for unread in tenant.unread_gaps:
+            while not await _wait_for(unread.is_read, _READ_BACK_S):
+                await self.read([name])  # the reading of a gap waits out an outage, but this call must fail
 
     async def read_unless_lost(self, names: Sequence[str], *, accepts_stale: bool = False) -> Sequence[TenantHead]:
         """As ``read``; empty if the writer is lost, or turns out to be. See ``WriterOutage.read``."""
@@ -350,6 +370,7 @@ class HeadTracker:
 
     def _update(self, name: str, update: TenantUpdate, reading: HeadReading, since: Snapshot | None) -> None:
         tenant, changes, head = self._tenants.get(name), update.changes, reading.head
+        before = tenant.reading if tenant else reading
         is_new = tenant is None or (changes is None and not update.has_gap)
         if tenant is None or is_new:
             tenant, changes = self._replace(name, reading), Versions()
@@ -364,8 +385,10 @@ class HeadTracker:
             tenant.changed_at, tenant.busy_until = head.snapshot, reading.read_at + _BUSY_S
         if changes is None:
             assert since is not None, "a gap begins at the snapshot that was given"
-            tenant.last_gap = UnreadGap(Gap(since, head), tenant.log.open_gap())
-            self._on_change(tenant, tenant.last_gap)
+            assert before.head.snapshot == since, "a changed tenant keeps its reading"
+            unread = UnreadGap(Gap(since, head), tenant.log.open_gap(), before)
+            tenant.unread_gaps += (unread,)
+            self._on_change(tenant, unread)
         elif has_changed:
             tenant.log.advance(changes, len(self._tenants))
             self._on_change(tenant, changes)
@@ -387,3 +410,11 @@ class HeadTracker:
             tenant.reading = replace(tenant.reading)  # requests in progress still use it
             tenant.log.close()
             self._on_change(tenant, None)
+
+
+async def _wait_for(event: asyncio.Event, limit_s: float) -> bool:
+    """Return whether an event is set within a time."""
+    with suppress(TimeoutError), waiting_for("store"):
+        async with asyncio.timeout(limit_s):
+            await event.wait()
+    return event.is_set()

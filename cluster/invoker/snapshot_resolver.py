@@ -7,8 +7,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
 
-from ringward.cluster.invoker.head_tracker import HeadTracker, TenantHead
+from ringward.cluster.invoker.head_tracker import HeadReading, HeadTracker, TenantHead
 from ringward.cluster.invoker.state import (
+    OF_ROWS,
     BatchHead,
     Known,
     Missing,
@@ -62,13 +63,14 @@ First = ResolvedRequest | None  # the result of ``resolve_now``, for the first a
 class SnapshotResolver:
     """Resolves snap tokens and schema versions. is_in_memory: whether a tenant is loaded completely.
 
-    has_peers: other nodes can answer, so no batch waits for a lost writer.
+    before_gap: see ``Indexes``. has_peers: other nodes can answer, so no batch waits for a lost writer.
     requests: how many needed a head. reused, reused_in_outage: how many of these accepted an older one.
     """
 
     heads: HeadTracker
     catalog: SchemaCatalog
     is_in_memory: Callable[[TenantHead], object]
+    before_gap: Callable[[TenantHead], HeadReading | None] = lambda _: None
     advances_tokens: bool = False
     has_peers: bool = False
     requests: int = 0
@@ -190,9 +192,19 @@ class SnapshotResolver:
         if is_fresh and wanted.terms is None:
             return Known(heads.database, tenant, is_fresh)
         is_lost = heads.outage.is_lost
-        age_s = tenant and replica_age_s(wanted, tenant, is_writer_lost=is_lost, is_in_memory=self.is_in_memory)
-        replicated = heads.shown_by_replica(tenant, age_s) if tenant and age_s else None
-        return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, replicated)
+        earlier = self._earlier_reading(wanted, tenant, is_writer_lost=is_lost) if tenant else None
+        return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, earlier)
+
+    def _earlier_reading(self, wanted: StateRequest, tenant: TenantHead, *, is_writer_lost: bool) -> HeadReading | None:
+        """The reading to answer at, if neither memory nor the replica has the data of the tenant's head."""
+        age_s = replica_age_s(wanted, tenant, is_writer_lost=is_writer_lost, is_in_memory=self.is_in_memory)
+        if not age_s:
+            return None
+        # Without the writer a gap cannot be read, but memory still has the state before it.
+        reading = self.before_gap(tenant) if is_writer_lost and wanted.use not in OF_ROWS else None
+        if reading is not None and tenant.accepts(reading, age_s, self.heads.now()):
+            return reading
+        return self.heads.shown_by_replica(tenant, age_s)
 
     async def _with_plan(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> ResolvedRequest:
         plan = await self.catalog.plan(wanted.tenant, state.schema_version, tenant.log if tenant else None)

@@ -88,7 +88,8 @@ class StateRequest:
 class Known:
     """What a node knows for a request. is_fresh: the tenant's head was read after the call arrived.
 
-    replicated: see ``HeadTracker.shown_by_replica``. The last three are the outcomes of the request's reads.
+    earlier: a reading before the tenant's, to use since only that can be answered from the replica or from memory. The
+    last three are the outcomes of the request's reads.
     """
 
     database: DatabaseId
@@ -96,7 +97,7 @@ class Known:
     is_fresh: bool
     now: float = 0.0
     is_writer_lost: bool = False
-    replicated: HeadReading | None = None
+    earlier: HeadReading | None = None
     head_error: Unavailable | None = None
     has_times: bool | None = None
     has_waited: bool = False
@@ -268,7 +269,7 @@ def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | M
         return _missing_head(wanted, known)
     snapshot = terms.head or parse_snap_token(wanted.snap_token, terms.database.mark)[0]
     has_same_schema = wanted.schema_version or tenant.schema_version == version
-    if terms.head and has_same_schema and not (snapshot.time or known.replicated or tenant.may_be_due(known.now)):
+    if terms.head and has_same_schema and not (snapshot.time or known.earlier or tenant.may_be_due(known.now)):
         return State(tenant.database, tenant.reading.head.snapshot, version)
     if expiry := tenant.expiry_of(snapshot):
         raise SnapshotExpired(expiry)
@@ -284,7 +285,7 @@ def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = Fa
         return _missing_head(wanted, known)
     version = wanted.schema_version or tenant.schema_version
     if not known.is_fresh:
-        reading = known.replicated or tenant.reading
+        reading = known.earlier or tenant.reading
         age_s = known.now - reading.read_at
         return State(tenant.database, reading.head.snapshot, version, is_token_replaced, age_s, is_lost)
     snapshot = tenant.reading.head.snapshot
@@ -343,7 +344,7 @@ def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advanc
     use, tenant, version, age_s = wanted.use, known.tenant, wanted.schema_version, None
     if use not in OF_ROWS:
         if known.is_writer_lost and tenant and tenant.is_within(wanted.bound.outage_s, known.now):
-            if advances and (known.replicated or tenant.reading).head.includes(token):
+            if advances and (known.earlier or tenant.reading).head.includes(token):
                 return _at_head(wanted, known)
             version, age_s = version or tenant.schema_version, known.now - tenant.reading.read_at
         elif advances or not (version and known.head_error):

@@ -27,6 +27,7 @@ from time import perf_counter
 import asyncpg
 import structlog
 
+from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageFailed, StorageReadOnly
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Head
@@ -42,6 +43,7 @@ from ringward.storage.versions import NONE_DUE, StoreHead, StoreUpdate, TenantUp
 log = structlog.get_logger(__name__)
 
 _POSITION = f"SELECT {WRITABLE_TIMELINE}, {POSITION}, {CLOCK}"
+_POSITION_BACKOFF = Backoff(1.0, 3_600.0)  # each refusal is an error in the server's log
 _BUSY_MOVES = 3  # after so many reads in a row have found a new head, the next one is expected to
 _MAX_KNOWN_TENANTS = 10_000
 _NO_CHANGES = Versions()
@@ -74,7 +76,8 @@ class HeadReader:
         self._running: list[float] = []  # when each read in progress began, in order
         self._has_ended = asyncio.Event()
         self._succeeded_at = -inf
-        self._position = POSITION
+        self._refusals = 0  # of the position, in a row
+        self._by_session_until = -inf
         self._files: int | None = None  # as last examined
 
     async def read_head(
@@ -219,13 +222,19 @@ class HeadReader:
 
     async def _fetch(self, statement: str, *arguments: object) -> Sequence[asyncpg.Record]:
         """Run a statement that has ``POSITION``, or in its place what the server allows."""
+        if self._refusals and perf_counter() < self._by_session_until:
+            return await self._writer.fetch(statement.replace(POSITION, POSITION_BY_SESSION), *arguments)
         try:
-            return await self._writer.fetch(statement.replace(POSITION, self._position), *arguments)
+            rows = await self._writer.fetch(statement, *arguments)
         except StorageFailed as error:
-            # Services refuse with different codes. If the position was not the cause, this fails too.
+            # Services refuse with different codes. If the position was not the cause, this mostly fails too. But a
+            # passing failure looks the same, and a privilege can be granted, so the position is tried again.
             rows = await self._writer.fetch(statement.replace(POSITION, POSITION_BY_SESSION), *arguments)
-            if self._position == POSITION:
+            if not self._refusals:
                 reason = cause_of(error.__cause__ or error)
                 log.info("head reads are slower, since the database hides its last recovery", reason=reason)
-            self._position = POSITION_BY_SESSION
-            return rows
+            self._by_session_until = perf_counter() + _POSITION_BACKOFF.pause_s(self._refusals)
+            self._refusals += 1
+        else:
+            self._refusals = 0
+        return rows

@@ -115,7 +115,7 @@ class PostgresStorage:
         self.read, self.list_ids = PostgresEntityReader(reads).read, PostgresListReader(reads).list_ids
         self.scan_timed = PostgresTimedScanner(reads).scan
         self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
-        self.read_changes = versions.read_changes
+        self.read_changes, self.count_changes = versions.read_changes, versions.count_changes
         self.apply, self.apply_due, self.has_times = committer.queue.apply, committer.apply_due, schedule.has_times
 
     @classmethod

@@ -7,7 +7,9 @@ item have increasing ids, so its live version stays its last when it expires.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Collection, Iterable, Mapping, Sequence
+
+import asyncpg
 
 from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import Snapshot
@@ -47,29 +49,45 @@ def _joined(texts: Iterable[str]) -> str:
     return ", ".join(f"string_agg(textsend({text}), {_NUL}) || {_NUL} AS texts_{n}" for n, text in enumerate(texts))
 
 
-# Parameters: those of ALL_CHANGES, $4 the most rows, $5 the most bytes. No index orders the rows of a transaction, so
-# one statement returns them all. Its first row proves that none was removed, and says whether they are too many.
+# The first columns of a statement about a gap, which prove that none of its rows was removed.
+_PROOF = f"""
+snapshot, {TIMELINE} AS timeline, id_offset,
+EXISTS (SELECT FROM ringward.deletions_of_tenants WHERE tenant = $1 AND NOT pg_visible_in_snapshot(id, $2))
+"""
+_CHANGED = f"({ALL_CHANGES}) AS changed (text_0, text_1, text_2, kind, id, relation, created, expired)"
+
+# Parameters: those of ALL_CHANGES, $4 the most rows, $5 the most bytes, $6 the entity types or null. No index orders
+# the rows of a transaction, so one statement returns them all. Finding them is quick, and joining them into pages is
+# not, so that begins only if they are few enough.
 _CHANGED_PAGES = f"""
-WITH pages AS MATERIALIZED (
+WITH found AS MATERIALIZED (
+    SELECT * FROM {_CHANGED} WHERE $6::text[] IS NULL OR text_0 = ANY ($6) LIMIT (SELECT $4::bigint + 1)
+), size AS MATERIALIZED (
+    SELECT count(*) > $4::bigint AS has_too_many_rows FROM found
+), pages AS MATERIALIZED (
     SELECT {_joined(f"text_{place}" for place in range(6))},
         string_agg(xid8send(created), '') AS created, string_agg(xid8send(expired), '') AS expired
     FROM (
         SELECT text_0, text_1, text_2, CASE WHEN relation IS NULL THEN '' ELSE kind END AS text_3,
             CASE WHEN relation IS NULL THEN kind || ':' || id ELSE id END AS text_4, coalesce(relation, '') AS text_5,
             created, expired, (row_number() OVER () - 1) / {CHANGES_PER_PAGE} AS page
-        FROM ({ALL_CHANGES} LIMIT (SELECT $4::bigint + 1))
-            AS changed (text_0, text_1, text_2, kind, id, relation, created, expired)
+        FROM found WHERE NOT (TABLE size)
     ) AS numbered GROUP BY page
 ), proof AS MATERIALIZED (
-    SELECT snapshot, {TIMELINE} AS timeline, id_offset,
-        EXISTS (SELECT FROM ringward.deletions_of_tenants WHERE tenant = $1 AND NOT pg_visible_in_snapshot(id, $2)), (
-            SELECT sum(length(created)) / 8 > $4::bigint
-                OR sum({" + ".join(f"length(texts_{place})" for place in range(6))} + 2 * length(created)) > $5::bigint
-            FROM pages
-        ) AS is_too_many
+    SELECT {_PROOF}, (TABLE size) OR (
+        SELECT sum({" + ".join(f"length(texts_{place})" for place in range(6))} + 2 * length(created)) > $5::bigint
+        FROM pages
+    ) AS is_too_many
     FROM {HORIZON}
 )
 SELECT proof.*, pages.* FROM proof LEFT JOIN pages ON NOT is_too_many
+"""  # noqa: S608 - names are constants
+
+# Parameters: those of ALL_CHANGES, $4 the most rows.
+_CHANGED_TYPES = f"""
+SELECT {_PROOF}, counted.* FROM {HORIZON} LEFT JOIN (
+    SELECT text_0, count(*) FROM (SELECT text_0 FROM {_CHANGED} LIMIT (SELECT $4::bigint + 1)) AS found GROUP BY 1
+) AS counted ON true
 """  # noqa: S608 - names are constants
 
 # Parameters: $1 the tenant, $2 the limit, $3 and $4 the range of types. Each step to the next type is one descent into
@@ -134,21 +152,35 @@ class PostgresVersionReader:
                 after = [*(page[each][page[each].rfind(0, 0, -1) + 1 : -1].decode() for each in key), last_expiry]
 
     async def read_changes(
-        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int
+        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int, types: Collection[str] | None = None
     ) -> Sequence[VersionPage] | None:
         """See ``IndexedStore.read_changes``."""
         offset = self._heads.id_offset
-        first, last = (wire_of(raised(snapshot, -offset)) for snapshot in (gap.since, gap.until.snapshot))
-        rows = await self._writer.fetch(_CHANGED_PAGES, _or_null(tenant), first, last, max_rows, max_bytes)
-        horizon, *found, is_too_many = rows[0][:5]
-        if not gap.since.covers(raised(snapshot_of(horizon), offset)) or found != [gap.until.timeline, offset, False]:
-            raise SnapshotExpired(f"the changes of tenant {tenant!r} after transaction {gap.since.xmax - 1} are gone")
+        wanted = None if types is None else list(types)
+        rows = await self._fetch_gap(_CHANGED_PAGES, tenant, gap, max_rows, max_bytes, wanted)
+        is_too_many = rows[0][4]
         if is_too_many is None:
             return ()
         pages: list[VersionPage] = []
         async for some in in_turns(() if is_too_many else rows, _PAGES_PER_TURN):
             pages += (VersionPage(*row[5:]).raised(offset) for row in some)
         return pages or None
+
+    async def count_changes(self, tenant: str, gap: Gap, *, max_rows: int) -> Mapping[str, int] | None:
+        """See ``VersionReader.count_changes``."""
+        rows = await self._fetch_gap(_CHANGED_TYPES, tenant, gap, max_rows)
+        counts = {row[4]: row[5] for row in rows if row[5]}
+        return counts if sum(counts.values()) <= max_rows else None
+
+    async def _fetch_gap(self, statement: str, tenant: str, gap: Gap, *more: object) -> Sequence[asyncpg.Record]:
+        """Run a statement whose rows begin with ``_PROOF``. Raises SnapshotExpired if that fails."""
+        offset = self._heads.id_offset
+        first, last = (wire_of(raised(snapshot, -offset)) for snapshot in (gap.since, gap.until.snapshot))
+        rows = await self._writer.fetch(statement, _or_null(tenant), first, last, *more)
+        horizon, *found = rows[0][:4]
+        if not gap.since.covers(raised(snapshot_of(horizon), offset)) or found != [gap.until.timeline, offset, False]:
+            raise SnapshotExpired(f"the changes of tenant {tenant!r} after transaction {gap.since.xmax - 1} are gone")
+        return rows
 
     async def read(self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]) -> Sequence[Versions | None]:
         """See ``VersionReader.read_versions``."""

@@ -102,7 +102,7 @@ class SqliteStorage:
 
         self.read_head = versions.read_head
         self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
-        self.read_changes = versions.read_changes
+        self.read_changes, self.count_changes = versions.read_changes, versions.count_changes
         self.apply, self.apply_due, self.has_times = self.write_queue.apply, committer.apply_due, schedule.has_times
         self.scan_timed = SqliteTimedScanner(reader, commit_range, feed).scan
 

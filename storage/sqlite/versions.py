@@ -136,26 +136,30 @@ class SqliteVersionReader:
                 await give_way()
 
     async def read_changes(
-        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int
+        self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int, types: Collection[str] | None = None
     ) -> Sequence[VersionPage] | None:
         """See IndexedStore."""
         pages: list[VersionPage] = []
 
         def take(versions: Versions) -> bool:
             nonlocal max_rows, max_bytes
-            for page in VersionPage.split(versions, CHANGES_PER_PAGE):
+            wanted = versions if types is None else versions.of_types(types.__contains__)
+            for page in VersionPage.split(wanted, CHANGES_PER_PAGE):
                 pages.append(page)
                 max_rows, max_bytes = max_rows - page.rows, max_bytes - sum(map(len, page))
             return min(max_rows, max_bytes) >= 0
 
-        done = first = self._commit_range.number_of(gap.since)
-        last = self._commit_range.number_of(gap.until.snapshot)
-        while numbers := self._feed.numbers_between(tenant, done, last, _ROWS_PER_STATEMENT):
-            if not await self._pass_changes(tenant, numbers, first=first, last=last, take=take):
-                return None
-            done = numbers[-1]
-        await self._ensure_complete(tenant, gap.since)
-        return pages
+        return pages if await self._pass_gap(tenant, gap, take) else None
+
+    async def count_changes(self, tenant: str, gap: Gap, *, max_rows: int) -> Mapping[str, int] | None:
+        """See VersionReader."""
+        counts: Counter[str] = Counter()
+
+        def take(versions: Versions) -> bool:
+            counts.update(row[0] for rows in versions for row in rows)
+            return counts.total() <= max_rows
+
+        return counts if await self._pass_gap(tenant, gap, take) else None
 
     async def read(self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]) -> Sequence[Versions | None]:
         """See ``VersionReader.read_versions``."""
@@ -237,6 +241,17 @@ class SqliteVersionReader:
             return None
         tuples = [row for each in found for row in each.tuples]
         return Versions(tuple(tuples), tuple([row for each in found for row in each.attributes]))
+
+    async def _pass_gap(self, tenant: str, gap: Gap, take: Callable[[Versions], bool]) -> bool:
+        """Pass on the changes of a gap; False as soon as ``take`` returns that. Raises SnapshotExpired."""
+        done = first = self._commit_range.number_of(gap.since)
+        last = self._commit_range.number_of(gap.until.snapshot)
+        while numbers := self._feed.numbers_between(tenant, done, last, _ROWS_PER_STATEMENT):
+            if not await self._pass_changes(tenant, numbers, first=first, last=last, take=take):
+                return False
+            done = numbers[-1]
+        await self._ensure_complete(tenant, gap.since)
+        return True
 
     async def _pass_changes(
         self, tenant: str, numbers: Sequence[int], *, first: int, last: int, take: Callable[[Versions], bool]

@@ -263,6 +263,21 @@ async def test_a_gap_is_read_in_pages_up_to_an_earlier_head(store: Storage) -> N
     assert [*await store.read_changes("quiet", gap, max_rows=0, max_bytes=0)] == []
 
 
+async def test_a_gap_is_counted_and_read_by_entity_type(store: Storage) -> None:
+    member = ANN._replace(entity_type="group")
+    since = await write_to(store, "t1", [Changeset([ANN, BOB], [SMALL])])
+    written = xid(await write_to(store, "t1", [Changeset([member, *viewers(300)], [LARGE], [ANN])]))
+    await write_to(store, "t2", [Changeset([ANN._replace(entity_type="other")])])
+    gap = Gap(since, (await store.read_head(None, {})).head)
+    await write_to(store, "t1", [Changeset([ANN._replace(entity_type="later")])])
+    assert await store.count_changes("t1", gap, max_rows=304) == {ANN.entity_type: 303, "group": 1}
+    assert await store.count_changes("t1", gap, max_rows=303) is None
+    assert await store.count_changes("quiet", gap, max_rows=0) == {}
+    (page,) = await store.read_changes("t1", gap, max_rows=1, max_bytes=100, types={"group", "unused"})
+    assert page.versions() == Versions([(*member, written, 0)], [])
+    assert [*await store.read_changes("t1", gap, max_rows=0, max_bytes=0, types=())] == []
+
+
 @pytest.mark.parametrize("cause", ["collection", "deletion"])
 async def test_changes_that_may_be_removed_are_incomplete(store: Storage, cause: str) -> None:
     since = await write_to(store, "t1", [Changeset([ANN])])
@@ -271,3 +286,5 @@ async def test_changes_that_may_be_removed_are_incomplete(store: Storage, cause:
     await (store.collect_garbage(0) if cause == "collection" else store.tenants.delete("t1"))
     with pytest.raises(SnapshotExpired):
         await store.read_changes("t1", Gap(since, head), max_rows=10, max_bytes=10**6)
+    with pytest.raises(SnapshotExpired):
+        await store.count_changes("t1", Gap(since, head), max_rows=10)

@@ -15,7 +15,7 @@ from types import SimpleNamespace
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import SnapshotExpired, Unavailable
-from ringward.model.snapshot import Snapshot
+from ringward.model.snapshot import Epochs, Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import SchemaRecord
 from ringward.storage.versions import ALL_TYPES, StoreHead, StoreUpdate, TenantUpdate, VersionPage, Versions
@@ -44,9 +44,10 @@ class ConcurrentStore:
 
     def __init__(self, chance: random.Random, *, max_changes: int = 1000) -> None:
         self._chance = chance
-        self._max_changes = max_changes
+        self.max_changes = max_changes
         self._rows: list[ItemVersion] = []
         self._next = 1
+        self.epoch = 0  # if set, heads claim that a new timeline has lost nothing
         self._running: set[int] = set()
         self._schemas: list[str] = []
         self._first_schema = 0  # earlier ones were deleted with the tenant
@@ -136,7 +137,10 @@ class ConcurrentStore:
     async def read_head(self, previous, tenants, _due=None):
         await self._pause()
         snapshot = self.snapshot()
-        head = StoreHead(str(self.timelines), snapshot, self.horizon, str((snapshot, self.horizon, len(self._schemas))))
+        position = str((snapshot, self.horizon, len(self._schemas)))
+        head = StoreHead(
+            str(self.timelines), snapshot._replace(epoch=self.epoch), self.horizon, position, Epochs(self.epoch)
+        )
         version = str(len(self._schemas) - 1) if len(self._schemas) > self._first_schema else ""
         updates = {name: self._update(version, since) for name, since in tenants.items()}
         await self._pause()
@@ -163,16 +167,26 @@ class ConcurrentStore:
             for page in VersionPage.split(_versions(rows, snapshot), size):
                 yield page
 
-    async def read_changes(self, _tenant, gap, *, max_rows, max_bytes):
+    async def read_changes(self, _tenant, gap, *, max_rows, max_bytes, types=None):
+        changes = await self._gap(gap)
+        pages = [*VersionPage.split(changes if types is None else changes.of_types(types.__contains__), 2)]
+        is_small = sum(page.rows for page in pages) <= max_rows and sum(page.size_bytes for page in pages) <= max_bytes
+        return pages if is_small else None
+
+    async def count_changes(self, _tenant, gap, *, max_rows):
+        counts = Counter(row[0] for rows in await self._gap(gap) for row in rows)
+        return counts if counts.total() <= max_rows else None
+
+    async def _gap(self, gap):
         await self._pause()
         if self.has_expired(gap.since) or gap.until.timeline != str(self.timelines):
             raise SnapshotExpired(f"{gap} has expired")
         if self._chance.random() < 0.1:
             raise Unavailable("the connection broke")
-        pages = [*VersionPage.split(self.changes_between(gap.since, gap.until.snapshot), 2)]
-        await self._pause()
-        is_small = sum(page.rows for page in pages) <= max_rows and sum(page.size_bytes for page in pages) <= max_bytes
-        return pages if is_small else None
+        changes = self.changes_between(gap.since, gap.until.snapshot)
+        for _ in range(self._chance.choice((1, 1, 10))):  # long enough for later changes to arrive
+            await self._pause()
+        return changes
 
     async def read_versions(self, _tenant, snapshot, entities):
         """Entities with more than four rows have too many."""
@@ -214,7 +228,7 @@ class ConcurrentStore:
         if since is None or self.has_expired(since) or not head.covers(since):
             return TenantUpdate(version, self.deleted_by, None)
         changes = self.changes_between(since, head)
-        has_gap = sum(map(len, changes)) > self._max_changes
+        has_gap = sum(map(len, changes)) > self.max_changes
         return TenantUpdate(version, self.deleted_by, None if has_gap else changes, has_gap=has_gap)
 
     def changes_between(self, since, head):

@@ -9,6 +9,7 @@ def force_packing(patch, *, rows=0, merged_bytes=1_500, on_thread=False):
     """Without a thread, the course of a history does not depend on time."""
     patch.setattr(loaded_tenant, "MIN_PACKED_ROWS", rows)
     patch.setattr(part, "MIN_MERGED_BYTES", merged_bytes)
+    patch.setattr(part, "ROOMY_MERGED_BYTES", merged_bytes)
     patch.setattr(indexes, "MIN_RESUMED_ROWS", 0)
     patch.setattr(packed_keys, "KEYS_PER_BLOCK", 3)
     patch.setattr(packer_columns, "KEYS_PER_BLOCK", 3)

@@ -13,6 +13,8 @@ from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 
 _INDEX_SHARE = 0.9  # of the budget; hot entities have the rest, except while changes or packing need it
 _SPARE_SHARE = 0.8  # of that; a fuller index takes no tenant that is placed elsewhere
+_ROOMY_SHARE = 1 / 3  # of the budget; with no more in use, even the largest type has room for its merge
+_UNMERGED_SHARE = 1 / 32
 _HEADROOM = 1.1  # of the budget that operators are told to set
 
 
@@ -51,6 +53,11 @@ class IndexBudget:
     def has_spare_room(self) -> bool:
         """Whether tenants that are placed elsewhere may be loaded."""
         return self.used_bytes < self.max_bytes * _INDEX_SHARE * _SPARE_SHARE
+
+    @property
+    def unmerged_bytes(self) -> int:
+        """The memory that the changes of a part may take without being merged, since nothing else needs it."""
+        return int(self.max_bytes * _UNMERGED_SHARE) if self.used_bytes < self.max_bytes * _ROOMY_SHARE else 0
 
     def needed_for(self, size_bytes: float) -> float:
         """Return the budget that has room for so much beside the tenants in use."""

@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from functools import partial
 from itertools import accumulate, groupby
 from threading import Thread
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from ringward.cluster.invoker.index.packed_index import PackedIndex
 from ringward.model.errors import LimitExceeded
@@ -26,12 +26,20 @@ _BATCHES = 64  # a batch takes this share of the memory so far
 _BATCH_COPIES = 5  # the memory for parsing a batch while the next one is read
 
 
+class Overflow(NamedTuple):
+    """How far a scan had come when it ran out of room. size_bytes: what it needed for those rows."""
+
+    size_bytes: int
+    live_rows: int
+    expired_rows: int
+
+
 async def pack_scan(
-    pages: AsyncIterator[VersionPage], *, expected_rows: int, reserve: Callable[[int, float], bool]
-) -> PackedIndex | None:
+    pages: AsyncIterator[VersionPage], *, expected_rows: int, reserve: Callable[[int], bool]
+) -> PackedIndex | Overflow:
     """Pack the pages of a scan, which goes on while they are parsed. Raises as the scan and ``on_thread``.
 
-    reserve: gets the memory that is needed so far, and that of a live row. If it returns False, the result is None.
+    reserve: gets the memory that is needed so far, and returns whether there is room for it.
     """
     packer = await on_thread(partial(_new_packer, expected_rows))
     batch = await _next_batch(pages, _MIN_BATCH_BYTES)
@@ -44,9 +52,10 @@ async def pack_scan(
         finally:
             parsing.cancel()
         size_bytes = packer.peak_bytes + _BATCH_COPIES * sum(page.size_bytes for page in batch)
-        row_bytes = packer.peak_bytes * (1 + _BATCH_COPIES / _BATCHES) / max(1, packer.live_rows)
-        if not reserve(size_bytes, row_bytes):
-            return None
+        if not reserve(size_bytes):
+            # The batches of a whole scan take a fixed share, while the first ones would distort the size of a row.
+            usual_bytes = round(packer.peak_bytes * (1 + _BATCH_COPIES / _BATCHES))
+            return Overflow(usual_bytes, packer.live_rows, packer.expired_rows)
     return await on_thread(lambda: PackedIndex(packer.finish()))
 
 

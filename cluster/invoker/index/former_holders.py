@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from ringward.cluster.invoker.index.versioned_records import MAX_EXPIRED, untrack
 from ringward.engine.records import EntityKey
@@ -12,13 +12,18 @@ from ringward.model.snapshot import Snapshot
 _DROPPED = ""  # stands for the entities that did not fit
 _KEY_BYTES = 330  # a key without its characters, its place in the table, and an empty dict
 _ROW_BYTES = 100
+_KEYS_PER_STEP = 500
 
 
 class FormerHolders(OrderedDict[str, dict[EntityKey, int]]):
-    """By ``holders_key``: the entities that lost the subject, each with the last transaction that removed it."""
+    """By ``holders_key``: the entities that lost the subject, each with the last transaction that removed it.
 
-    def __init__(self) -> None:
+    sizes: the bytes of each entity type, which it keeps up to date. A type that is not among them is not counted.
+    """
+
+    def __init__(self, sizes: dict[str, int]) -> None:
         super().__init__()
+        self._sizes = sizes
         self._rows = 0
         self._dropped = -1  # the newest transaction of any evicted key
 
@@ -31,26 +36,41 @@ class FormerHolders(OrderedDict[str, dict[EntityKey, int]]):
         entities = [entity for entity, expired in self[key].items() if expired >= snapshot.xmin]
         return None if _DROPPED in entities else entities
 
-    def add(self, key: str, entity: EntityKey, expired: int, *, max_rows: int) -> int:
-        """Add a row, and evict the keys that were changed longest ago; returns the change of memory in bytes."""
-        freed = self._bytes(key)
-        rows = self[key] = self.pop(key, {})
-        self._rows -= len(rows)
+    def add(self, key: str, entity: EntityKey, expired: int, *, max_rows: int) -> None:
+        """Add a row, and evict the keys that were changed longest ago."""
+        rows = self._remove(key)
         rows[entity] = max(expired, rows.get(entity, 0))
         if len(rows) > MAX_EXPIRED:
             oldest = min(filter(None, rows), key=rows.__getitem__)
             rows[_DROPPED] = max(rows.pop(oldest), rows.get(_DROPPED, 0))
-        self._rows += len(rows)
         untrack(rows)
-        added = self._bytes(key)
+        self[key] = rows
+        self._count(key, rows, 1)
         while self._rows > max_rows:
-            freed += self._bytes(next(iter(self)))
-            _, rows = self.popitem(last=False)
-            self._rows -= len(rows)
-            self._dropped = max(self._dropped, *rows.values())
+            self._dropped = max(self._dropped, *self._remove(next(iter(self))).values())
         untrack(self)
-        return added - freed
 
-    def _bytes(self, key: str) -> int:
-        rows = self.get(key)
-        return _KEY_BYTES + len(key) + _ROW_BYTES * len(rows) + sum(map(len, rows)) if rows else 0
+    def forget(self, entity_type: str) -> Iterator[None]:
+        """Remove the rows of a type, in steps of about a millisecond."""
+        for number, key in enumerate(list(dict.keys(self)), 1):
+            if _type_of(key) == entity_type:
+                self._remove(key)
+            if not number % _KEYS_PER_STEP:
+                yield
+
+    def _remove(self, key: str) -> dict[EntityKey, int]:
+        rows = self.pop(key, None)
+        if rows is None:
+            return {}
+        self._count(key, rows, -1)
+        return rows
+
+    def _count(self, key: str, rows: dict[EntityKey, int], sign: int) -> None:
+        self._rows += sign * len(rows)
+        entity_type = _type_of(key)
+        if entity_type in self._sizes:
+            self._sizes[entity_type] += sign * (_KEY_BYTES + len(key) + _ROW_BYTES * len(rows) + sum(map(len, rows)))
+
+
+def _type_of(key: str) -> str:
+    return key[1 : key.index("#")]

@@ -1,20 +1,23 @@
 """Reads the changes that were too many for a head read, behind the checks.
 
-Until a *gap* is read, it is unknown what it touches. So the tenant's index answers nothing, and no earlier cached
-answer holds. Checks wait a moment (``evaluator.py``), and then read the store. The steps are ordered by urgency:
+At first it is unknown what a *gap* touches. So the tenant's index answers nothing, and no earlier cached answer holds.
+Checks wait a moment (``evaluator.py``), and then read the store. The steps are ordered by urgency:
 
-    1. one statement reads the gap in pages, unless it has more rows than anything here would use
-    2. the journal notes what the pages touch; from then on, the index answers for everything else
-    3. chores apply the pages to the index, and record them in the invalidation log
+    1. one statement reads the gap if it is small, as the batches of an import are; then steps 2 and 3 are skipped
+    2. a statement counts its rows by entity type; from then on, the index answers for the other types (``unread.py``)
+    3. a statement reads the rows of the types that are held; a type with too many is dropped, and loaded again
+    4. the journals note what the pages touch; from then on, the index answers for everything else
+    5. chores apply the pages to the index, and record them in the invalidation log
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import takewhile
+from typing import NamedTuple
 
 import structlog
 
@@ -29,14 +32,33 @@ from ringward.storage.versions import VersionPage, VersionReader
 
 log = structlog.get_logger(__name__)
 
+SMALL_GAP_ROWS = 5_000
+"""A gap up to this size is read at once: counting it first would take a good part of that time."""
+
 MIN_GAP_ROWS = 200_000
-"""After a gap with more rows than this and than the tenant had, loading it again costs less."""
+"""After a gap with more rows than this and than the tenant had, loading its types again costs less."""
 
 _MAX_READ_ROWS = 5_000_000  # half of what a statement reads within its usual time limit
+_MAX_COUNTED_ROWS = 4 * _MAX_READ_ROWS
 _MAX_LOGGED_BYTES = 2**23
-_USUAL_ROW_BYTES = 150  # in a page
+_LEAST_ROW_BYTES, _USUAL_ROW_BYTES = 25, 150  # in a page
 _ATTEMPTS, _RETRY_S = 20, 0.5
 _PAGES_PER_TURN = 20  # noted in under two milliseconds
+_UNREADABLE = "a large change could not be read into memory"
+
+_Pages = Sequence[VersionPage]
+
+
+class _Read(NamedTuple):
+    """What was read of a gap for the index; by default nothing.
+
+    Attributes:
+        pages: None if the gap is known to be too large for the invalidation log.
+        other_types: Those whose rows are not among the pages; None for all.
+    """
+
+    pages: _Pages | None = ()
+    other_types: Collection[str] | None = None
 
 
 class GapReader:
@@ -66,40 +88,98 @@ class GapReader:
         self.lane.add(unread, partial(self._follow, tenant, unread))
 
     async def _follow(self, tenant: TenantHead, unread: UnreadGap) -> None:
-        loaded = self._budget.tenants.get(tenant.name)
-        loaded = loaded if loaded is not None and unread in loaded.unread else None  # a later scan has these changes
         with as_check(tenant.name):  # its checks wait for this, so it must not queue behind long work
-            pages = await self._read(tenant, unread, loaded)
-            if loaded is not None and not tenant.log.is_closed:  # else it resumes with the next head, from this gap
-                await self._take(loaded, unread, pages)
-        unread.is_read.set()
-        if pages is None or sum(page.rows for page in pages) > invalidation_log.MAX_GAP_ROWS:
+            read = await self._read_for_index(tenant, unread)
+        tenant.end_gap(unread)
+        pages = await self._read_for_log(tenant, unread, read)
+        if pages is None:
             tenant.log.close_gap(unread.step, is_recorded=False)
         else:
             self._chores.add(unread, partial(self._record, tenant, unread, pages))
 
-    async def _read(
-        self, tenant: TenantHead, unread: UnreadGap, loaded: LoadedTenant | None
-    ) -> Sequence[VersionPage] | None:
-        """None if the gap is too large or cannot be read. An index is not given up for an outage or a busy moment."""
-        rows, size_bytes, attempts = invalidation_log.MAX_GAP_ROWS, _MAX_LOGGED_BYTES, _ATTEMPTS
-        if loaded is not None:
-            rows = min(max(loaded.rows, MIN_GAP_ROWS), _MAX_READ_ROWS)
-            size_bytes = self._budget.room_bytes(tenant.name, rows * _USUAL_ROW_BYTES)
-        while not tenant.log.is_closed:
+    # --- the index ---
+
+    async def _read_for_index(self, tenant: TenantHead, unread: UnreadGap) -> _Read:
+        """Give the index the rows that it needs. It is not given up for an outage or a busy moment."""
+        loaded = self._budget.tenants.get(tenant.name)
+        attempts = _ATTEMPTS
+        # A tenant that was loaded after the gap has its rows from the scan. One whose head was replaced resumes with
+        # the next head, which reads the gap again.
+        while loaded is not None and loaded.awaits(unread) and not tenant.log.is_closed:
             try:
-                return await self._store.read_changes(tenant.name, unread.gap, max_rows=rows, max_bytes=size_bytes)
+                return await self._attempt(loaded, unread)
             except AuthzError as error:
-                if loaded is None:
-                    break
                 await self._read_head(tenant.name)
-                if isinstance(error, SnapshotExpired):
-                    break
-                if not (attempts := attempts - 1):
-                    log.warning("a large change could not be read into memory", tenant=tenant.name, reason=str(error))
-                    break
-                await asyncio.sleep(_RETRY_S)
-        return None
+                attempts -= 1
+                if attempts and not isinstance(error, SnapshotExpired):
+                    await asyncio.sleep(_RETRY_S)
+                elif not tenant.log.is_closed:
+                    if not attempts:
+                        log.warning(_UNREADABLE, tenant=tenant.name, reason=str(error))
+                    await self._give_up(loaded, unread)
+        return _Read()
+
+    async def _attempt(self, loaded: LoadedTenant, unread: UnreadGap) -> _Read:
+        name, gap = loaded.head.name, unread.gap
+        room_bytes = self._room_bytes(loaded, SMALL_GAP_ROWS)
+        pages = await self._store.read_changes(name, gap, max_rows=SMALL_GAP_ROWS, max_bytes=room_bytes)
+        if pages is not None:
+            await self._fill(loaded, unread, pages)
+            return _Read(pages, other_types=())
+        counts = await self._store.count_changes(name, gap, max_rows=_MAX_COUNTED_ROWS)
+        if counts is None:
+            await self._give_up(loaded, unread)
+            return _Read(None)
+        held = {entity_type: rows for entity_type, rows in counts.items() if loaded.follows(entity_type)}
+        loaded.narrow(unread, held)
+        await self._hand_on(loaded)
+        unread.is_known.set()
+        pages = await self._read_what_fits(loaded, unread, held)
+        await self._fill(loaded, unread, pages)
+        is_logged = sum(counts.values()) <= invalidation_log.MAX_GAP_ROWS
+        return _Read(pages, other_types=counts.keys() - held) if is_logged else _Read(None)
+
+    async def _read_what_fits(self, loaded: LoadedTenant, unread: UnreadGap, counts: dict[str, int]) -> _Pages:
+        """Read the rows of some types. Until they fit, the type with the most leaves the index and the counts."""
+        max_rows = min(max(loaded.rows, MIN_GAP_ROWS), _MAX_READ_ROWS)
+        while counts and loaded.awaits(unread):
+            rows = sum(counts.values())
+            room_bytes = self._room_bytes(loaded, rows)
+            if rows <= max_rows and rows * _LEAST_ROW_BYTES <= room_bytes:
+                pages = await self._store.read_changes(
+                    loaded.head.name, unread.gap, max_rows=rows, max_bytes=room_bytes, types=[*counts]
+                )
+                if pages is not None:
+                    return pages
+            largest = max(counts, key=counts.__getitem__)
+            del counts[largest]
+            loaded.drop_outdated(unread, [largest])
+            self._on_change(loaded)
+        counts.clear()  # none of them was read
+        return ()
+
+    async def _give_up(self, loaded: LoadedTenant, unread: UnreadGap) -> None:
+        """Drop whatever the gap may touch."""
+        if not loaded.awaits(unread):
+            return
+        types = loaded.types_of(unread)
+        if types is None:
+            self._budget.drop(loaded)
+        else:
+            loaded.drop_outdated(unread, types)
+            await self._fill(loaded, unread, ())
+
+    async def _fill(self, loaded: LoadedTenant, unread: UnreadGap, pages: _Pages) -> None:
+        loaded.fill(unread, pages)
+        await self._hand_on(loaded)
+
+    async def _hand_on(self, loaded: LoadedTenant) -> None:
+        while self._budget.update(loaded) and loaded.take_unread(_PAGES_PER_TURN):
+            await give_way()
+        self._on_change(loaded)
+
+    def _room_bytes(self, loaded: LoadedTenant, rows: int) -> int:
+        return self._budget.room_bytes(loaded.head.name, rows * _USUAL_ROW_BYTES)
 
     async def _read_head(self, name: str) -> None:
         """Wait out an outage. After a failover, this read replaces the tenant's head, and the index resumes with it."""
@@ -109,16 +189,26 @@ class GapReader:
                 return
             await asyncio.sleep(_RETRY_S)
 
-    async def _take(self, loaded: LoadedTenant, unread: UnreadGap, pages: Sequence[VersionPage] | None) -> None:
-        if pages is None:
-            self._budget.drop(loaded)
-            return
-        loaded.fill(unread, pages)
-        while self._budget.update(loaded) and loaded.take_unread(_PAGES_PER_TURN):
-            await give_way()
-        self._on_change(loaded)
+    # --- the invalidation log ---
 
-    async def _record(self, tenant: TenantHead, unread: UnreadGap, pages: Sequence[VersionPage]) -> None:
+    async def _read_for_log(self, tenant: TenantHead, unread: UnreadGap, read: _Read) -> _Pages | None:
+        """Return all pages of the gap; None if they are too many for the log, or cannot be read."""
+        if read.pages is None or tenant.log.is_closed:
+            return None
+        max_rows = invalidation_log.MAX_GAP_ROWS - sum(page.rows for page in read.pages)
+        if max_rows < 0:
+            return None
+        if read.other_types is not None and not read.other_types:
+            return read.pages
+        with suppress(AuthzError):
+            others = await self._store.read_changes(
+                tenant.name, unread.gap, max_rows=max_rows, max_bytes=_MAX_LOGGED_BYTES, types=read.other_types
+            )
+            if others is not None:
+                return [*read.pages, *others]
+        return None
+
+    async def _record(self, tenant: TenantHead, unread: UnreadGap, pages: _Pages) -> None:
         for page in takewhile(lambda _: not tenant.log.is_closed, pages):
             tenant.log.record_entities(page.entities(), self._heads.tenant_count)
             await give_way()

@@ -16,7 +16,7 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
-from ringward.cluster.invoker.head_tracker import HeadTracker, TenantHead, UnreadGap
+from ringward.cluster.invoker.head_tracker import HeadReading, HeadTracker, TenantHead, UnreadGap
 from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.cluster.invoker.index.gaps import GapReader
 from ringward.cluster.invoker.index.lanes import Chores
@@ -120,17 +120,23 @@ class Indexes:
         return [head.name for head in sorted(heads, key=lambda head: -head.used_at)]
 
     def find(self, tenant: TenantHead) -> LoadedTenant | None:
-        """The tenant, if its parts and their journals together are at its head. Starts loading what is missing."""
+        """The tenant, if its parts with their journals and unread changes are at its head. Loads what is missing."""
         loaded = self._loaded.get(tenant.name)
         if loaded is None or loaded.missing:
-            self._loader.want(tenant.name)
-        if loaded is None or loaded.head is not tenant or loaded.shared.horizon is None or loaded.unread:
+            self._loader.want(tenant)
+        if loaded is None or loaded.head is not tenant or loaded.shared.horizon is None:
             return None
         return loaded
 
     def is_complete(self, tenant: TenantHead) -> bool:
-        """Whether ``find`` finds the tenant with all its types."""
-        return (loaded := self.find(tenant)) is not None and not loaded.missing
+        """Whether memory can answer for all types of the tenant, at its head."""
+        return (loaded := self.find(tenant)) is not None and not loaded.missing and not loaded.unread
+
+    def before_gap(self, tenant: TenantHead) -> HeadReading | None:
+        """If the tenant is loaded but has unread gaps, the reading before the oldest, up to which memory has it."""
+        loaded = self.find(tenant)
+        gap = loaded.unread.first_gap if loaded is not None and loaded.unread else None
+        return None if gap is None else gap.before
 
     def is_behind(self, tenant: TenantHead) -> bool:
         """Whether the tenant is loaded, but has a gap that is not read yet."""
@@ -143,7 +149,7 @@ class Indexes:
 
     async def settled(self) -> None:
         """Wait until the background work that is queued now, and what follows from it, is done."""
-        for lane in (*self._lanes, self._loader.packing, self._chores):
+        for lane in (*self._lanes, *self._lanes):
             await lane.jobs.join()
 
     async def run(self) -> None:
@@ -169,7 +175,9 @@ class Indexes:
             elif tenant.log.is_closed:
                 is_kept = loaded.rows >= MIN_RESUMED_ROWS
             else:
-                is_kept = (changes := loaded.resume(tenant)) is not None
+                is_kept = loaded.resume(tenant)
+                for unread in tenant.unread_gaps:
+                    self._gaps.start(tenant, unread)
             (self._update if is_kept else self._budget.drop)(loaded)
         if isinstance(changes, UnreadGap):
             self._gaps.start(tenant, changes)

@@ -7,7 +7,7 @@
 The shared part is defined by what it excludes. So it may answer "absent" for a type that no count has shown, and a
 wrong count can cost memory or time, but never an answer. An excluded type does not return to it.
 
-Changes must be applied in order. So those that come after a gap wait in ``unread`` until it is read (``gaps.py``).
+The changes of a type must be applied in order. So those that come after a gap wait until it is read (``unread.py``).
 After a failover, the tracker starts a new ``TenantHead``. If the history proves that nothing was lost, the tenant goes
 on with that one, and what lies between the two is a gap too.
 """
@@ -15,17 +15,19 @@ on with that one, and what lies between the two is a gap too.
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from itertools import takewhile
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, Set
+from math import inf
 from typing import Literal, NamedTuple
 
 from ringward.cluster.invoker.head_tracker import TenantHead, UnreadGap
 from ringward.cluster.invoker.index import building, part
+from ringward.cluster.invoker.index.estimates import PACKED, RECORDS, Estimate, Form, MissingType
 from ringward.cluster.invoker.index.lanes import Chores
 from ringward.cluster.invoker.index.packed_index import DECODED_SHARE, PackedIndex
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
+from ringward.cluster.invoker.index.unread import HeldChange, UnreadChanges
+from ringward.model.snapshot import Snapshot
 from ringward.storage.versions import Gap, VersionPage, Versions
 
 MIN_PACKED_ROWS = 200_000
@@ -33,32 +35,6 @@ MIN_PACKED_ROWS = 200_000
 
 SHARED_SHARE = 1 / 10
 """The smallest types of a large tenant stay in records, up to this share of MIN_PACKED_ROWS. They may then double."""
-
-
-class Form(NamedTuple):
-    """The memory for a row in records, or packed and while packing: with the shortest ids, and with UUIDs."""
-
-    least_bytes: int
-    usual_bytes: int
-
-
-RECORDS, PACKED = Form(150, 300), Form(50, 120)
-
-
-@dataclass(slots=True)
-class MissingType:
-    """A type that is not held. row_bytes: what a row has turned out to need, so that no load fails twice."""
-
-    rows: int
-    row_bytes: dict[Form, float] = field(default_factory=dict)
-
-    def least_bytes(self, form: Form) -> int:
-        """Return the room below which loading it is not tried."""
-        return round(self.rows * self.row_bytes.get(form, form.least_bytes))
-
-    def usual_bytes(self, form: Form) -> int:
-        """Return the room that is probably enough."""
-        return round(self.rows * self.row_bytes.get(form, form.usual_bytes))
 
 
 class TypeReport(NamedTuple):
@@ -71,24 +47,28 @@ class TypeReport(NamedTuple):
 
 
 class LoadedTenant:
-    """The parts of a tenant. head: the one that they follow. records: the index of the shared part.
+    """The parts of a tenant.
 
-    missing: given with the rows of each type. unread: gaps and pages that are in no journal yet, in order.
+    Attributes:
+        head: The one that they follow.
+        records: The index of the shared part.
+        step: How many changes it has followed.
+        unread: The changes that are in no journal yet; None if there are none.
     """
 
-    __slots__ = ("_chores", "head", "loaded_at", "missing", "packed", "records", "shared", "unread", "unread_bytes")
+    __slots__ = ("_chores", "head", "loaded_at", "missing", "packed", "records", "shared", "step", "unread")
 
     def __init__(
-        self, head: TenantHead, shared_rows: int, missing: Mapping[str, int], *, chores: Chores, now: float
+        self, head: TenantHead, shared_rows: int, missing: Mapping[str, MissingType], *, chores: Chores, now: float
     ) -> None:
         self.head = head
         self.loaded_at = now
         self.records = TenantIndex(shared_rows, excluded=missing)
         self.shared = Part(self.records, shared_rows)
         self.packed: dict[str, Part] = {}
-        self.missing = {entity_type: MissingType(rows) for entity_type, rows in missing.items()}
-        self.unread: deque[UnreadGap | VersionPage] = deque()
-        self.unread_bytes = 0
+        self.missing = dict(missing)
+        self.step = 0
+        self.unread: UnreadChanges | None = None
         self._chores = chores
 
     @property
@@ -99,7 +79,7 @@ class LoadedTenant:
     @property
     def size_bytes(self) -> int:
         """About how much memory is used or reserved."""
-        return sum([each.size_bytes for each in self.parts]) + self.unread_bytes
+        return sum([each.size_bytes for each in self.parts]) + (self.unread.size_bytes if self.unread else 0)
 
     @property
     def rows(self) -> int:
@@ -122,10 +102,14 @@ class LoadedTenant:
         return sum(each.usual_bytes(self.form) for each in self.missing.values())
 
     @property
+    def lacks_room(self) -> bool:
+        """Whether room is all that its missing types lack, so that another attempt now would be in vain."""
+        return all(missing.lacks_room for missing in self.missing.values())
+
+    @property
     def largest_type(self) -> str | None:
         """The type that takes the most memory; None if none is loaded or loading."""
-        sizes = Counter({name: size.size_bytes for name, size in self.records.types.items()})
-        sizes.update({name: each.size_bytes for name, each in self.packed.items()})
+        sizes = self._sizes()
         return max(sizes, key=sizes.__getitem__, default=None)
 
     @property
@@ -139,16 +123,32 @@ class LoadedTenant:
             return None
         return max(self.records.types, key=self.records.types.__getitem__, default=None)
 
-    def part_of(self, entity_type: str) -> Part | None:
-        """Return the part that has all rows of a type; None if none has."""
+    def follows(self, entity_type: str) -> bool:
+        """Whether a part has a type, or is loading it."""
+        return entity_type in self.packed or entity_type not in self.records.excluded
+
+    def part_of(self, entity_type: str, snapshot: Snapshot | None = None) -> Part | None:
+        """Return the part that has all rows of a type up to a snapshot, by default the head; None if none has."""
         found = self.packed.get(entity_type) if entity_type in self.records.excluded else self.shared
-        return found if found is not None and found.horizon is not None else None
+        if found is None or found.horizon is None:
+            return None
+        if self.unread and self.unread.hides(entity_type, snapshot or self.head.reading.head.snapshot):
+            return None
+        return found
+
+    def part_before_gap(self, entity_type: str, snapshot: Snapshot) -> Part | None:
+        """Return the part of a type, if the snapshot is the one before the oldest gap, and it has no later rows."""
+        unread, found = self.unread, self.part_of(entity_type, snapshot)
+        if unread is None or unread.first_gap is None or found is None:
+            return None
+        is_before = snapshot == unread.first_gap.gap.since and found.scanned_step < unread.changes[0].step
+        return found if is_before and unread.is_untouched_since_first(entity_type) else None
 
     def report(self) -> list[TypeReport]:
         """Return its types by name."""
         state: Literal["held", "loading"] = "held" if self.shared.horizon else "loading"
-        sizes = self.records.types.items()
-        types = {name: TypeReport(name, state, size.rows, size.size_bytes) for name, size in sizes if size.rows}
+        held = {name: size.rows for name, size in self.records.types.items() if size.rows}
+        types = {name: TypeReport(name, state, rows, self.records.bytes_of(name)) for name, rows in held.items()}
         for name, missing in self.missing.items():
             size_bytes = missing.usual_bytes(self.form)
             types[name] = TypeReport(name, "loading" if name in self.packed else "missing", missing.rows, size_bytes)
@@ -163,24 +163,53 @@ class LoadedTenant:
         for entity_type, missing in self.missing.items():
             missing.rows = counts.get(entity_type, 0)
 
+    def note_overflow(self, entity_type: str, estimate: Estimate) -> None:
+        """Note what a type would need, after packing it has run out of room. One in the shared part stays there."""
+        if (missing := self.missing.get(entity_type)) is not None:
+            missing.estimate = estimate
+            missing.estimated_at = None
+
     def exclude(self, entity_type: str) -> None:
         """Take a type out of the shared part, which stops answering for it at once, and frees it later."""
         if entity_type not in self.records.excluded:
             self._chores.add_steps((self, entity_type), self.records.exclude(entity_type))
 
     def drop_type(self, entity_type: str) -> None:
-        """Stop holding or loading a type, and note what it would need to return."""
-        if (size := self.records.types.get(entity_type)) is not None:
-            self.missing[entity_type] = MissingType(size.rows, {RECORDS: size.size_bytes / max(1, size.rows)})
-            self.exclude(entity_type)
-        if (packed := self.packed.pop(entity_type, None)) is not None:
-            if isinstance(index := packed.index, PackedIndex):
-                # It returns only if its merges fit too, or it would be loaded and dropped in turns.
-                held_bytes = index.packed_bytes * (1 + 1 / DECODED_SHARE)
-                peak_bytes = held_bytes + part.merged_bytes(index) + building.merge_bytes(index, 0)
-                self.missing[entity_type] = MissingType(packed.rows, {PACKED: peak_bytes / max(1, index.packed_rows)})
-            self._chores.free(packed.index)
-            self.divide_cache()
+        """Stop holding or loading a type for lack of room, and note what it would need to return."""
+        rows = self._rows_of(entity_type)
+        if rows is not None:
+            self.missing[entity_type] = MissingType(rows, self._estimate_to_return(entity_type))
+        self.missing.setdefault(entity_type, MissingType(0))
+        self._remove(entity_type)
+
+    def drop_outdated(self, gap: UnreadGap, types: Collection[str]) -> None:
+        """Stop holding or loading types whose rows in a gap are not read. They may be loaded again at once."""
+        for entity_type in filter(self.follows, types) if self.awaits(gap) else ():
+            if entity_type not in self.missing:
+                self.missing[entity_type] = MissingType(self._rows_of(entity_type) or 0)
+            self.missing[entity_type].lacks_room = False
+            self._remove(entity_type)
+            self.head.next_load_at = -inf
+
+    def reclaimable_bytes(self, rows: int) -> int:
+        """Return how much more room a missing type with so many rows would find if the tenant were loaded anew.
+
+        Types with more rows would come after it, and those that take more memory would be dropped before it.
+        Smaller ones would be without their collected rows and unmerged changes.
+        """
+        horizon = self.head.reading.head.horizon
+        is_repacked = self.form is PACKED and self.shared.rows > SHARED_SHARE * MIN_PACKED_ROWS
+        reclaimable = 0
+        for entity_type, size_bytes in self._sizes().items():
+            own_rows, estimate = self._rows_of(entity_type) or 0, self._estimate_of(entity_type)
+            if own_rows > rows or size_bytes > rows * RECORDS.usual_bytes or estimate is None:
+                kept_bytes = 0
+            elif estimate.form is RECORDS and is_repacked:
+                kept_bytes = own_rows * PACKED.least_bytes
+            else:
+                kept_bytes = estimate.at(horizon).bytes_for(own_rows)
+            reclaimable += max(0, size_bytes - kept_bytes)
+        return reclaimable
 
     def divide_cache(self) -> None:
         """Give the packed parts equal shares of the memory for decoded records; call it when one has a new index.
@@ -198,59 +227,140 @@ class LoadedTenant:
         for each in self.parts:
             self._chores.free(each.index)
         self.packed.clear()
+        self.unread = None
+        self.head.next_load_at = -inf  # the pause was for this attempt to hold it
+
+    def _remove(self, entity_type: str) -> None:
+        self.exclude(entity_type)
+        if (packed := self.packed.pop(entity_type, None)) is not None:
+            self._chores.free(packed.index)
+            self.divide_cache()
+
+    def _sizes(self) -> Counter[str]:
+        sizes = Counter({name: self.records.bytes_of(name) for name in self.records.types})
+        sizes.update({name: each.size_bytes for name, each in self.packed.items()})
+        return sizes
+
+    def _rows_of(self, entity_type: str) -> int | None:
+        """Return the live rows of a type in memory; None if it has none there, or is only being packed."""
+        if entity_type in self.records.types:
+            return self.records.types[entity_type].rows
+        packed = self.packed.get(entity_type)
+        return packed.rows if packed is not None and packed.horizon is not None else None
+
+    def _estimate_of(self, entity_type: str) -> Estimate | None:
+        """Return what a type in memory would take if it had just been loaded."""
+        if (size := self.records.types.get(entity_type)) is not None:
+            horizon = self.shared.horizon or self.head.reading.head.horizon
+            size_bytes = self.records.bytes_of(entity_type)
+            return Estimate.of(RECORDS, size_bytes, live=size.rows, expired=size.expired_rows, horizon=horizon)
+        packed = self.packed[entity_type]
+        if not isinstance(packed.index, PackedIndex):
+            return None
+        return _packed_estimate(packed.index, packed.index.packed_bytes * (1 + 1 / DECODED_SHARE), packed.horizon)
+
+    def _estimate_to_return(self, entity_type: str) -> Estimate | None:
+        """A packed type returns only if its merges fit too, or it would be loaded and dropped in turns."""
+        packed = self.packed.get(entity_type)
+        if packed is None or not isinstance(index := packed.index, PackedIndex):
+            return self._estimate_of(entity_type)
+        held_bytes = index.packed_bytes * (1 + 1 / DECODED_SHARE)
+        peak_bytes = held_bytes + part.merged_bytes(index) + building.merge_bytes(index, 0)
+        return _packed_estimate(index, peak_bytes, packed.horizon)
 
     # --- following ---
 
     def follow(self, changes: Versions | UnreadGap) -> None:
         """Take the changes of a head read."""
+        self.step += 1
         if isinstance(changes, UnreadGap):
-            self.unread.append(changes)
-        elif self.unread:
-            for page in VersionPage.split(changes, part.ROWS_PER_TURN):
-                self.unread.append(page)
-                self.unread_bytes += page.size_bytes
-        else:
-            for follower, has_type in self._followers():
-                follower.follow(changes.of_types(has_type))
+            self.unread = self.unread or UnreadChanges()
+            self.unread.add(HeldChange(self.step, changes))
+            return
+        if self.unread:
+            changes = self._hold_back(self.unread, changes)
+        for follower, has_type in self._followers():
+            follower.follow(changes.of_types(has_type))
+
+    def awaits(self, gap: UnreadGap) -> bool:
+        """Whether it has followed a gap, and still needs its rows."""
+        return self.unread is not None and gap in self.unread.gaps
+
+    def types_of(self, gap: UnreadGap) -> Set[str] | None:
+        """Return the types that an awaited gap holds back; None for all."""
+        return self.unread.change_of(gap).types if self.unread else None
+
+    def narrow(self, gap: UnreadGap, types: Collection[str]) -> None:
+        """Say which of the types that it follows a gap touches, if that is still awaited."""
+        if self.unread and self.awaits(gap):
+            self.unread.narrow(gap, types)
 
     def fill(self, gap: UnreadGap, pages: Sequence[VersionPage]) -> None:
-        """Put the pages of a gap in its place."""
-        place = self.unread.index(gap)
-        self.unread.rotate(-place)
-        self.unread.popleft()
-        self.unread.extendleft(reversed(pages))
-        self.unread.rotate(place)
-        self.unread_bytes += sum(page.size_bytes for page in pages)
+        """Give a gap its pages, if they are still awaited."""
+        if self.unread and self.awaits(gap):
+            self.unread.fill(gap, pages)
 
     def take_unread(self, count: int) -> bool:
-        """Move up to so many unread pages to the journals, stopping at a gap. Returns whether more can be moved."""
-        while self.unread and isinstance(page := self.unread[0], VersionPage):
-            if (count := count - 1) < 0:
-                return True
-            self.unread.popleft()
-            self.unread_bytes -= page.size_bytes
-            types = page.types()
-            for follower, has_type in self._followers():
-                if own := {*filter(has_type, types)}:
-                    follower.add(page if own == types else page.of_types(own))
-        return False
+        """Move up to so many pages to the journals, as far as their order allows. Returns whether more may move."""
+        for _ in range(count):
+            change = self.unread.next_movable() if self.unread else None
+            if self.unread is None or change is None:
+                return False
+            if (page := self.unread.take(change)) is not None:
+                self.unread.note_moved(self._hand_on(page, change.step), change.step)
+            elif not self.unread.changes:
+                self.unread = None
+        return True
 
-    def resume(self, head: TenantHead) -> UnreadGap | None:
-        """Follow a head that has replaced the last one; return the gap up to it, or None if that may be incomplete."""
-        old, new = self.head.reading.head, head.reading.head
-        since = next((each.gap.since for each in self.unread if isinstance(each, UnreadGap)), old.snapshot)
+    def resume(self, head: TenantHead) -> bool:
+        """Follow a head that has replaced the last one, and give it the gaps up to it; False if they may be incomplete.
+
+        The gaps that are unread keep their places, since some types may have got later changes already.
+        """
+        before, new = self.head.reading, head.reading.head
+        old = before.head
+        unread_gaps = self.unread.gaps if self.unread else []
+        since = unread_gaps[0].gap.since if unread_gaps else old.snapshot
         if head.lineage != self.head.lineage or not new.includes(old.snapshot) or head.expiry_of(since):
-            return None
+            return False
         if new.timeline != old.timeline and not (old.snapshot.epoch and self.shared.horizon):
-            return None
-        pages = [*takewhile(lambda each: isinstance(each, VersionPage), self.unread)]
-        self.head, head.last_gap = head, UnreadGap(Gap(since, new), 0)
-        self.unread = deque([*pages, head.last_gap])
-        self.unread_bytes = sum(page.size_bytes for page in pages if isinstance(page, VersionPage))
-        return head.last_gap
+            return False
+        self.head = head
+        for each in unread_gaps:
+            again = UnreadGap(Gap(each.gap.since, new._replace(snapshot=each.gap.until.snapshot)), 0, each.before)
+            assert self.unread is not None, "it has these gaps"
+            self.unread.change_of(each).gap = again
+            head.unread_gaps += (again,)
+        head.unread_gaps += (UnreadGap(Gap(old.snapshot, new), 0, before),)
+        self.follow(head.unread_gaps[-1])
+        return True
+
+    def _hold_back(self, unread: UnreadChanges, changes: Versions) -> Versions:
+        """Queue the rows of the types that have earlier changes waiting, and return the others."""
+        types = {row[0] for rows in changes for row in rows if self.follows(row[0])}
+        waiting = set(filter(unread.concerns, types))
+        for entity_type in sorted(waiting):
+            pages = VersionPage.split(changes.of_types(entity_type.__eq__), part.ROWS_PER_TURN)
+            unread.add(HeldChange(self.step, types={entity_type}, pages=deque(pages)))
+        unread.note_moved(types - waiting, self.step)
+        return changes.of_types((types - waiting).__contains__)
+
+    def _hand_on(self, page: VersionPage, step: int) -> Set[str]:
+        """Give each part its rows of a page, unless its scan has them. Returns the page's types."""
+        types = page.types()
+        for follower, has_type in self._followers():
+            own = set(filter(has_type, types))
+            if own and step > follower.scanned_step:
+                follower.add(page if own == types else page.of_types(own))
+        return types
 
     def _followers(self) -> Iterator[tuple[Part, Callable[[str], bool]]]:
         """A type that is moving to a packed part is in both, since the shared one answers until the other is loaded."""
         yield self.shared, lambda entity_type: entity_type not in self.records.excluded
         for entity_type, packed in self.packed.items():
             yield packed, entity_type.__eq__
+
+
+def _packed_estimate(index: PackedIndex, size_bytes: float, horizon: Snapshot | None) -> Estimate:
+    live = index.packed_rows - index.rows.removed
+    return Estimate.of(PACKED, size_bytes, live=live, expired=index.expired_rows, horizon=horizon)

@@ -54,6 +54,11 @@ class PackedIndex:
         return self.changes.size_bytes + _EXPIRY_BYTES * self.rows.removed
 
     @property
+    def expired_rows(self) -> int:
+        """How many of the packed rows have expired, before or after they were packed."""
+        return len(self.rows.arrays.expired_by_entity.edges) + self.rows.removed
+
+    @property
     def relationships(self) -> int:
         """How many are live."""
         return self._relationships + self.changes.relationships

@@ -54,6 +54,11 @@ class Packer:
         return self._live["slot"].count
 
     @property
+    def expired_rows(self) -> int:
+        """How many were added and kept."""
+        return self._expired["slot"].count
+
+    @property
     def peak_bytes(self) -> int:
         """About the most memory that packing these rows takes: while sorting the keys, or the rows."""
         texts, rows = self._keys.sizes_bytes, self.live_rows + 2 * self._expired["slot"].count
@@ -81,10 +86,12 @@ class Packer:
         columns = [b"".join(column) for column in zip(*pages, strict=True)]
         created, expired = (np.frombuffer(column, ">u8").astype(np.uint64) for column in columns[6:])
         is_kept = created != expired  # no snapshot sees a row that one transaction created and expired
-        if self._expected_rows is not None and self._expired["slot"].count >= _max_expired(
-            self._expected_rows, self.live_rows
-        ):
-            is_kept, self._dropped = expired == 0, max(self._dropped, int(expired.max()))
+        if self._expected_rows is not None:
+            is_expired = is_kept & (expired != 0)
+            room = _max_expired(self._expected_rows, self.live_rows) - self.expired_rows
+            is_surplus = is_expired & (np.cumsum(is_expired) > room)
+            self._dropped = max(self._dropped, int(expired.max(where=is_surplus, initial=0)))
+            is_kept &= ~is_surplus
         if not is_kept.any():
             return
         texts = (TextColumn(column, is_kept) for column in columns[:6])

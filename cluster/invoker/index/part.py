@@ -16,13 +16,17 @@ MIN_MERGED_BYTES = 2**20
 MERGED_SHARE = 1 / 4
 """Changes are merged once they take this share of the memory of the packed rows, and at least MIN_MERGED_BYTES."""
 
+ROOMY_MERGED_BYTES = 2**24
+"""Stands in for MIN_MERGED_BYTES while the budget has room to spare: a small type would be merged every 4 000 rows."""
+
 
 @dataclass(slots=True, eq=False)
 class Part:
     """An index and its state. counted_rows: how many it had before it was loaded.
 
     horizon: versions that expired behind it may be missing. It is None while the part is loading, and answers nothing.
-    build_bytes: the memory for a new packed index; None unless one is being built.
+    build_bytes: the memory for a new packed index; None unless one is being built. scanned_step: the last change of the
+    tenant that its scan shows.
     """
 
     index: TenantIndex | PackedIndex
@@ -31,6 +35,7 @@ class Part:
     horizon: Snapshot | None = None
     build_bytes: int | None = None
     next_packing_at: float = 0.0
+    scanned_step: int = 0
 
     @property
     def size_bytes(self) -> int:
@@ -42,13 +47,13 @@ class Part:
         """About how many live rows it has."""
         return self.counted_rows if self.horizon is None else self.index.relationships + self.index.attributes
 
-    @property
-    def needs_merge(self) -> bool:
-        """Whether it is packed, and has enough changes for a merge."""
+    def needs_merge(self, spare_bytes: int) -> bool:
+        """Whether it is packed, and has enough changes for a merge. spare_bytes: what they may take in any case."""
         index = self.index
         if not isinstance(index, PackedIndex) or self.build_bytes is not None:
             return False
-        return index.changed_bytes + self.journal.page_bytes > merged_bytes(index)
+        allowed_bytes = max(merged_bytes(index), min(spare_bytes, ROOMY_MERGED_BYTES))
+        return index.changed_bytes + self.journal.page_bytes > allowed_bytes
 
     @property
     def can_catch_up(self) -> bool:

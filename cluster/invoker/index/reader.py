@@ -1,6 +1,6 @@
 """Reads facts for one request: from the part of the tenant index that has their entity type, else from the store.
 
-Only a part answers "absent". For a type that no part has, the answer is None, "unknown".
+Only a part answers "absent". For a type that no part has, or that a gap may touch, the answer is None, "unknown".
 The index moves on while a request awaits. So the reader decides again after each await what the index can answer at the
 request's snapshot.
 """
@@ -47,7 +47,9 @@ class IndexReader:
         loaded = self._indexes.find(at.tenant)
         if loaded is None:
             return self._hot_records()
-        return partial(self._record, loaded, {}) if loaded.records.excluded else self._records_in(loaded.shared)
+        if loaded.records.excluded or loaded.unread:
+            return partial(self._record, loaded, {})
+        return self._records_in(loaded.shared)
 
     def holders(self) -> PeekHolders | None:
         """See ``CheckMemory``."""
@@ -58,7 +60,9 @@ class IndexReader:
         loaded = self._indexes.find(at.tenant)
         if loaded is None:
             return None if at.step is None else _not_in_memory
-        return partial(self._holders, loaded) if loaded.records.excluded else self._holders_in(loaded.shared)
+        if loaded.records.excluded or loaded.unread:
+            return partial(self._holders, loaded)
+        return self._holders_in(loaded.shared)
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """See ``GraphReader``."""
@@ -130,7 +134,7 @@ class IndexReader:
     def _record(self, loaded: LoadedTenant, peeks: dict[str, Peek], entity: EntityKey) -> Record | None:
         """peeks: by entity type, for those that were asked about since the last await."""
         if (peek := peeks.get(entity_type := entity.partition(":")[0])) is None:
-            peek = peeks[entity_type] = self._records_in(loaded.part_of(entity_type))
+            peek = peeks[entity_type] = self._records_in(loaded.part_of(entity_type, self._at.snapshot))
         return peek(entity)
 
     def _records_in(self, part: Part | None) -> Peek:
@@ -154,7 +158,7 @@ class IndexReader:
     def _holders(
         self, loaded: LoadedTenant, entity_type: str, slot: str, subject: EntityKey, limit: int
     ) -> Sequence[EntityKey] | None:
-        holders = self._holders_in(loaded.part_of(entity_type))
+        holders = self._holders_in(loaded.part_of(entity_type, self._at.snapshot))
         return None if holders is None else holders(entity_type, slot, subject, limit)
 
     def _holders_in(self, part: Part | None) -> PeekHolders | None:
@@ -174,9 +178,15 @@ class IndexReader:
         return bool(tenant and part.horizon and snapshot.covers(part.horizon) and snapshot.sees(tenant.deleted_by))
 
     def _current(self, entity_type: str) -> Part | None:
-        tenant = self._at.tenant
-        loaded = self._indexes.find(tenant) if tenant and self._at.step == tenant.log.step else None
-        return None if loaded is None else loaded.part_of(entity_type)
+        """Return the part of a type if it shows the request's snapshot without its versions."""
+        at = self._at
+        if at.tenant is None or at.snapshot.time:
+            return None
+        if at.step == at.tenant.log.step:
+            loaded = self._indexes.find(at.tenant)
+            return None if loaded is None else loaded.part_of(entity_type, at.snapshot)
+        loaded = self._indexes.find(at.tenant) if at.tenant.unread_gaps else None
+        return None if loaded is None else loaded.part_before_gap(entity_type, at.snapshot)
 
     def _is_turn_over(self, work: int) -> bool:
         turns, self._work = divmod(self._work + work, _WORK_PER_TURN)

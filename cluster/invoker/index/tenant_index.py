@@ -92,7 +92,8 @@ class TenantIndex:
     def __init__(self, expected_rows: int, *, excluded: Iterable[str] = ()) -> None:
         self.excluded = frozenset(excluded) or _NO_TYPES
         self.types: dict[str, TypeSize] = {}
-        self._bytes = self._former_bytes = 0
+        self._bytes = 0
+        self._former_bytes: dict[str, int] = {}  # by entity type
         self.relationships = self.attributes = 0
         self.dropped = 0
         self._expected_rows = expected_rows
@@ -102,12 +103,16 @@ class TenantIndex:
         )  # odd, or the keys of a shard would collide in their low bits
         self._records: list[dict[EntityKey, Record]] = [{} for _ in range(self._shards)]
         self._holders: dict[tuple[str, str, int], _Holders] = {}  # by entity type, slot and shard
-        self._former = [FormerHolders() for _ in range(self._shards)]
+        self._former = [FormerHolders(self._former_bytes) for _ in range(self._shards)]
 
     @property
     def size_bytes(self) -> int:
         """An estimate."""
-        return self._bytes + self._former_bytes
+        return self._bytes + sum(self._former_bytes.values())
+
+    def bytes_of(self, entity_type: str) -> int:
+        """Return the share of one type in ``size_bytes``."""
+        return self.types.get(entity_type, _NO_SIZE).size_bytes + self._former_bytes.get(entity_type, 0)
 
     @property
     def is_full_of_expired(self) -> bool:
@@ -161,6 +166,7 @@ class TenantIndex:
         self.excluded |= {entity_type}
         totals = map(sub, self._totals(), self.types.pop(entity_type, _NO_SIZE))
         self._bytes, self.relationships, self.attributes, self._expired_rows = totals
+        self._former_bytes.pop(entity_type, None)
         return self._free(entity_type)
 
     def clear(self) -> Iterator[None]:
@@ -169,6 +175,8 @@ class TenantIndex:
 
     def _free(self, entity_type: str) -> Iterator[None]:
         yield from _empty([self._holders.pop(place) for place in list(self._holders) if place[0] == entity_type])
+        for former in self._former:
+            yield from former.forget(entity_type)
         for number, shard in enumerate(self._records):
             keys, prefix = list(shard), f"{entity_type}:"
             while keys:
@@ -225,7 +233,8 @@ class TenantIndex:
             self._keep_expired(editor, slot, subject, created, expired)
             rows = max(MIN_EXPIRED_ROWS, max(self._expected_rows, self.relationships) // _LIVE_ROWS_PER_FORMER)
             former, key = self._former[hash(subject) % self._shards], holders_key(entity_type, slot, subject)
-            self._former_bytes += former.add(key, entity, expired, max_rows=rows // self._shards)
+            self._former_bytes.setdefault(entity_type, 0)
+            former.add(key, entity, expired, max_rows=rows // self._shards)
             return
         if subject not in held:
             subject = self._link(entity_type, slot, subject, entity)

@@ -61,6 +61,7 @@ class CheckStack:
             heads,
             catalog,
             is_in_memory=indexes.is_complete,
+            before_gap=indexes.before_gap,
             advances_tokens=settings.advances_tokens,
             has_peers=settings.cluster is not None,
         )

@@ -105,7 +105,7 @@ async def test_a_large_write_is_a_gap_of_the_same_tenant():
     revision = tenant.revision
     large_write(store)
     assert await heads.read(["t1"]) == [tenant]
-    assert tenant.last_gap.gap == (start, tenant.reading.head)
+    assert [each.gap for each in tenant.unread_gaps] == [(start, tenant.reading.head)]
     assert (tenant.revision is revision, tenant.changed_at, tenant.log.step) == (False, store.snapshot(), 1)
 
 

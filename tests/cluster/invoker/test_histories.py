@@ -27,6 +27,7 @@ from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker import cache, invalidation_log, placement
 from ringward.cluster.invoker.handover import Handover
 from ringward.cluster.invoker.index import (
+    estimates,
     former_holders,
     gaps,
     indexes,
@@ -36,12 +37,14 @@ from ringward.cluster.invoker.index import (
     part,
     reader,
     tenant_index,
+    unread,
     versioned_records,
 )
 from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, Pending, completed
 from ringward.cluster.invoker.router import Router
-from ringward.cluster.invoker.state import Offer
+from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state import Offer, State
 from ringward.cluster.invoker.subject_spread import SubjectSpread
 from ringward.cluster.member import Member
 from ringward.cluster.task_group import kept_running
@@ -51,6 +54,7 @@ from ringward.engine.decisions import FAILED
 from ringward.engine.lookup.entities import lookup_entities
 from ringward.engine.lookup.subjects import lookup_subjects
 from ringward.engine.plan import Plan
+from ringward.engine.records import slot_of
 from ringward.engine.schema_catalog import text_digest
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question
@@ -106,7 +110,6 @@ def thresholds_for_small_data() -> Iterator[None]:
         patch.setattr(engine, "MIN_CACHED_COST", 1)
         patch.setattr(part, "ROWS_PER_TURN", 3)
         patch.setattr(loader, "_NO_ROOM_PAUSE", 0)
-        patch.setattr(loader, "_GAP_WAIT_S", PATIENCE_S)
         patch.setattr(indexes, "MIN_RESUMED_ROWS", 0)
         patch.setattr(gaps, "_RETRY_S", 0)
         patch.setattr(gaps, "_ATTEMPTS", 2)
@@ -191,6 +194,7 @@ class History:
     async def run(self) -> None:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr("ringward.cluster.invoker.evaluator.GAP_WAIT_S", self.chance.choice((0, PATIENCE_S)))
+            patch.setattr(gaps, "SMALL_GAP_ROWS", self.chance.choice((0, 0, 2, 1000)))
             patch.setattr(loader, "NO_ROOM_S", self.chance.choice((5, 60)))
             if self.chance.random() < 0.5:
                 force_packing(patch, rows=self.chance.choice((0, 0, 9)))
@@ -367,6 +371,7 @@ class History:
             await self._pause()
         for _, loaded in node.stack.indexes.loaded:
             self.seen["some types held"] += bool(loaded.missing and loaded.relationships)
+            self.seen["gaps of some types"] += bool(loaded.unread and not loaded.unread.concerns("unused"))
         answered = invoker.submit(request, arrived)
         if isinstance(answered, Pending):
             self.seen["forwarded"] += answered.peer is not None
@@ -454,6 +459,8 @@ def test_answers_are_exact_when_all_limits_are_tiny(runner: asyncio.Runner, case
         patch.setattr(invalidation_log, "MAX_GAP_ROWS", 3)
         patch.setattr(gaps, "MIN_GAP_ROWS", 2)
         patch.setattr(gaps, "_PAGES_PER_TURN", 1)
+        patch.setattr(gaps, "_MAX_COUNTED_ROWS", 12)
+        patch.setattr(estimates, "LIFETIME_S", 100)
         patch.setattr(cache, "MAX_ENTITIES", 1)
         patch.setattr(versioned_records, "MAX_EXPIRED", 1)
         patch.setattr(former_holders, "MAX_EXPIRED", 1)
@@ -502,6 +509,7 @@ def test_answers_are_exact_while_grants_change(runner: asyncio.Runner, seeds: in
         "evictions",
         "dropped types",
         "some types held",
+        "gaps of some types",
         "hits",
         "forwarded",
         "from memory",
@@ -517,6 +525,79 @@ def test_histories_notice_a_merge_that_keeps_deleted_rows(runner: asyncio.Runner
     monkeypatch.setattr(packer, "_keep_live", lambda live, expired: keep_live(live, {"item": expired["item"][:0]}))
     with pytest.raises((AssertionError, ExceptionGroup)) as caught:
         [runner.run(FolderHistory(seed).run()) for seed in range(200)]
+    assert caught.type is AssertionError or caught.group_contains(AssertionError)
+
+
+class GapHistory(FolderHistory):
+    """Large changes of documents overlap with small ones of both types. Memory is examined in each turn of the loop."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        self.store.max_changes, self.store.epoch = 2, 1
+        self.nodes = self.nodes[:1]
+        self.nodes[0].stack.indexes._budget.max_bytes = 2**30
+
+    async def _run(self) -> None:
+        async with kept_running(self._keep_examining):
+            await super()._run()
+
+    async def _keep_writing(self) -> None:
+        for _ in range(20):
+            await self._pause()
+            if self.chance.random() < 0.03 and self.store.is_quiet:
+                self.store.timelines += 1  # a restart
+            elif self.chance.random() < 0.2 and self.store.is_quiet:
+                self._write(self._some_of(self.items[2:], 3))
+            else:
+                await self._transact()
+            await self.nodes[0].stack.heads.read(["t1"])
+
+    async def _keep_examining(self) -> None:
+        stack = self.nodes[0].stack
+        while True:
+            await asyncio.sleep(0)
+            if (tenant := stack.heads.known("t1")) is None:
+                continue
+            earlier = stack.indexes.before_gap(tenant)
+            token = self.acknowledged[len(self.acknowledged) // 2]
+            for snapshot in (tenant.reading.head.snapshot, earlier.head.snapshot if earlier else token):
+                if not tenant.reading.head.snapshot.covers(snapshot):
+                    continue
+                at = ResolvedRequest(State(tenant.database, snapshot, "0"), _plan(self.SCHEMA), tenant)
+                peek = reader.IndexReader(self.store, stack.indexes, at).records()
+                tuples, _ = self.store.state_at(snapshot)
+                for row in (*self.items, *self.changing):
+                    if (record := peek(f"{row.entity_type}:{row.entity_id}")) is not None:
+                        held = record.get(slot_of(row.relation, row.subject_type, ""), ())
+                        assert (f"{row.subject_type}:{row.subject_id}" in held) == (row in tuples), row
+                        self.seen["before a gap" if at.step is None else "beside a gap"] += bool(earlier)
+
+
+@pytest.mark.slow
+def test_memory_is_exact_while_gaps_are_read(runner: asyncio.Runner, rounds, monkeypatch) -> None:
+    monkeypatch.setattr(gaps, "_PAGES_PER_TURN", 1)
+    seen: Counter[str] = Counter()
+    for seed in rounds(300):
+        history = GapHistory(seed)
+        runner.run(history.run())
+        seen += history.seen
+    assert min(seen["beside a gap"], seen["before a gap"]) > 100, seen
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["answers before its waiting changes", "applies changes out of order"])
+def test_histories_notice_a_type_that(runner: asyncio.Runner, monkeypatch, fault) -> None:
+    def hides_only_gaps(self, entity_type, _snapshot):
+        return any(each.gap and (each.types is None or entity_type in each.types) for each in self.changes)
+
+    def any_with_pages(self):
+        return next((each for each in self.changes if each.pages is not None), None)
+
+    name, method = ("hides", hides_only_gaps) if "answers" in fault else ("next_movable", any_with_pages)
+    monkeypatch.setattr(unread.UnreadChanges, name, method)
+    monkeypatch.setattr(gaps, "_PAGES_PER_TURN", 1)
+    with pytest.raises((AssertionError, ExceptionGroup)) as caught:
+        [runner.run(GapHistory(seed).run()) for seed in range(100)]
     assert caught.type is AssertionError or caught.group_contains(AssertionError)
 
 

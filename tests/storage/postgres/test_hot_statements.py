@@ -66,6 +66,7 @@ async def use(store, node, tenant, *, times):
             assert await node.can("ann", tenant=tenant) == [True]
         gap = Gap(before, node.heads.known(tenant).reading.head)  # reading it takes 7 blocks for each transaction
         assert await store.read_changes(tenant, gap, max_rows=100, max_bytes=10**6)
+        assert await store.count_changes(tenant, gap, max_rows=100)
         await write(store, "doc:1$level|integer:1", tenant=tenant)
     await store.feed.commits_since(tenant, since, 1)
     with patch.object(commit_changes, "MAX_WHOLE_ROWS", 0):

@@ -5,7 +5,11 @@ from contextlib import AsyncExitStack
 import asyncpg
 import pytest
 
+from ringward.model.backoff import Backoff
+from ringward.model.errors import StorageFailed
 from ringward.storage.base import Changeset
+from ringward.storage.postgres import heads
+from ringward.storage.postgres.position import POSITION, POSITION_BY_SESSION
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.extended import if_extended
@@ -78,6 +82,23 @@ async def test_a_revocation_with_a_reused_id_is_seen_at_an_equal_position(stack,
     await next_id(server, at_least=seen[0])
     assert await node.can("ann") == [False]
     assert GRANT in await tuples_at(store, token)
+
+
+async def test_a_passing_failure_does_not_make_head_reads_slower_for_good(store, monkeypatch):
+    fetch, statements = store._pools.writer.fetch, []
+
+    async def failing_once(statement, *arguments):
+        statements.append(statement)
+        if len(statements) == 1:
+            raise StorageFailed("could not read block 7")
+        return await fetch(statement, *arguments)
+
+    monkeypatch.setattr(heads, "_POSITION_BACKOFF", Backoff(0.0))
+    monkeypatch.setattr(store._pools.writer, "fetch", failing_once)
+    await head_of(store)
+    assert POSITION_BY_SESSION in statements[1]
+    await head_of(store)
+    assert POSITION in statements[-1]
 
 
 async def test_writes_that_a_crash_has_lost_are_forgotten(stack):

@@ -40,7 +40,7 @@ IF ({SNAPSHOT_COLUMN}) <> 'snapshot' THEN
     ELSIF coalesce(pg_partition_root(TG_RELID), TG_RELID) = 'ringward.tuples'::regclass THEN
         IF EXISTS (SELECT FROM ringward.schedule WHERE due_at IS NOT NULL) THEN
             RAISE WARNING 'ringward.schedule still has relationships with times; those that are pending will start'
-                USING HINT = 'Truncate ringward.schedule together with ringward.tuples.';
+                USING HINT = 'Remove the rows of the same tenants from ringward.schedule.';
         END IF;
     END IF;
 END IF

@@ -90,8 +90,8 @@ async def test_a_gap_that_is_being_read_delays_no_other_tenant(storage, pipeline
     pipeline.store.read_changes = slow_for_one
     async with kept_running(pipeline.indexes.run):
         slow, other = await pipeline.heads.read(["t1", "t2"])
-        await other.last_gap.wait(PATIENCE_S)
-        assert (pipeline.indexes.find(slow), bool(pipeline.indexes.find(other))) == (None, True)
+        await other.unread_gaps[0].is_read.wait()
+        assert [pipeline.indexes.is_complete(each) for each in (slow, other)] == [False, True]
 
 
 @pytest.mark.parametrize("index_bytes", [0, 2**30])
@@ -137,16 +137,7 @@ async def test_a_large_write_is_in_memory_before_it_is_acknowledged_to_callers_o
     async with kept_running(pipeline.indexes.run):
         async with pipeline.heads.writing("t1"):
             await write(storage, *viewers(200))
-        assert pipeline.indexes.find(tenant)
-
-
-async def test_a_change_that_is_larger_than_its_tenant_is_loaded_instead(storage, pipeline, monkeypatch):
-    monkeypatch.setattr("ringward.cluster.invoker.index.gaps.MIN_GAP_ROWS", 199)
-    await pipeline.load()
-    await write(storage, *viewers(200))
-    pipeline.skipped_s += IDLE_S
-    assert await pipeline.load() is None
-    assert ((await pipeline.load()).relationships, pipeline.indexes.loads) == (202, 2)
+        assert pipeline.indexes.is_complete(tenant)
 
 
 async def test_only_what_pending_changes_touch_is_read_from_the_store(storage, pipeline):

@@ -1,0 +1,97 @@
+"""Estimates the memory of an entity type that is not held, so that a load which ran out of room is not repeated.
+
+A wrong estimate could keep a type out for ever, so each part of one ends with its cause. The live rows are counted
+again before each attempt. The share of deleted rows ends when garbage collection moves the horizon. And all of it ends
+after ``LIFETIME_S``, since new rows may be shorter than those that were measured.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ringward.model.snapshot import Snapshot
+
+LIFETIME_S = 6 * 3_600.0
+
+EXPIRED_WEIGHT = 2
+"""An expired row takes about so many times the memory of a live one."""
+
+
+class Form(NamedTuple):
+    """The memory for a row in records, or packed and while packing: with the shortest ids, and with UUIDs."""
+
+    least_bytes: int
+    usual_bytes: int
+
+
+RECORDS, PACKED = Form(150, 300), Form(50, 120)
+
+
+class Estimate(NamedTuple):
+    """What the rows of a type have turned out to take.
+
+    Attributes:
+        row_bytes: For each live row.
+        expired_bytes: For all expired rows that were seen.
+        horizon: The one at which the store had those.
+    """
+
+    form: Form
+    row_bytes: float
+    expired_bytes: float
+    horizon: Snapshot | None
+
+    @classmethod
+    def of(cls, form: Form, size_bytes: float, *, live: int, expired: int, horizon: Snapshot | None) -> Estimate:
+        """Divide a measured size among the rows that took it."""
+        row_bytes = size_bytes / max(1, live + EXPIRED_WEIGHT * expired)
+        return cls(form, row_bytes, row_bytes * EXPIRED_WEIGHT * expired, horizon)
+
+    def at(self, horizon: Snapshot) -> Estimate:
+        """Return the estimate without the expired rows, if they may have been collected."""
+        return self if horizon == self.horizon else self._replace(expired_bytes=0)
+
+    def bytes_for(self, rows: int) -> int:
+        """Return the memory with so many live rows."""
+        return round(rows * self.row_bytes + self.expired_bytes)
+
+
+@dataclass(slots=True)
+class MissingType:
+    """A type that is not held.
+
+    Attributes:
+        estimated_at: When an attempt first found the estimate; None before that.
+        lacks_room: False if it was dropped for another reason, and no attempt has looked at it since.
+    """
+
+    rows: int
+    estimate: Estimate | None = None
+    estimated_at: float | None = None
+    lacks_room: bool = True
+
+    def least_bytes(self, form: Form) -> int:
+        """Return the room below which loading it is not tried."""
+        return self._bytes(form, form.least_bytes)
+
+    def usual_bytes(self, form: Form) -> int:
+        """Return the room that is probably enough."""
+        return self._bytes(form, form.usual_bytes)
+
+    def review(self, *, horizon: Snapshot, now: float) -> None:
+        """Forget what may no longer be true. Call it at the start of each attempt."""
+        self.lacks_room = True
+        if self.estimate is None:
+            return
+        if self.estimated_at is None:
+            self.estimated_at = now
+        if now - self.estimated_at > LIFETIME_S:
+            self.estimate = self.estimated_at = None
+        else:
+            self.estimate = self.estimate.at(horizon)
+
+    def _bytes(self, form: Form, assumed_row_bytes: int) -> int:
+        if self.estimate is not None and self.estimate.form is form:
+            return self.estimate.bytes_for(self.rows)
+        return self.rows * assumed_row_bytes

@@ -1,0 +1,124 @@
+"""Builds the parts of a tenant within the budget: by scanning the store, or by merging changes into packed rows.
+
+A part is scanned at the head of the moment; changes that arrive meanwhile wait in its journal. The tenant, or the part,
+may be dropped at any await.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import aclosing
+from functools import partial
+
+from ringward.cluster.invoker.head_tracker import HeadTracker
+from ringward.cluster.invoker.index import building, part
+from ringward.cluster.invoker.index.budget import IndexBudget
+from ringward.cluster.invoker.index.estimates import PACKED, Estimate
+from ringward.cluster.invoker.index.journal import Journal
+from ringward.cluster.invoker.index.lanes import Chores
+from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
+from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.part import Part
+from ringward.cluster.invoker.index.tenant_index import TenantIndex
+from ringward.model.errors import Unavailable
+from ringward.model.turns import give_way
+from ringward.storage.versions import TypeRange, VersionReader
+
+_MIN_PAGE_ROWS, _MAX_PAGE_ROWS, _PAGES_PER_SCAN = 1_000, 20_000, 250  # a page takes a small share of the memory
+
+
+class PartBuilder:
+    """Methods raise as the store and ``building.on_thread``. on_change: called for a tenant that has a new index."""
+
+    def __init__(
+        self,
+        store: VersionReader,
+        heads: HeadTracker,
+        *,
+        budget: IndexBudget,
+        chores: Chores,
+        on_change: Callable[[LoadedTenant], None],
+    ) -> None:
+        self._store = store
+        self._heads = heads
+        self._budget = budget
+        self._chores = chores
+        self._on_change = on_change
+
+    async def fill_shared(self, loaded: LoadedTenant) -> None:
+        """Scan the shared part. Whenever it runs out of room it loses its largest type, and ignores that from then."""
+        name, snapshot = loaded.head.name, loaded.head.reading.head.snapshot
+        for types in TypeRange.all_but(loaded.missing):
+            async with aclosing(self._store.scan_versions(name, snapshot, types=types)) as pages:
+                async for page in pages:
+                    for versions in page.versions().parts(part.ROWS_PER_TURN):
+                        if loaded not in self._budget:
+                            return
+                        loaded.records.apply(versions)
+                        self._budget.update(loaded)
+                        await give_way()
+        await self._heads.read([name])  # drops the tenant if the pages may be of another timeline
+        loaded.shared.horizon = loaded.head.reading.head.horizon
+        self._on_change(loaded)
+
+    async def pack(self, loaded: LoadedTenant, entity_type: str, rows: int) -> bool:
+        """Scan a type into a packed part; False if there is no room for that. If the shared part has it, it moves."""
+        name, head = loaded.head.name, loaded.head.reading.head
+        # The scan shows all changes so far, including those that are still unread, so the part must not get them.
+        journal = Journal(keeps_applied=True)
+        packed = Part(TenantIndex(0), rows, journal, build_bytes=0, scanned_step=loaded.step)
+        journal.make_room(rows)
+        loaded.packed[entity_type] = packed
+        try:
+            size = min(max(rows // _PAGES_PER_SCAN, _MIN_PAGE_ROWS), _MAX_PAGE_ROWS)
+            scan = self._store.scan_versions(name, head.snapshot, size, TypeRange.only(entity_type))
+            async with aclosing(scan) as pages:
+                reserve = partial(self._reserve, loaded, packed)
+                index = await building.pack_scan(pages, expected_rows=rows, reserve=reserve)
+            if (await self._heads.read([name]))[0].database.timeline != head.timeline:
+                raise Unavailable("the database was restarted or replaced meanwhile")
+            if isinstance(index, building.Overflow):
+                size_bytes, live, expired = index
+                estimate = Estimate.of(PACKED, size_bytes, live=live, expired=expired, horizon=head.horizon)
+                loaded.note_overflow(entity_type, estimate)
+            elif self.holds(loaded, packed):
+                packed.index, packed.horizon = index, loaded.head.reading.head.horizon
+                loaded.missing.pop(entity_type, None)
+                loaded.exclude(entity_type)
+                loaded.divide_cache()
+        finally:
+            packed.build_bytes = None
+            if packed.horizon is None:
+                loaded.packed.pop(entity_type, None)
+            self._on_change(loaded)
+        return packed.horizon is not None
+
+    async def merge(self, loaded: LoadedTenant, packed: Part) -> None:
+        """Pack a part again with its changes, if there is room. Its old index answers meanwhile."""
+        old, journal = packed.index, packed.journal
+        assert isinstance(old, PackedIndex)
+        journal.make_room(packed.rows)
+        packed.build_bytes, changes = 0, journal.pages
+        try:
+            if self._reserve(loaded, packed, building.merge_bytes(old, journal.page_bytes)):
+                index = await building.merged(old, changes, horizon=loaded.head.reading.head.horizon.xmin)
+                if self.holds(loaded, packed):
+                    packed.index, packed.horizon = index, loaded.head.reading.head.horizon
+                    journal.rebase(len(changes))
+                    self._chores.free(old)
+                    loaded.divide_cache()
+        finally:
+            packed.build_bytes = None
+
+    def _reserve(self, loaded: LoadedTenant, packed: Part, size_bytes: int) -> bool:
+        """Raise the memory for building a part's index; False if there is no room, or the part was dropped."""
+        more_bytes = size_bytes - (packed.build_bytes or 0)
+        if not (self.holds(loaded, packed) and self._budget.make_room(more_bytes, loaded.head.name)):
+            return False
+        packed.build_bytes = size_bytes
+        self._budget.update(loaded)
+        return self.holds(loaded, packed)
+
+    def holds(self, loaded: LoadedTenant, packed: Part) -> bool:
+        """Whether a packed part still belongs to a tenant that is held."""
+        return loaded in self._budget and packed in loaded.packed.values()

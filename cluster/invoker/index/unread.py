@@ -1,0 +1,136 @@
+"""Holds back the changes of a tenant that its parts cannot take yet, and says which entity types they concern.
+
+The changes of one type must be applied in order, and those of different types in any order. So a gap holds back only
+the later changes of its own types, once those are known. With a gap G and small changes a and b:
+
+    G: any type    a: group    b: document     nothing answers, and nothing moves
+    G: document    a: group    b: document     a moves, and then groups answer
+    G: document, read          b: document     G moves and then b, and then documents answer
+
+A type answers at the head only while no change that may concern it is here.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Collection, Iterable, Set
+from dataclasses import dataclass
+
+from ringward.cluster.invoker.head_tracker import UnreadGap
+from ringward.model.snapshot import Snapshot
+from ringward.storage.versions import VersionPage
+
+
+@dataclass(slots=True, eq=False)
+class HeldChange:
+    """A gap, or the rows of one type in a small change.
+
+    Attributes:
+        step: Counts the tenant's changes in order of arrival.
+        types: Those that it may concern; None for any.
+        pages: Those that have not moved yet; None until a gap is read.
+    """
+
+    step: int
+    gap: UnreadGap | None = None
+    types: Set[str] | None = None
+    pages: deque[VersionPage] | None = None
+
+
+class UnreadChanges:
+    """The held changes in order of arrival. A tenant has such a queue only while it is not empty."""
+
+    def __init__(self) -> None:
+        self.size_bytes = 0
+        self.changes: deque[HeldChange] = deque()
+        self._types = Counter[str]()
+        self._untyped = 0
+        self._moved_steps: dict[str, int] = {}
+
+    @property
+    def gaps(self) -> list[UnreadGap]:
+        """Those that are not read yet."""
+        return [each.gap for each in self.changes if each.gap and each.pages is None]
+
+    @property
+    def first_gap(self) -> UnreadGap | None:
+        """The oldest change, if it is a gap that is not read yet."""
+        first = self.changes[0]
+        return first.gap if first.pages is None else None
+
+    def concerns(self, entity_type: str) -> bool:
+        """Whether a held change may have rows of a type."""
+        return bool(self._untyped or self._types[entity_type])
+
+    def hides(self, entity_type: str, snapshot: Snapshot) -> bool:
+        """Whether a held change keeps the parts from showing a type as a snapshot sees it."""
+        if not self.concerns(entity_type):
+            return False
+        first = next(each for each in self.changes if each.types is None or entity_type in each.types)
+        # Pages come in any order. If only some have moved, a new row may have replaced one whose expiry is still here,
+        # and then the part is wrong for earlier snapshots too.
+        if first.gap is None or first.pages is not None:
+            return True
+        return not first.gap.gap.since.covers(snapshot)
+
+    def is_untouched_since_first(self, entity_type: str) -> bool:
+        """Whether the parts have got no rows of a type from the oldest held change on."""
+        return self._moved_steps.get(entity_type, 0) < self.changes[0].step
+
+    def add(self, change: HeldChange) -> None:
+        """Append a change."""
+        self.changes.append(change)
+        self._count(change, 1)
+        self.size_bytes += sum(page.size_bytes for page in change.pages or ())
+
+    def narrow(self, gap: UnreadGap, types: Collection[str]) -> None:
+        """Say that the parts need no rows of a gap but those of these types."""
+        change = self.change_of(gap)
+        self._count(change, -1)
+        change.types = frozenset(types)
+        self._count(change, 1)
+
+    def fill(self, gap: UnreadGap, pages: Iterable[VersionPage]) -> None:
+        """Give a gap its pages."""
+        change = self.change_of(gap)
+        change.pages = deque(pages)
+        self.size_bytes += sum(page.size_bytes for page in change.pages)
+
+    def next_movable(self) -> HeldChange | None:
+        """Return the oldest change that has its pages, and shares no type with an earlier one."""
+        blocked: set[str] = set()
+        for place, change in enumerate(self.changes):
+            is_free = place == 0 or (change.types is not None and blocked.isdisjoint(change.types))
+            if is_free and change.pages is not None:
+                return change
+            if change.types is None:
+                break
+            blocked.update(change.types)
+        return None
+
+    def take(self, change: HeldChange) -> VersionPage | None:
+        """Return the next page of a movable change, which the caller hands on before its next await.
+
+        Returns None once it has none left, and removes the change.
+        """
+        if not change.pages:
+            self.changes.remove(change)
+            self._count(change, -1)
+            return None
+        page = change.pages.popleft()
+        self.size_bytes -= page.size_bytes
+        return page
+
+    def note_moved(self, types: Iterable[str], step: int) -> None:
+        """Record that the parts have got rows of a step."""
+        self._moved_steps.update(dict.fromkeys(types, step))
+
+    def change_of(self, gap: UnreadGap) -> HeldChange:
+        """Return the held change of a gap."""
+        return next(each for each in self.changes if each.gap is gap)
+
+    def _count(self, change: HeldChange, sign: int) -> None:
+        if change.types is None:
+            self._untyped += sign
+        for entity_type in change.types or ():
+            self._types[entity_type] += sign
