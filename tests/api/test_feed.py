@@ -1,23 +1,20 @@
 """The options of Feed.Watch, Relationships and Checks.Decide, as gRPC clients see them."""
 
 import asyncio
-from contextlib import asynccontextmanager
 
 import grpc
 import pytest
 
 from ringward.api.rpc import commit_messages
 from ringward.api.settings import WatchSettings
-from ringward.convert import tuple_from_proto
 from ringward.model.snapshot import decode_snap_token
 from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
 from ringward.proto.ringward.v1.relationships_pb2 import CountRelationshipsRequest, ReadRelationshipsRequest
+from tests.api.feed_calls import feed, texts
 from tests.support.api import SCHEMA
 from tests.support.client import TENANT, check_request, explanation
-from tests.support.patience import PATIENCE_S
 
 OWNER, MEMBER = "doc:a#owner@user:1", "group:g#member@user:1"
 
@@ -31,23 +28,6 @@ def heartbeat_s():
 def node_settings(any_store, heartbeat_s):
     watch = WatchSettings(enabled=True, heartbeat_interval_s=heartbeat_s)
     return NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, watch=watch, database=any_store)
-
-
-def texts(response):
-    """The relationships that a message creates."""
-    assert all(each.operation == each.OPERATION_CREATE for each in response.changes.data_changes)
-    return [f"+{tuple_from_proto(each.tuple)}" for each in response.changes.data_changes]
-
-
-@asynccontextmanager
-async def feed(channel, tenant=TENANT, **options):
-    """Yield a function that returns the next message."""
-    method = channel.unary_stream("/ringward.v1.Feed/Watch", FeedRequest.SerializeToString, FeedResponse.FromString)
-    call = method(FeedRequest(tenant_id=tenant, **options))
-    async with asyncio.timeout(PATIENCE_S):
-        await call.initial_metadata()
-        yield call.read
-    call.cancel()
 
 
 async def test_a_stream_has_a_start_and_versions_only_on_request(channel, client):

@@ -9,7 +9,7 @@ from ringward.api import grpc_host
 from ringward.api.settings import WatchSettings
 from ringward.node.settings import NodeSettings
 from ringward.proto.ringward.v1.feed_pb2 import FeedResponse
-from tests.api.test_feed import feed, texts
+from tests.api.feed_calls import feed, texts
 from tests.support.client import TENANT
 
 WATCHERS = 12

@@ -32,7 +32,7 @@ def refuse_dropped_filters(rpc: str, dropped: Sequence[DroppedField], request: M
     if rpc in RESTRICTIONS:  # first, since this error names the right field
         _refuse_lost_restrictions(rpc, dropped, request)
     if rpc.startswith("/ringward.v1."):
-        _refuse_keys_in_filter(dropped, request)
+        _refuse_keys_in_filter(rpc, dropped, request)
 
 
 def refuse_filters_in_query(rpc: str, query: bytes, request: Message) -> None:
@@ -64,16 +64,25 @@ def warn_of_head(call: str, request: HttpRequest) -> None:
             warn_ignored(call, "the query parameter", "send fields in the JSON body", name=name)
 
 
-def _refuse_keys_in_filter(dropped: Iterable[DroppedField], request: Message) -> None:
+def _refuse_keys_in_filter(rpc: str, dropped: Iterable[DroppedField], request: Message) -> None:
     for field in dropped:
         is_whole_filter = field.path == "filter" and isinstance(field.value, dict)  # of a call that has none
         if not (is_whole_filter or field.path.startswith("filter.")):
             continue
-        if path := next(_filter_paths(field.path, field.value), None):
+        for path in _filter_paths(field.path, field.value):
+            if _is_redundant(rpc, path, request):
+                continue
             raise InvalidRequest(
                 f"{request.DESCRIPTOR.name} has no field {path[:_LONGEST_PATH]!r}, so it cannot filter by it;"
                 " the API reference lists the fields of each call"
             )
+
+
+def _is_redundant(rpc: str, path: str, request: Message) -> bool:
+    """Whether the right field is set too. That proves nothing for an object, such as a subject with only its type."""
+    known = restriction_named(rpc, path) if rpc in RESTRICTIONS and len(path) <= _LONGEST_PATH else None
+    value = _value_at(request, known.field) if known else None
+    return bool(value) and not isinstance(value, Message)
 
 
 def _filter_paths(path: str, value: Any, level: int = 0) -> Iterator[str]:
@@ -137,10 +146,15 @@ def _lost_restriction(rpc: str, path: str, request: Message) -> Restriction | No
 
 def _has_value(request: Message, path: str) -> bool:
     """False for a path through a list: each of its items needs a value of its own."""
+    value = _value_at(request, path)
+    return bool(value.ListFields() if isinstance(value, Message) else value)
+
+
+def _value_at(request: Message, path: str) -> Any:
     value: Any = request
     for name in path.split("."):
         value = getattr(value, name, None)
-    return bool(value.ListFields() if isinstance(value, Message) else value)
+    return value
 
 
 def _advice(rpc: str, restriction: Restriction) -> str:
