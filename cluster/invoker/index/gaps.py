@@ -5,7 +5,7 @@ Checks wait a moment (``evaluator.py``), and then read the store. The steps are 
 
     1. one statement reads the gap if it is small, as the batches of an import are; then steps 2 and 3 are skipped
     2. a statement counts its rows by entity type; from then on, the index answers for the other types (``unread.py``)
-    3. a statement reads the rows of the types that are held; a type with too many is dropped, and loaded again
+    3. two statements read the rows of the types that are held, the largest last; a type with too many is dropped
     4. the journals note what the pages touch; from then on, the index answers for everything else
     5. chores apply the pages to the index, and record them in the invalidation log
 """
@@ -13,7 +13,7 @@ Checks wait a moment (``evaluator.py``), and then read the store. The steps are 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import takewhile
@@ -88,8 +88,7 @@ class GapReader:
         self.lane.add(unread, partial(self._follow, tenant, unread))
 
     async def _follow(self, tenant: TenantHead, unread: UnreadGap) -> None:
-        with as_check(tenant.name):  # its checks wait for this, so it must not queue behind long work
-            read = await self._read_for_index(tenant, unread)
+        read = await self._read_for_index(tenant, unread)
         tenant.end_gap(unread)
         pages = await self._read_for_log(tenant, unread, read)
         if pages is None:
@@ -121,42 +120,48 @@ class GapReader:
 
     async def _attempt(self, loaded: LoadedTenant, unread: UnreadGap) -> _Read:
         name, gap = loaded.head.name, unread.gap
-        room_bytes = self._room_bytes(loaded, SMALL_GAP_ROWS)
-        pages = await self._store.read_changes(name, gap, max_rows=SMALL_GAP_ROWS, max_bytes=room_bytes)
-        if pages is not None:
-            await self._fill(loaded, unread, pages)
-            return _Read(pages, other_types=())
-        counts = await self._store.count_changes(name, gap, max_rows=_MAX_COUNTED_ROWS)
-        if counts is None:
-            await self._give_up(loaded, unread)
+        with as_check(name):  # its checks wait for this, so it must not queue behind long work
+            room_bytes = self._room_bytes(loaded, SMALL_GAP_ROWS)
+            pages = await self._store.read_changes(name, gap, max_rows=SMALL_GAP_ROWS, max_bytes=room_bytes)
+            if pages is not None:
+                await self._fill(loaded, unread, pages)
+                return _Read(pages, other_types=())
+            counts = await self._store.count_changes(name, gap, max_rows=_MAX_COUNTED_ROWS)
+            if counts is None:
+                await self._give_up(loaded, unread)
+                return _Read(None)
+            loaded.narrow(unread, [*filter(loaded.follows, counts)])
+            await self._hand_on(loaded)
+            unread.is_known.set()
+            # A check reads one entity of the largest type, but walks many of the others, such as folders and groups.
+            awaited = sorted(loaded.types_of(unread) or (), key=counts.__getitem__)
+            smaller = await self._read_types(loaded, unread, awaited[:-1], counts)
+        largest = await self._read_types(loaded, unread, awaited[-1:], counts)
+        await self._fill(loaded, unread, ())  # for a gap that has none of its types
+        if sum(counts.values()) > invalidation_log.MAX_GAP_ROWS:
             return _Read(None)
-        held = {entity_type: rows for entity_type, rows in counts.items() if loaded.follows(entity_type)}
-        loaded.narrow(unread, held)
-        await self._hand_on(loaded)
-        unread.is_known.set()
-        pages = await self._read_what_fits(loaded, unread, held)
-        await self._fill(loaded, unread, pages)
-        is_logged = sum(counts.values()) <= invalidation_log.MAX_GAP_ROWS
-        return _Read(pages, other_types=counts.keys() - held) if is_logged else _Read(None)
+        pages = [*smaller, *largest]
+        return _Read(pages, other_types=counts.keys() - {each for page in pages for each in page.types()})
 
-    async def _read_what_fits(self, loaded: LoadedTenant, unread: UnreadGap, counts: dict[str, int]) -> _Pages:
-        """Read the rows of some types. Until they fit, the type with the most leaves the index and the counts."""
+    async def _read_types(
+        self, loaded: LoadedTenant, unread: UnreadGap, wanted: Sequence[str], counts: Mapping[str, int]
+    ) -> _Pages:
+        """Give the index the rows of some types, which are sorted by their counts. Drop the last until they fit."""
         max_rows = min(max(loaded.rows, MIN_GAP_ROWS), _MAX_READ_ROWS)
-        while counts and loaded.awaits(unread):
-            rows = sum(counts.values())
+        types = list(wanted)
+        pages = None
+        while types and pages is None and loaded.awaits(unread):
+            rows = sum(counts[each] for each in types)
             room_bytes = self._room_bytes(loaded, rows)
             if rows <= max_rows and rows * _LEAST_ROW_BYTES <= room_bytes:
                 pages = await self._store.read_changes(
-                    loaded.head.name, unread.gap, max_rows=rows, max_bytes=room_bytes, types=[*counts]
+                    loaded.head.name, unread.gap, max_rows=rows, max_bytes=room_bytes, types=types
                 )
-                if pages is not None:
-                    return pages
-            largest = max(counts, key=counts.__getitem__)
-            del counts[largest]
-            loaded.drop_outdated(unread, [largest])
-            self._on_change(loaded)
-        counts.clear()  # none of them was read
-        return ()
+            if pages is None:
+                loaded.drop_outdated(unread, [types.pop()])
+        if wanted:
+            await self._fill(loaded, unread, pages or (), wanted)
+        return pages or ()
 
     async def _give_up(self, loaded: LoadedTenant, unread: UnreadGap) -> None:
         """Drop whatever the gap may touch."""
@@ -169,8 +174,10 @@ class GapReader:
             loaded.drop_outdated(unread, types)
             await self._fill(loaded, unread, ())
 
-    async def _fill(self, loaded: LoadedTenant, unread: UnreadGap, pages: _Pages) -> None:
-        loaded.fill(unread, pages)
+    async def _fill(
+        self, loaded: LoadedTenant, unread: UnreadGap, pages: _Pages, types: Collection[str] | None = None
+    ) -> None:
+        loaded.fill(unread, pages, types)
         await self._hand_on(loaded)
 
     async def _hand_on(self, loaded: LoadedTenant) -> None:

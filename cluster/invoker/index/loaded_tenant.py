@@ -287,18 +287,18 @@ class LoadedTenant:
         return self.unread is not None and gap in self.unread.gaps
 
     def types_of(self, gap: UnreadGap) -> Set[str] | None:
-        """Return the types that an awaited gap holds back; None for all."""
-        return self.unread.change_of(gap).types if self.unread else None
+        """Return the types of a gap whose rows are still awaited; None for all."""
+        return self.unread.change_of(gap).types if self.unread and self.awaits(gap) else frozenset()
 
     def narrow(self, gap: UnreadGap, types: Collection[str]) -> None:
         """Say which of the types that it follows a gap touches, if that is still awaited."""
         if self.unread and self.awaits(gap):
             self.unread.narrow(gap, types)
 
-    def fill(self, gap: UnreadGap, pages: Sequence[VersionPage]) -> None:
-        """Give a gap its pages, if they are still awaited."""
+    def fill(self, gap: UnreadGap, pages: Sequence[VersionPage], types: Collection[str] | None = None) -> None:
+        """Give a gap the pages of some types, by default of all, if they are still awaited."""
         if self.unread and self.awaits(gap):
-            self.unread.fill(gap, pages)
+            self.unread.fill(gap, pages, types)
 
     def take_unread(self, count: int) -> bool:
         """Move up to so many pages to the journals, as far as their order allows. Returns whether more may move."""
@@ -307,7 +307,7 @@ class LoadedTenant:
             if self.unread is None or change is None:
                 return False
             if (page := self.unread.take(change)) is not None:
-                self.unread.note_moved(self._hand_on(page, change.step), change.step)
+                self.unread.note_moved(self._hand_on(page, change), change.step)
             elif not self.unread.changes:
                 self.unread = None
         return True
@@ -345,13 +345,14 @@ class LoadedTenant:
         unread.note_moved(types - waiting, self.step)
         return changes.of_types((types - waiting).__contains__)
 
-    def _hand_on(self, page: VersionPage, step: int) -> Set[str]:
-        """Give each part its rows of a page, unless its scan has them. Returns the page's types."""
-        types = page.types()
+    def _hand_on(self, page: VersionPage, change: HeldChange) -> Set[str]:
+        """Give each part its rows of a page, unless its scan has them. Returns the types of the rows that count."""
+        in_page = page.types()
+        types = in_page if change.types is None else in_page & change.types
         for follower, has_type in self._followers():
             own = set(filter(has_type, types))
-            if own and step > follower.scanned_step:
-                follower.add(page if own == types else page.of_types(own))
+            if own and change.step > follower.scanned_step:
+                follower.add(page if own == in_page else page.of_types(own))
         return types
 
     def _followers(self) -> Iterator[tuple[Part, Callable[[str], bool]]]:

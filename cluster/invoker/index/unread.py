@@ -23,11 +23,11 @@ from ringward.storage.versions import VersionPage
 
 @dataclass(slots=True, eq=False)
 class HeldChange:
-    """A gap, or the rows of one type in a small change.
+    """A gap, some types of one, or the rows of one type in a small change.
 
     Attributes:
         step: Counts the tenant's changes in order of arrival.
-        types: Those that it may concern; None for any.
+        types: Those that it may concern; None for any. Its pages may have rows of others, which don't count.
         pages: Those that have not moved yet; None until a gap is read.
     """
 
@@ -84,15 +84,20 @@ class UnreadChanges:
         self.size_bytes += sum(page.size_bytes for page in change.pages or ())
 
     def narrow(self, gap: UnreadGap, types: Collection[str]) -> None:
-        """Say that the parts need no rows of a gap but those of these types."""
+        """Say that the parts need no further rows of a gap but those of these types."""
         change = self.change_of(gap)
         self._count(change, -1)
-        change.types = frozenset(types)
+        change.types = frozenset(types if change.types is None else change.types & set(types))
         self._count(change, 1)
 
-    def fill(self, gap: UnreadGap, pages: Iterable[VersionPage]) -> None:
-        """Give a gap its pages."""
+    def fill(self, gap: UnreadGap, pages: Iterable[VersionPage], types: Collection[str] | None = None) -> None:
+        """Give a gap the pages of some of its known types, by default of all. The others are still awaited."""
         change = self.change_of(gap)
+        if types is not None and change.types is not None and (others := change.types - set(types)):
+            rest = HeldChange(change.step, gap, others)
+            self.narrow(gap, types)
+            self.changes.insert(self.changes.index(change) + 1, rest)
+            self._count(rest, 1)
         change.pages = deque(pages)
         self.size_bytes += sum(page.size_bytes for page in change.pages)
 
@@ -126,8 +131,8 @@ class UnreadChanges:
         self._moved_steps.update(dict.fromkeys(types, step))
 
     def change_of(self, gap: UnreadGap) -> HeldChange:
-        """Return the held change of a gap."""
-        return next(each for each in self.changes if each.gap is gap)
+        """Return the held change of a gap that still awaits its pages."""
+        return next(each for each in self.changes if each.gap is gap and each.pages is None)
 
     def _count(self, change: HeldChange, sign: int) -> None:
         if change.types is None:

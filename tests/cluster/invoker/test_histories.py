@@ -529,7 +529,7 @@ def test_histories_notice_a_merge_that_keeps_deleted_rows(runner: asyncio.Runner
 
 
 class GapHistory(FolderHistory):
-    """Large changes of documents overlap with small ones of both types. Memory is examined in each turn of the loop."""
+    """Large changes of one or both types overlap with small ones. Memory is examined in each turn of the loop."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -547,7 +547,7 @@ class GapHistory(FolderHistory):
             if self.chance.random() < 0.03 and self.store.is_quiet:
                 self.store.timelines += 1  # a restart
             elif self.chance.random() < 0.2 and self.store.is_quiet:
-                self._write(self._some_of(self.items[2:], 3))
+                self._write(self._some_of(self.items[self.chance.choice((0, 2)) :], 3))
             else:
                 await self._transact()
             await self.nodes[0].stack.heads.read(["t1"])

@@ -93,6 +93,25 @@ async def test_other_types_answer_and_follow_changes_while_the_rows_are_read(sto
     assert pipeline.indexes.loads == 1
 
 
+async def test_the_largest_type_of_a_gap_comes_last_and_a_retry_repeats_no_other(storage, pipeline, monkeypatch):
+    loaded = await pipeline.load()
+    await write(storage, *docs(100), BOB, deleted=[MEMBERSHIP])
+    read, known_groups = pipeline.store.read_changes, []
+
+    async def failing_once(*arguments, types=None, **limits):
+        if types == ["doc"] and not known_groups:
+            known_groups.append(loaded.part_of("group"))
+            monkeypatch.setattr(gaps, "SMALL_GAP_ROWS", 1000)  # the next attempt reads all types at once
+            raise Unavailable("the connection broke")
+        return await read(*arguments, types=types, **limits)
+
+    pipeline.store.read_changes = failing_once
+    assert (await pipeline.load()).relationships == 102
+    assert known_groups[0] is not None
+    await write(storage, deleted=[BOB])
+    assert await from_memory(pipeline, "ann", "bob") == [False, False]
+
+
 async def test_a_revocation_that_waits_behind_a_gap_reaches_its_type_before_that_answers(storage, pipeline):
     await pipeline.load()
     await write(storage, *docs(100))
