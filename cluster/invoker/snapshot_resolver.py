@@ -192,16 +192,14 @@ class SnapshotResolver:
         if is_fresh and wanted.terms is None:
             return Known(heads.database, tenant, is_fresh)
         is_lost = heads.outage.is_lost
-        earlier = self._earlier_reading(wanted, tenant, is_writer_lost=is_lost) if tenant else None
+        age_s = tenant and replica_age_s(wanted, tenant, is_writer_lost=is_lost, is_in_memory=self.is_in_memory)
+        earlier = self._earlier_reading(wanted, tenant, age_s) if tenant and age_s else None
         return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, earlier)
 
-    def _earlier_reading(self, wanted: StateRequest, tenant: TenantHead, *, is_writer_lost: bool) -> HeadReading | None:
-        """The reading to answer at, if neither memory nor the replica has the data of the tenant's head."""
-        age_s = replica_age_s(wanted, tenant, is_writer_lost=is_writer_lost, is_in_memory=self.is_in_memory)
-        if not age_s:
-            return None
+    def _earlier_reading(self, wanted: StateRequest, tenant: TenantHead, age_s: float) -> HeadReading | None:
+        """The reading to answer at, up to this age, since memory does not have the data of the tenant's head."""
         # Without the writer a gap cannot be read, but memory still has the state before it.
-        reading = self.before_gap(tenant) if is_writer_lost and wanted.use not in OF_ROWS else None
+        reading = self.before_gap(tenant) if self.heads.outage.is_lost and wanted.use not in OF_ROWS else None
         if reading is not None and tenant.accepts(reading, age_s, self.heads.now()):
             return reading
         return self.heads.shown_by_replica(tenant, age_s)
