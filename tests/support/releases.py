@@ -13,7 +13,7 @@ import grpc
 import pytest
 
 from tests.support.client import Client
-from tests.support.extended import if_slow
+from tests.support.extended import if_extended, if_slow
 from tests.support.forking import ROOT
 from tests.support.programs import FORKED, read_until, started
 
@@ -26,7 +26,9 @@ RELEASE_0_4 = "dc1b24797cd4d40c4c32914099db2d4b2ca406ed"
 RELEASE_0_5 = "a2c490d32effd165b41192f33365eec821040592"
 
 since_0_2 = pytest.mark.parametrize(
-    "release", [*if_slow(RELEASE_0_2), RELEASE_0_3, *if_slow(RELEASE_0_4)], ids=["0.2.0", "0.3.0", "0.4.0"]
+    "release",
+    [*if_slow(RELEASE_0_2), RELEASE_0_3, *if_slow(RELEASE_0_4), *if_extended(RELEASE_0_5)],
+    ids=["0.2.0", "0.3.0", "0.4.0", "0.5.0"],
 )
 """Runs a test with the commit of each of these releases."""
 

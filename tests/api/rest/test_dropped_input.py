@@ -50,6 +50,7 @@ def ignored(logs):
     return [each["part"] for each in logs if each["event"] == "a part of a request is ignored"]
 
 
+LAB_IDS = {"type": "room", "ids": ["lab"]}
 READS = [
     *(({name: "north-"}, "entity_id_prefix") for name in ("id_prefix", "idPrefix", "IDPrefix", "id-prefix", "prefix")),
     *(({name: "north-"}, "entity_id_prefix") for name in ("entityIdPrefix", "entity_id_prefx")),
@@ -155,6 +156,7 @@ def test_other_lost_filters_are_refused(call, body, query, message):
         ("Data/ReadRelationships", {"filter": ROOMS}, {"id_prefix": "n", "relation": "guest"}, "id_prefix=n"),
         ("Watch/Watch", {}, {"entity_type": "room"}, ""),
         ("Relationships/Read", {"filter": ROOMS}, {"filter": {**ROOMS, "_comment": "x", "comment": "x", "a": ""}}, ""),
+        ("Relationships/Read", {"filter": {"entity": LAB_IDS}}, {"filter": {"entity": LAB_IDS | LAB}}, ""),
         ("Insight/History", {}, {"filter": {"//": "x", "a": {"b": None}}}, ""),
         ("Data/ReadRelationships", {"filter": ROOMS}, {"filter": {**ROOMS, "colour": "red"}}, ""),
     ],
