@@ -107,6 +107,7 @@ class TenantHead:
     busy_until: it changed recently, so until then each read asks for its changes right away. due_at, timed_by: see
     ``TenantUpdate``. lineage: that of the ``StoreHead``, and how often a timeline may have gone back. unread_gaps:
     oldest first. next_load_at: before this time, the index makes no attempt to load what it lacks of the tenant.
+    wasted_load_s: how long its last attempt took without gaining anything.
     """
 
     name: str
@@ -127,6 +128,7 @@ class TenantHead:
     lineage: tuple[str, int] = ("", 0)
     unread_gaps: tuple[UnreadGap, ...] = ()
     next_load_at: float = -inf
+    wasted_load_s: float = 0.0
 
     def end_gap(self, unread: UnreadGap) -> None:
         """Say that the index has a gap, or has given up on it."""

@@ -31,7 +31,7 @@ log = structlog.get_logger(__name__)
 NO_ROOM_S = 60.0
 """The shortest pause after an attempt that found no room."""
 
-_NO_ROOM_PAUSE = 100  # times what that attempt spent in vain, so that such work takes 1 % of the time
+_NO_ROOM_PAUSE = 100  # times what attempts spend in vain, so that such work takes 1 % of the time
 _MAX_PAUSE_S = 3_600.0  # an attempt can also be slow because the database was
 _RETRY_S = 1.0
 _REPACK_PAUSE_S = 60.0  # after a merge has failed, or found no room
@@ -215,6 +215,7 @@ class Loader:
         name, now = attempt.name, self._heads.now()
         wasted_s = now - attempt.began_at - attempt.useful_s
         pause_s = max(_RETRY_S, wasted_s)
+        tenant = self._heads.known(name)
         self.wanted.discard(name)
         if error is not None:
             log.warning("a tenant could not be loaded into memory", tenant=name, reason=str(error))
@@ -222,12 +223,15 @@ class Loader:
             self.loads += 1
             pause_s = 0.0
         elif loaded is not None and loaded.lacks_room and not loaded.head.log.is_closed:
-            pause_s = max(NO_ROOM_S, _NO_ROOM_PAUSE * wasted_s)
+            # One slow attempt says little of the next: the database may have stalled, or it made a first scan.
+            usually_wasted_s = min(wasted_s, tenant.wasted_load_s) if tenant else 0.0
+            pause_s = max(NO_ROOM_S, _NO_ROOM_PAUSE * usually_wasted_s)
             self._warn_of_size(loaded)
             for other in self._budget.tenants.values():  # their unmerged changes may take the room
                 self.queue_packing(other)
-        if (tenant := self._heads.known(name)) is not None:
+        if tenant is not None:
             tenant.next_load_at = now + min(pause_s, _MAX_PAUSE_S)
+            tenant.wasted_load_s = wasted_s
 
     def _warn_of_size(self, loaded: LoadedTenant) -> None:
         """Log the budget that a tenant needs beside the others in use, unless a warning was logged recently."""

@@ -79,6 +79,28 @@ async def test_the_pause_after_no_room_ends_with_the_tenant_that_it_was_for(stor
     assert held(pipeline) == {"folder"}
 
 
+@pytest.mark.usefixtures("form")
+@pytest.mark.parametrize(("slow_attempts", "is_back"), [(1, True), (2, False)])
+async def test_only_attempts_that_are_slow_again_lengthen_the_pause(storage, monkeypatch, slow_attempts, is_back):
+    async def count_slowly(*arguments):
+        pipeline.skipped_s += 10
+        return await storage.count_versions(*arguments)
+
+    await write(storage, *rows_of("folder", range(30)), *rows_of("doc", range(5_000)))
+    await write(storage, deleted=rows_of("doc", range(4_800)))
+    pipeline = Pipeline(storage, index_bytes=200_000)
+    with monkeypatch.context() as patch:
+        patch.setattr(pipeline.store, "count_versions", count_slowly)
+        for _ in range(slow_attempts):
+            pipeline.skipped_s += 2 * NO_ROOM_S
+            await pipeline.load()
+    assert held(pipeline) == {"folder"}
+    await storage.collect_garbage(0)
+    pipeline.skipped_s += 2 * NO_ROOM_S
+    await pipeline.load()
+    assert ("doc" in held(pipeline)) == is_back
+
+
 async def test_a_small_type_is_merged_less_often_while_the_budget_has_room(storage, monkeypatch):
     force_packing(monkeypatch, rows=100, merged_bytes=5_000)
     monkeypatch.setattr(part, "ROOMY_MERGED_BYTES", 50_000)
