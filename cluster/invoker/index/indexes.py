@@ -33,6 +33,7 @@ MIN_RESUMED_ROWS = 1_000
 """A smaller tenant is dropped with its head, since loading it costs no more than reading a gap."""
 
 _PAGES_PER_CHORE = 20
+_POLL_S = 0.02
 _RELOAD_S = 3_600.0  # for an index that is full of expired rows, once garbage collection has removed some
 
 
@@ -146,6 +147,14 @@ class Indexes:
     def is_loading(self, name: str) -> bool:
         """Whether a tenant is being loaded, or waits for that."""
         return name in self._wanted
+
+    async def catch_up_in_outage(self, tenant: TenantHead) -> bool:
+        """While the writer is lost, wait until the fetched changes of a tenant are applied. False if there are none."""
+        has_waited = False
+        while self._heads.outage.is_lost and (loaded := self._loaded.get(tenant.name)) and loaded.is_catching_up:
+            has_waited = True
+            await asyncio.sleep(_POLL_S)
+        return has_waited
 
     async def settled(self) -> None:
         """Wait until the background work that is queued now, and what follows from it, is done."""

@@ -107,6 +107,12 @@ class LoadedTenant:
         return all(missing.lacks_room for missing in self.missing.values())
 
     @property
+    def is_catching_up(self) -> bool:
+        """Whether it has fetched changes that are not applied yet. Applying them needs no store."""
+        has_movable = self.unread is not None and self.unread.next_movable() is not None
+        return has_movable or any(each.journal.pending and each.horizon for each in self.parts)
+
+    @property
     def largest_type(self) -> str | None:
         """The type that takes the most memory; None if none is loaded or loading."""
         sizes = self._sizes()

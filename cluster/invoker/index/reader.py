@@ -18,6 +18,7 @@ from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import IndexedListing, Smallest
 from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
 from ringward.engine.records import EntityKey, Peek, PeekHolders, Record, facts_from_record
+from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
@@ -75,11 +76,16 @@ class IndexReader:
             if self._is_turn_over(_WORK_PER_READ):
                 await give_way()
                 peek = self.records()
-        if len(found) < len(reads):
-            await self._read_whole_entities(reads, found)
-        if missing := [number for number in range(len(reads)) if number not in found]:
-            facts = await self._store.read(tenant, snapshot, [reads[number] for number in missing])
-            found.update(zip(missing, facts, strict=True))
+        try:
+            if len(found) < len(reads):
+                await self._read_whole_entities(reads, found)
+            if missing := [number for number in range(len(reads)) if number not in found]:
+                facts = await self._store.read(tenant, snapshot, [reads[number] for number in missing])
+                found.update(zip(missing, facts, strict=True))
+        except Unavailable:
+            if not await self._has_caught_up():
+                raise
+            return await self.read(tenant, snapshot, reads)
         return [found[number] for number in range(len(reads))]
 
     async def list_ids(
@@ -88,10 +94,20 @@ class IndexReader:
         """See ``GraphReader``. The reverse index has no versions, so older snapshots are listed by the store."""
         found = [await self._list(one, beyond, about) if isinstance(one, IndexedListing) else None for one in listings]
         missing = [listing for listing, ids in zip(listings, found, strict=True) if ids is None]
-        read = iter(
-            await self._store.list_ids(tenant, snapshot, missing, beyond=beyond, about=about) if missing else ()
-        )
+        try:
+            stored = (
+                await self._store.list_ids(tenant, snapshot, missing, beyond=beyond, about=about) if missing else ()
+            )
+        except Unavailable:
+            if not await self._has_caught_up():
+                raise
+            return await self.list_ids(tenant, snapshot, listings, beyond=beyond, about=about)
+        read = iter(stored)
         return [ids or next(read) for ids in found]
+
+    async def _has_caught_up(self) -> bool:
+        """After the store has failed: whether the index has applied further changes, and so may answer now."""
+        return self._at.tenant is not None and await self._indexes.catch_up_in_outage(self._at.tenant)
 
     async def _read_whole_entities(self, reads: Sequence[EntityRead], found: dict[int, Facts]) -> None:
         """Read and keep the entities of the reads that are not found yet, except those with many rows."""

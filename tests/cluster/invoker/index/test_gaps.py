@@ -242,3 +242,35 @@ async def test_a_write_is_not_acknowledged_without_its_gap(storage, pipeline, mo
         break_store(pipeline)
         with CallStaleness(IN_OUTAGE):
             assert await pipeline.can("ann") == [False]
+
+
+@pytest.mark.parametrize("is_listed", [False, True])
+async def test_in_an_outage_a_read_waits_for_rows_that_are_fetched_but_not_applied(
+    storage, pipeline, monkeypatch, is_listed
+):
+    async def catch_up_later(*arguments):
+        await may_apply.wait()
+        await catch_up(*arguments)
+
+    async def fail_and_apply(*_arguments, **_options):
+        may_apply.set()
+        raise Unavailable("no database")
+
+    await pipeline.load()
+    catch_up, may_apply = pipeline.indexes._catch_up, asyncio.Event()
+    monkeypatch.setattr(pipeline.indexes, "_catch_up", catch_up_later)
+    await write(storage, *docs(100), BOB, deleted=[MEMBERSHIP])
+    async with kept_running(pipeline.indexes.run):
+        await pipeline.heads.read_back("t1")
+        break_store(pipeline)
+        pipeline.store.read = pipeline.store.read_versions = pipeline.store.list_ids = fail_and_apply
+        with CallStaleness(IN_OUTAGE) as stale:
+            if is_listed:
+                at = await pipeline.invoker.resolver.resolve(StateRequest("t1", bound=stale.bound))
+                listing = EntitiesHolding("group", "member", "user", "", ["bob"])
+                reader = IndexReader(pipeline.store, pipeline.indexes, at)
+                assert await reader.list_ids("t1", at.snapshot, [listing], beyond="", about=9) == [(["g"], None)]
+            else:
+                assert await pipeline.can("ann", "bob") == [False, True]
+        assert may_apply.is_set()
+        mend_store(pipeline)
