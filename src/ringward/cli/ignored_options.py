@@ -15,16 +15,21 @@ _OVERRIDABLE = {*WORDS_OF_OPTION, "-o"}  # an alias may set these, and its user 
 _EMPTY_OVERRIDES = ("token", "tls_name")  # empty, they turn off what a variable or a context sets
 
 
+def is_given(context: click.Context, name: str) -> bool:
+    """Whether a parameter is on the command line."""
+    return context.get_parameter_source(name) is ParameterSource.COMMANDLINE
+
+
 def given_flags(context: click.Context) -> set[str]:
     """The names of the parameters that are on the command line."""
-    return {name for name in context.params if context.get_parameter_source(name) is ParameterSource.COMMANDLINE}
+    return {name for name in context.params if is_given(context, name)}
 
 
 def warn_of_ignored(*names: str, reason: str) -> None:
     """Warn of each of these parameters of the running command that is on the command line."""
     context = click.get_current_context()
     for name in names:
-        if context.get_parameter_source(name) is ParameterSource.COMMANDLINE:
+        if is_given(context, name):
             options = [option for option in context.command.params if option.name == name]
             chosen = (one for one in options if getattr(one, "flag_value", None) == context.params.get(name))
             warn(f"{next(chosen, options[0]).opts[-1]} is ignored {reason}")

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import click
-from click.core import ParameterSource
 
+from ringward.cli.ignored_options import is_given
 from ringward.cli.terminal import say, warn
 from ringward.schema.compiled import CompiledSchema, text_of
 from ringward.text.documents import UnusableFile
@@ -60,7 +60,7 @@ def warn_of_ignored_input(
 
 def warn_of_other_tenant(named: str, tenant: str) -> None:
     """Warn if a file names another tenant than the command's, unless ``--tenant`` has chosen that."""
-    is_chosen = click.get_current_context().get_parameter_source("tenant") is ParameterSource.COMMANDLINE
+    is_chosen = is_given(click.get_current_context(), "tenant")
     if named and named != tenant and not is_chosen:
         warn(f"the file names the tenant {named!r}, but the command uses {tenant!r}; --tenant chooses the tenant")
 

@@ -14,9 +14,8 @@ from typing import Any
 
 import click
 import msgpack
-from click.core import ParameterSource
 
-from ringward.cli.ignored_options import warn_of_ignored
+from ringward.cli.ignored_options import is_given, warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
 from ringward.cli.node_commands.output import format_options
 from ringward.cli.running import open_many_files, output_without_waiting, run_until_signal
@@ -107,7 +106,7 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
             )
     if not (given["grpc_tls_cert_path"] or given["http_tls_cert_path"]):
         warn_of_ignored("primary_ca", "primary_name", reason="without --grpc-tls-cert-path or --http-tls-cert-path")
-    has_timeout = click.get_current_context().get_parameter_source("timeout") is ParameterSource.COMMANDLINE
+    has_timeout = is_given(click.get_current_context(), "timeout")
     shared = {"shares_port": given["take_over"]}
     try:
         routes = [

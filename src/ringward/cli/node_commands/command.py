@@ -12,7 +12,7 @@ import grpc
 from click.core import ParameterSource
 
 from ringward.cli.addresses import refuse_urls
-from ringward.cli.ignored_options import given_flags, warn_of_dropped_values
+from ringward.cli.ignored_options import given_flags, is_given, warn_of_dropped_values
 from ringward.cli.node_commands.contexts import load_contexts
 from ringward.cli.node_commands.target import read_variables, target_options
 from ringward.cli.node_commands.transport_variables import TLS_OPTIONS, timeout_from_variable, tls_from_variables
@@ -114,7 +114,7 @@ def connected_to(name: str, *, reason: str = "", tenant: str = "") -> Iterator[N
 def tenant_in_folder(node: NodeClient) -> str | None:
     """The tenant of an export folder that --tenant names; None for all. A default tenant never narrows a folder."""
     context = click.get_current_context()
-    if context.get_parameter_source("tenant") is ParameterSource.COMMANDLINE:
+    if is_given(context, "tenant"):
         return node.tenant
     if read_variables().get("tenant") == node.tenant:
         warn(f"this covers all tenants of the folder; {TARGET_VARIABLES['tenant']} does not choose one, --tenant does")

@@ -8,8 +8,8 @@ from itertools import chain, islice
 from typing import Any, TypeVar
 
 import click
-from click.core import ParameterSource
 
+from ringward.cli.ignored_options import is_given
 from ringward.text.escapes import one_line, printable, printable_json
 
 _REPLACED = "snap_token_replaced"
@@ -105,7 +105,7 @@ def _note_json(context: click.Context, _option: click.Parameter, is_given: bool)
 def _read_format(context: click.Context, _option: click.Parameter, name: str) -> str:
     if not context.meta.get(__name__):
         return name
-    if name != "json" and context.get_parameter_source("output") is ParameterSource.COMMANDLINE:
+    if name != "json" and is_given(context, "output"):
         raise click.UsageError(f"--json and --output {name} cannot be combined")
     return "json"
 
