@@ -308,6 +308,20 @@ def test_the_form_of_django_filter_offers_only_viewable_rows(ben, site, monkeypa
         assert len(ben.get("/documents/?format=api&folder=hidden").data) == 1
 
 
+def test_the_frozen_class_logs_a_filter_that_offers_the_values_of_all_rows(ben, site, monkeypatch, caplog):
+    from django.test import modify_settings
+
+    import_module("ringward_client.django.unguarded").log_once.cache_clear()
+    filters = import_module("django_filters.rest_framework")
+    filterset = type("Filters", (filters.FilterSet,), {"title": filters.AllValuesFilter()})
+    monkeypatch.setattr(site.Documents, "filter_backends", (site.RingwardFilter, filters.DjangoFilterBackend))
+    monkeypatch.setattr(site.Documents, "filterset_class", filterset, raising=False)
+    monkeypatch.setattr(site.Documents, "http_method_names", ("get",))
+    with modify_settings(INSTALLED_APPS={"append": ["rest_framework", "django_filters"]}):
+        assert ben.get("/documents/?format=api").status_code == 200
+    assert "Filters.title offers the values of all rows" in caplog.text
+
+
 def warned(code, containing=""):
     from django.core.checks import run_checks
 

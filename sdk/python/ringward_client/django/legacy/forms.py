@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial, reduce
+from importlib import import_module
 from operator import or_
 from typing import Any
 
@@ -15,6 +16,7 @@ from ..backend import permitted
 from ..foreign_keys import KeyRules
 from ..parents import parent_keys
 from ..serializers import SerializerRules
+from ..unguarded import warn
 from ..views import wrap
 
 
@@ -44,7 +46,10 @@ def _restricted_backend(backend: Any) -> Any:
 
     def get_filterset(self: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
         filterset = backend.get_filterset(self, request, *args, **kwargs)
-        for field in () if filterset is None else filterset.form.fields.values():
+        if filterset is None:
+            return None
+        _warn_of_all_values(filterset)
+        for field in filterset.form.fields.values():
             if isinstance(rows := getattr(field, "queryset", None), QuerySet):
                 field.queryset = _offered(request.user, rows)
         return filterset
@@ -52,6 +57,16 @@ def _restricted_backend(backend: Any) -> Any:
     if not hasattr(backend, "get_filterset"):
         return backend
     return type(backend.__name__, (backend,), {"get_filterset": get_filterset})
+
+
+def _warn_of_all_values(filterset: Any) -> None:
+    filters = import_module("django_filters")  # an optional dependency
+    for name, source in filterset.filters.items():
+        if isinstance(source, filters.AllValuesFilter | filters.AllValuesMultipleFilter):
+            warn(
+                f"{type(filterset).__name__}.{name}",
+                "offers the values of all rows in its HTML form; RingwardGuard offers only those of viewable rows",
+            )
 
 
 def _visible(user: Any, model: Any, followed: tuple[Any, ...] = ()) -> Any:
