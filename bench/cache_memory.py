@@ -14,8 +14,8 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 
 from ringward.bench.engine_cost import DEPTH, TENANT, load, loaded_stack
+from ringward.bench.machine import machine
 from ringward.bench.operations import Check
-from ringward.bench.processes import machine
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.sessions import Sessions
 from ringward.cluster.invoker.invoker import Invoker

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path, PurePath
 
-from ringward.bench.processes import family
+from ringward.local.processes import family
 
 _PERIOD_US = 100_000  # the default of Kubernetes
 _PREFIX = "ringward-bench-"

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 from pathlib import Path
 
-from ringward.bench.processes import machine
+from ringward.bench.machine import machine
 from ringward.bench.workloads.drive import DRIVE_SCHEMA, DriveData, folder_chain, wide_group
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.task_group import kept_running

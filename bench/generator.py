@@ -21,7 +21,7 @@ from typing import Any, BinaryIO
 
 import uvloop
 
-from ringward.bench.load import Call, LoadResult, Schedule, generate_load
+from ringward.bench.load.load import Call, LoadResult, Schedule, generate_load
 from ringward.bench.operations import BenchConnection, BenchEndpoint, Operation, RequestFailed
 from ringward.bench.workloads.workload import OperationSource
 

@@ -10,10 +10,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.auth.authenticator import digest_of
 from ringward.api.auth.key_file import NamedKey, entry_text
 from ringward.api.auth.keys import Keys
+from ringward.api.limits.admission import AdmissionControl
 from ringward.api.settings import KeyFileSettings, LimitSettings
 from ringward.model.caller import Role
 

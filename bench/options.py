@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ringward.bench.load import Arrivals
+from ringward.bench.load.load import Arrivals
 
 
 @dataclass(frozen=True, slots=True)

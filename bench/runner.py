@@ -18,19 +18,18 @@ from pathlib import Path
 from typing import Protocol, TypeAlias, TypeVar
 
 from ringward.bench.cpu_limit import CpuLimitUnavailable, limited_cpu
-from ringward.bench.figures import row_text
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
-from ringward.bench.h2load import H2load, H2loadFailed, h2load_version
-from ringward.bench.latency import encode_latencies
-from ringward.bench.load import WRONG, CallRecord, Schedule, percentile_ms
+from ringward.bench.load.h2load import H2load, H2loadFailed, h2load_version
+from ringward.bench.load.latency import encode_latencies
+from ringward.bench.load.load import WRONG, CallRecord, Schedule, percentile_ms
+from ringward.bench.machine import CpuMeter, idle_s
 from ringward.bench.node_metrics import MetricsUnavailable, read_ring_counts
 from ringward.bench.operations import Answer, BenchEndpoint, Operation, RequestFailed, expected_answer
 from ringward.bench.options import BenchOptions
-from ringward.bench.overload import CAPACITY_S, overload_sample, overload_schedule
-from ringward.bench.postgres_server import PostgresMissing, PostgresServer
-from ringward.bench.processes import CpuMeter, idle_s
+from ringward.bench.report.figures import row_text
+from ringward.bench.report.overload import CAPACITY_S, overload_sample, overload_schedule
+from ringward.bench.report.scale_out import add_carried
 from ringward.bench.results import BenchRun, ResultRow, Sample, SystemRecord
-from ringward.bench.scale_out import add_carried
 from ringward.bench.systems.distant_database import STANDBY_DELAY_MS, distant_database
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.system import BenchSystem, NotStarted, RunningSystem, durable_server
@@ -44,6 +43,7 @@ from ringward.bench.tenant_index import (
 from ringward.bench.workloads.workload import Workload
 from ringward.bench.write_loads import ImportLoad, NeighbourLoad
 from ringward.cluster.task_group import all_results
+from ringward.local.postgres_server import PostgresMissing, PostgresServer
 
 _MOST_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4

@@ -8,15 +8,15 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from itertools import cycle, islice, takewhile
 
-from ringward.bench.load import Schedule, generate_load
+from ringward.bench.load.load import Schedule, generate_load
 from ringward.bench.node_metrics import read_metric
 from ringward.bench.operations import BenchEndpoint, Check, RequestFailed
-from ringward.bench.processes import resident_bytes
 from ringward.bench.systems.system import RunningSystem, send_all
 from ringward.bench.workloads.applications import Application
 from ringward.bench.workloads.requests import first_checks
 from ringward.bench.workloads.workload import Workload
-from ringward.cluster.invoker.placement import PLACEMENT_KEYS
+from ringward.cluster.invoker.routing.placement import PLACEMENT_KEYS
+from ringward.local.processes import resident_bytes
 
 _LOAD_S = 900.0
 _POLL_S = 0.2

@@ -14,7 +14,7 @@ from itertools import islice, takewhile
 from pathlib import Path
 
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
-from ringward.bench.load import LoadResult, Schedule, generate_load
+from ringward.bench.load.load import LoadResult, Schedule, generate_load
 from ringward.bench.operations import BenchEndpoint, Write
 from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.system import NotStarted, RunningSystem, run_program

@@ -15,7 +15,7 @@ from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded
 from ringward.model.tuples import EntityRef, EntityRelation, RelationTuple, SubjectRef
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rules import Rule
 from ringward.storage.reads import Facts
 
 MOST_S = 5.0
@@ -90,7 +90,7 @@ class Overlay:
 class RuleRuns:
     """Runs the rules of one request: equal calls once, and all of them together no longer than ``MOST_S``.
 
-    An evaluation cannot be interrupted and may take a tenth of a second at worst (``schema/rule_cost.py``). So a caller
+    An evaluation cannot be interrupted and may take a tenth of a second at worst (``rules/rule_cost.py``). So a caller
     with many of them gives way to other tasks whenever ``is_turn_over``. data: the context data of the request.
     """
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from ringward.engine.decisions import ALLOWED, Outcome
 from ringward.model.tuples import SubjectRef
 from ringward.schema.compiled import RelationTarget
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rules import Rule
 from ringward.storage.reads import Wanted
 
 

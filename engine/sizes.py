@@ -8,7 +8,7 @@ from sys import getsizeof
 from types import FunctionType
 
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rules import Rule
 
 _SCHEMA_BYTES = 2_000  # an empty schema, its plan and its cache entry
 _RULE_BYTES = 150_000  # the environment and the runtime in the CEL library

@@ -19,7 +19,7 @@ from typing import cast
 
 import uvloop
 
-from ringward.bench.timer import PreciseTimer
+from ringward.bench.load.timer import PreciseTimer
 
 _HOST = "127.0.0.1"
 

@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
-from ringward.bench.postgres_server import PostgresServer, server_folder
-from ringward.bench.processes import free_port
 from ringward.bench.systems.system import delayed_server, durable_server
+from ringward.local.ports import free_port
+from ringward.local.postgres_server import PostgresServer, server_folder
 
 STANDBY_DELAY_MS = 2.0
 

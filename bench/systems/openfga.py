@@ -29,9 +29,9 @@ from ringward.bench.operations import (
     Write,
     only_message,
 )
-from ringward.bench.processes import free_port
 from ringward.bench.systems.connections import connect_http
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, store
+from ringward.local.ports import free_port
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import Arrow, ComputedUserset, EntityDefinition, Operator, Rewrite, SetOperation
 from ringward.schema.compiler import compile_schema

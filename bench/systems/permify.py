@@ -31,10 +31,10 @@ from ringward.bench.operations import (
     Write,
     only_message,
 )
-from ringward.bench.processes import free_port
 from ringward.bench.systems.connections import connect_grpc, connect_http
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, send_writes, store
 from ringward.convert import attribute_to_proto, context_to_proto, tuple_to_proto
+from ringward.local.ports import free_port
 from ringward.model.check import NO_CONTEXT, Context, Question
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.node_access.connection import NodeAccess

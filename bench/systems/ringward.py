@@ -14,8 +14,6 @@ from typing import Literal
 
 from ringward.bench.node_metrics import MetricsUnavailable, read_metric
 from ringward.bench.operations import Dataset, Feature
-from ringward.bench.postgres_server import PostgresServer
-from ringward.bench.processes import family, free_ports, resident_bytes
 from ringward.bench.results import Parameter
 from ringward.bench.systems.permify import CACHE_OPTIONS, PermifyEndpoint, load_tenant
 from ringward.bench.systems.system import (
@@ -29,6 +27,9 @@ from ringward.bench.systems.system import (
     run_program,
     run_server,
 )
+from ringward.local.ports import free_ports
+from ringward.local.postgres_server import PostgresServer
+from ringward.local.processes import family, resident_bytes
 from ringward.version import installed_version
 
 _CLUSTER_KEY = "the key of a benchmark"

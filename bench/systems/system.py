@@ -35,11 +35,11 @@ from ringward.bench.operations import (
     RequestFailed,
     Write,
 )
-from ringward.bench.postgres_server import PostgresServer, postgres_server
 from ringward.bench.priorities import usual_priority
-from ringward.bench.processes import free_port, port_open
 from ringward.bench.results import CheckCounts, Parameter
 from ringward.config.sources import TARGET_VARIABLES
+from ringward.local.ports import free_port, port_open
+from ringward.local.postgres_server import PostgresServer, postgres_server
 
 _CALLERS = 4
 _BATCHES_BEFORE_ANALYSIS = 4

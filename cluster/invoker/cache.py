@@ -22,8 +22,8 @@ from itertools import combinations
 from math import inf
 from typing import NamedTuple
 
-from ringward.cluster.invoker.invalidation_log import InvalidationLog
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.engine.decisions import ANY_ENTITY, MAX_ENTITIES, Decision
 from ringward.engine.lookup.paging import Window
 from ringward.engine.records import EntityKey

@@ -21,10 +21,10 @@ from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key
 from ringward.cluster.invoker.evaluator import Evaluator, results_of, scope_for
 from ringward.cluster.invoker.lookups import Lookups
 from ringward.cluster.invoker.results import OF_THE_REQUEST, Checked, CheckResults, Pending, completed
-from ringward.cluster.invoker.router import Router
+from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.single_flight import SingleFlight
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest, SnapshotResolver
-from ringward.cluster.invoker.state import PeerTerms, State, StateRequest
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
+from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest
 from ringward.engine.decisions import Decision
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Question
 from ringward.model.current_call import EXACT, StalenessBound, wants_reasons

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from ringward.cluster.invoker.cache import AnswerCache, scope_of
 from ringward.cluster.invoker.evaluator import Evaluator, RequestMemory
 from ringward.cluster.invoker.lookup_cache import LookupCache
-from ringward.cluster.invoker.router import Router
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.routing.router import Router
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.engine.expand import expand
 from ringward.engine.lookup.columns import ColumnCandidates
 from ringward.engine.lookup.entities import lookup_entities

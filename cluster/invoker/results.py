@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Generator, Sequence
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
-from ringward.cluster.invoker.state import Offer, State
+from ringward.cluster.invoker.state.state import Offer, State
 from ringward.engine.check.reads import Tally
 from ringward.engine.decisions import Decision, Reason
 from ringward.model.check import CheckAnswer, CheckRequest

@@ -12,7 +12,7 @@ from ringward.cluster.invoker.cache import AnswerCache, request_of
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import OF_THE_REQUEST
-from ringward.cluster.invoker.state import StateRequest
+from ringward.cluster.invoker.state.state import StateRequest
 from ringward.cluster.task_group import all_results
 from ringward.model.check import CheckRequest
 from ringward.model.turns import give_way

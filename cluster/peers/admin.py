@@ -14,7 +14,7 @@ from google.protobuf.message import DecodeError
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.cache import CacheCounts
 from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.invoker.router import RoutingCounts
+from ringward.cluster.invoker.routing.router import RoutingCounts
 from ringward.cluster.member import Member, MembershipCounts
 from ringward.cluster.peers.breaker import BreakerState
 from ringward.cluster.peers.client import PeerClient

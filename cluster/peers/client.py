@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
-from ringward.cluster.invoker.handover import Holdings
 from ringward.cluster.invoker.results import NoAnswer
+from ringward.cluster.invoker.routing.handover import Holdings
 from ringward.cluster.invoker.warm_up import HotEntries
 from ringward.cluster.member import Member
 from ringward.cluster.peers.handshake import Handshake, HandshakeResult

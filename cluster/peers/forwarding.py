@@ -15,7 +15,7 @@ from typing import Any, Generic, TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, PeerCall
-from ringward.cluster.invoker.state import Offer, State, state_of_answer
+from ringward.cluster.invoker.state.state import Offer, State, state_of_answer
 from ringward.cluster.peers.peer import Peer
 from ringward.cluster.peers.peers import Peers
 from ringward.cluster.peers.stream import Ask

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from ringward.cluster.invoker.state import PeerTerms
+from ringward.cluster.invoker.state.state import PeerTerms
 from ringward.model.check import CheckRequest, Question
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import (

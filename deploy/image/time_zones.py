@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 from ringward.model.errors import RuleFailed
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rules import Rule
 
 ZONES = ("America/New_York", "Asia/Kolkata", "Europe/Berlin", "US/Pacific")  # the last is of Debian's tzdata-legacy
 

@@ -28,32 +28,32 @@ from ringward.storage.base import (
 from ringward.storage.encoding import attribute_of
 from ringward.storage.erasure import SubjectEraser
 from ringward.storage.key_scans import KeyFilter, KeyScanner, few_rows
-from ringward.storage.postgres import pages
-from ringward.storage.postgres.catalog import PostgresBundles, PostgresSchemas, PostgresTenants
-from ringward.storage.postgres.collection import Collector
-from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
-from ringward.storage.postgres.connection import PooledConnection
-from ringward.storage.postgres.decisions import PostgresDecisions
-from ringward.storage.postgres.entities import PostgresEntityReader
-from ringward.storage.postgres.feed import PostgresChangeReader
-from ringward.storage.postgres.groups import GroupCommitter
-from ringward.storage.postgres.heads import HeadReader
-from ringward.storage.postgres.history import PostgresHistory
+from ringward.storage.postgres.admin.readiness import ensure_ready, open_connection
 from ringward.storage.postgres.horizon import HORIZON
-from ringward.storage.postgres.key_scans import PostgresKeyScanner
-from ringward.storage.postgres.lists import PostgresListReader
-from ringward.storage.postgres.pools import PoolCounts, Pools
-from ringward.storage.postgres.readiness import ensure_ready, open_connection
-from ringward.storage.postgres.reading import SnapshotReads
-from ringward.storage.postgres.replica import ReplicaLag, ReplicaReader
-from ringward.storage.postgres.scans import PostgresRunner
-from ringward.storage.postgres.schedule import PostgresSchedule
+from ringward.storage.postgres.pool.connection import PooledConnection
+from ringward.storage.postgres.pool.pools import PoolCounts, Pools
+from ringward.storage.postgres.read import pages
+from ringward.storage.postgres.read.commit_notifier import PostgresCommitNotifier
+from ringward.storage.postgres.read.entities import PostgresEntityReader
+from ringward.storage.postgres.read.feed import PostgresChangeReader
+from ringward.storage.postgres.read.heads import HeadReader
+from ringward.storage.postgres.read.key_scans import PostgresKeyScanner
+from ringward.storage.postgres.read.lists import PostgresListReader
+from ringward.storage.postgres.read.reading import SnapshotReads
+from ringward.storage.postgres.read.replica import ReplicaLag, ReplicaReader
+from ringward.storage.postgres.read.timed_scan import PostgresTimedScanner
+from ringward.storage.postgres.read.times import PostgresTimeReader
+from ringward.storage.postgres.read.versions import PostgresVersionReader
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import raised
-from ringward.storage.postgres.timed_scan import PostgresTimedScanner
-from ringward.storage.postgres.times import PostgresTimeReader
-from ringward.storage.postgres.versions import PostgresVersionReader
-from ringward.storage.postgres.writer import PostgresWriter
+from ringward.storage.postgres.write.catalog import PostgresBundles, PostgresSchemas, PostgresTenants
+from ringward.storage.postgres.write.collection import Collector
+from ringward.storage.postgres.write.decisions import PostgresDecisions
+from ringward.storage.postgres.write.groups import GroupCommitter
+from ringward.storage.postgres.write.history import PostgresHistory
+from ringward.storage.postgres.write.scans import PostgresRunner
+from ringward.storage.postgres.write.schedule import PostgresSchedule
+from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.reads import (
     AttributeFilter,
     Page,

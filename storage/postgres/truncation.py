@@ -16,7 +16,7 @@ from __future__ import annotations
 import structlog
 
 from ringward.storage.postgres.horizon import HORIZON
-from ringward.storage.postgres.pools import Pool
+from ringward.storage.postgres.pool.pools import Pool
 
 log = structlog.get_logger(__name__)
 

@@ -10,18 +10,18 @@ from functools import partial
 from itertools import count
 from typing import Any
 
-from ringward.api.admission import AdmissionControl
-from ringward.api.batches import CheckBatches
-from ringward.api.check_handler import CheckHandler
+from ringward.api.checks.batches import CheckBatches
+from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost, client_bounds
 from ringward.api.health import Health
-from ringward.api.observation import CallHead, EdgeTransport, Ended, Observation
+from ringward.api.limits.admission import AdmissionControl
+from ringward.api.observation.observation import CallHead, EdgeTransport, Ended, Observation
 from ringward.api.rpc.permission import check_request_of
 from ringward.api.services import Services
 from ringward.api.settings import LimitSettings
 from ringward.cluster.invoker.results import CheckResults, Pending
-from ringward.cluster.invoker.state import State
+from ringward.cluster.invoker.state.state import State
 from ringward.model.check import CheckAnswer, CheckRequest, Verdict
 from ringward.model.current_call import time_left_s
 from ringward.model.errors import NotFound

@@ -13,13 +13,13 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from ringward import _native as native
-from ringward.api.admission import AdmissionControl
 from ringward.api.auth.authenticator import Authenticator
 from ringward.api.auth.keys import Keys
-from ringward.api.batched_call import CheckRoute
-from ringward.api.batches import CheckBatches
-from ringward.api.grpc_checks import GrpcChecks
-from ringward.api.observation import EdgeTransport, Observation
+from ringward.api.checks.batched_call import CheckRoute
+from ringward.api.checks.batches import CheckBatches
+from ringward.api.checks.grpc_checks import GrpcChecks
+from ringward.api.limits.admission import AdmissionControl
+from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.services import ParsedRequest
 from ringward.api.settings import LimitSettings
 from ringward.model.caller import ANONYMOUS
@@ -229,7 +229,7 @@ async def test_a_deadline_that_passes_while_the_batch_waits_ends_its_call() -> N
 
 
 async def test_a_long_batch_yields_to_other_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ringward.api.batches.perf_counter", count().__next__)
+    monkeypatch.setattr("ringward.api.checks.batches.perf_counter", count().__next__)
     monkeypatch.setattr("ringward.model.turns.CHECK_SLICE_S", 0)
     order: list[str] = []
 
@@ -262,7 +262,7 @@ async def test_a_tenant_overtakes_the_backlog_of_another_after_its_own_head_read
         return batches.run(tenant, lambda _: order.append((tenant, number, len(pipeline.readings))))
 
     monkeypatch.setattr("ringward.model.turns.CHECK_SLICE_S", 20)
-    monkeypatch.setattr("ringward.api.batches.perf_counter", lambda: 100 * len(order) + next(ticks) / 1000)
+    monkeypatch.setattr("ringward.api.checks.batches.perf_counter", lambda: 100 * len(order) + next(ticks) / 1000)
     ticks = count()
     flood = asyncio.gather(*(call("busy", number) for number in range(200)))
     while not order:  # noqa: ASYNC110

@@ -18,9 +18,9 @@ import grpc
 import pytest
 from structlog.testing import capture_logs
 
-import ringward.api.cluster_limit
-from ringward.api.admission import AdmissionControl, CallOrigin
-from ringward.api.cluster_limit import (
+import ringward.api.limits.cluster_limit
+from ringward.api.limits.admission import AdmissionControl, CallOrigin
+from ringward.api.limits.cluster_limit import (
     LEASE_S,
     ClusterLimit,
     LeasedTokens,
@@ -457,7 +457,7 @@ async def test_shared_limit_requires_redis_and_a_rate() -> None:
 
 
 async def test_the_limit_is_shared_from_the_first_call(redis: OwnRedis, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ringward.api.cluster_limit, "_CONNECT_S", PATIENCE_S)
+    monkeypatch.setattr(ringward.api.limits.cluster_limit, "_CONNECT_S", PATIENCE_S)
     async with opened_cluster_limit(LimitSettings(4, shared_in=RedisServer.of(redis.url()))) as limit:
         assert limit is not None
         assert not limit.is_away
@@ -482,8 +482,8 @@ async def refusal_by(address: str) -> str:
 
 
 async def test_two_nodes_that_serve_share_their_limit(redis: OwnRedis, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ringward.api.cluster_limit, "ClusterLimit", partial(ClusterLimit, trip_s=PATIENCE_S))
-    monkeypatch.setattr(ringward.api.cluster_limit, "_CONNECT_S", PATIENCE_S)
+    monkeypatch.setattr(ringward.api.limits.cluster_limit, "ClusterLimit", partial(ClusterLimit, trip_s=PATIENCE_S))
+    monkeypatch.setattr(ringward.api.limits.cluster_limit, "_CONNECT_S", PATIENCE_S)
     limits = LimitSettings(calls_per_s=4, shared_in=RedisServer.of(redis.url()))
     settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, limits=limits)
     async with open_node(settings) as one, open_node(settings) as other:

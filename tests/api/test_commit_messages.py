@@ -6,9 +6,9 @@ from functools import partial
 
 import pytest
 
+from ringward.api.limits.send_budget import LargeResponse, Room, SendBudget
 from ringward.api.rpc import commit_messages
 from ringward.api.rpc.commit_messages import CommitEncoder
-from ringward.api.send_budget import LargeResponse, Room, SendBudget
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1.service_pb2 import WatchResponse
@@ -112,7 +112,7 @@ async def test_memory_does_not_grow_with_the_commit():
 @pytest.mark.usefixtures("small_messages")
 @pytest.mark.parametrize("admits", [None, lambda change: change.tuple.entity.id == "3"], ids=["all", "one"])
 async def test_streams_that_take_turns_share_the_reads(monkeypatch, admits):
-    monkeypatch.setattr("ringward.api.send_budget.MAX_BYTES", 1)
+    monkeypatch.setattr("ringward.api.limits.send_budget.MAX_BYTES", 1)
     reads, budget = [], SendBudget()
     messages = await messages_of(await part(reads, 20))
     for found in await asyncio.gather(*(received(messages, admits=admits, budget=budget) for _ in range(10))):
@@ -122,8 +122,8 @@ async def test_streams_that_take_turns_share_the_reads(monkeypatch, admits):
 
 @pytest.mark.usefixtures("small_messages")
 async def test_stalled_streams_keep_neither_room_nor_bytes(monkeypatch):
-    monkeypatch.setattr("ringward.api.send_budget.MAX_BYTES", 1)
-    monkeypatch.setattr("ringward.api.send_budget.PATIENCE_S", 0)
+    monkeypatch.setattr("ringward.api.limits.send_budget.MAX_BYTES", 1)
+    monkeypatch.setattr("ringward.api.limits.send_budget.PATIENCE_S", 0)
     messages, budget = await messages_of(await part([], 20)), SendBudget()
     stalled = [responses_of(messages, budget=budget) for _ in range(3)]
     async with asyncio.timeout(PATIENCE_S):
@@ -148,7 +148,7 @@ async def test_a_small_commit_needs_no_room_and_is_one_object_for_all():
 @pytest.mark.usefixtures("small_messages")
 @pytest.mark.parametrize("turns", range(8))
 async def test_streams_that_are_cancelled_leave_no_room_taken(monkeypatch, turns):
-    monkeypatch.setattr("ringward.api.send_budget.MAX_BYTES", 1)
+    monkeypatch.setattr("ringward.api.limits.send_budget.MAX_BYTES", 1)
     messages, budget = await messages_of(await part([], 20)), SendBudget()
     tasks = [asyncio.create_task(received(messages, budget=budget)) for _ in range(4)]
     for task in tasks[:3]:

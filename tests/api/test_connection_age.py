@@ -14,10 +14,10 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
+from ringward.api.limits.admission import AdmissionControl
 from ringward.api.services import Rpc, Services, UnaryEndpoint
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.node.transports import Transports

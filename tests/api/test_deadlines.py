@@ -12,9 +12,9 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.context import ApiContext
 from ringward.api.health import Health
+from ringward.api.limits.admission import AdmissionControl
 from ringward.api.services import Rpc, Services, StreamEndpoint, UnaryEndpoint
 from ringward.api.settings import LimitSettings
 from ringward.api.streams import Responses

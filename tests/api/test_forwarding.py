@@ -9,7 +9,7 @@ from itertools import count
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.api.batched_call import BatchedCall
+from ringward.api.checks.batched_call import BatchedCall
 from ringward.api.headers import SNAP_TOKEN, CallStaleness, staleness_headers
 from ringward.api.rpc import permission
 from ringward.api.rpc.pages import cursor_of

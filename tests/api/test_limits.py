@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.api.admission import ConcurrencyLimit, TokenBucket
+from ringward.api.limits.admission import ConcurrencyLimit, TokenBucket
 from ringward.model.errors import LimitExceeded
 
 RPC = "/base.v1.Permission/Check"

@@ -14,13 +14,13 @@ import pytest
 from google.protobuf.message import Message
 from grpc_health.v1.health_pb2 import HealthCheckRequest
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.auth.authenticator import Authenticator
 from ringward.api.auth.roles import REQUIREMENTS, Requirement
 from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
-from ringward.api.observation import CallHead, EdgeTransport, Ended, Observation, RpcObserver
+from ringward.api.limits.admission import AdmissionControl
+from ringward.api.observation.observation import CallHead, EdgeTransport, Ended, Observation, RpcObserver
 from ringward.api.services import Endpoint, Rpc, Services, StreamEndpoint, UnaryEndpoint
 from ringward.api.settings import LimitSettings
 from ringward.api.streams import Responses

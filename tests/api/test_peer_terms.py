@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from ringward.api.headers import CallStaleness
-from ringward.cluster.invoker import outage
 from ringward.cluster.invoker.results import completed
-from ringward.cluster.invoker.state import PeerTerms
+from ringward.cluster.invoker.state import outage
+from ringward.cluster.invoker.state.state import PeerTerms
 from ringward.model.check import PermissionsRequest, Verdict
 from ringward.model.current_call import EXACT, StalenessBound
 from ringward.model.errors import Unavailable

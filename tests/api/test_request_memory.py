@@ -9,8 +9,8 @@ import aiohttp
 import grpc
 import pytest
 
-from ringward.api import request_memory
-from ringward.api.request_memory import SMALL_REQUEST_BYTES, RequestBudget, Reservation
+from ringward.api.limits import request_memory
+from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES, RequestBudget, Reservation
 from ringward.api.rest.json_form import to_json
 from ringward.api.settings import LimitSettings, RestSettings
 from ringward.model.errors import LimitExceeded

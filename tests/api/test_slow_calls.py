@@ -5,8 +5,8 @@ from contextvars import Context
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.api.observation import EdgeTransport
-from ringward.api.slow_calls import LINES_PER_WINDOW, WINDOW_S, SlowCalls
+from ringward.api.observation.observation import EdgeTransport
+from ringward.api.observation.slow_calls import LINES_PER_WINDOW, WINDOW_S, SlowCalls
 from ringward.model import current_call
 from ringward.model.current_call import CurrentCall, note_origin, set_call, waiting_for
 

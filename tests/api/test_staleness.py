@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from ringward.api.headers import MAX_STALENESS, CallStaleness, note_state, staleness_bound_of, staleness_headers
 from ringward.api.settings import RestSettings
-from ringward.cluster.invoker.state import State
+from ringward.cluster.invoker.state.state import State
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import InvalidRequest
 from ringward.node.node import Node, open_node

@@ -14,7 +14,7 @@ from ringward.api.grpc_host import SharedSerializer
 from ringward.api.headers import CallStaleness, note_state
 from ringward.api.services import Rpc, StreamEndpoint
 from ringward.api.streams import Responses, StreamOpened, StreamStalled, pour
-from ringward.cluster.invoker.state import State
+from ringward.cluster.invoker.state.state import State
 from ringward.model.current_call import EXACT
 from ringward.model.errors import InvalidRequest, LimitExceeded
 from ringward.proto.base.v1 import base_pb2 as base

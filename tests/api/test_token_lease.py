@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ringward.api.cluster_limit import AHEAD_S, LEASE_S, PAUSE_S, TokenLease
+from ringward.api.limits.cluster_limit import AHEAD_S, LEASE_S, PAUSE_S, TokenLease
 
 
 def stocked(tokens: int, *, at_s: float = 0.0, per_s: int = 1_000) -> TokenLease:

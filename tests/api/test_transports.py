@@ -17,12 +17,12 @@ from google.protobuf.message import Message
 from grpc_health.v1.health_pb2 import HealthCheckRequest
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.auth.roles import REQUIREMENTS, Requirement
 from ringward.api.context import ApiContext
 from ringward.api.errors import message_of, rich_status
 from ringward.api.grpc_host import CALLS_PER_CONNECTION, GrpcHost
 from ringward.api.health import Health
+from ringward.api.limits.admission import AdmissionControl
 from ringward.api.services import Rpc, Services, StreamEndpoint, UnaryEndpoint
 from ringward.api.settings import LimitSettings
 from ringward.api.streams import Responses

@@ -24,7 +24,7 @@ def node_settings(transport):
 
 @pytest.fixture(autouse=True)
 def room_for_one(monkeypatch):
-    monkeypatch.setattr("ringward.api.send_budget.MAX_BYTES", 1)
+    monkeypatch.setattr("ringward.api.limits.send_budget.MAX_BYTES", 1)
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def sending(monkeypatch):
 @pytest.mark.both_transports
 @pytest.mark.parametrize("watchers", ["unfiltered", "filtered", "catching up", "of several tenants"])
 async def test_watchers_take_turns_with_a_large_commit(channel, client, sending, monkeypatch, watchers):
-    monkeypatch.setattr("ringward.api.send_budget.PATIENCE_S", 1000)
+    monkeypatch.setattr("ringward.api.limits.send_budget.PATIENCE_S", 1000)
     tenants = [TENANT, "t2", "t3"] if watchers == "of several tenants" else [TENANT]
     for tenant in tenants[1:]:
         await client.write_schema("entity user {} entity doc { relation owner @user }", tenant)

@@ -1,6 +1,6 @@
 """``ringward bench application`` measures each of its figures."""
 
-from ringward.bench import application
+from ringward.bench.suites import application
 
 
 async def test_all_figures_are_measured_on_a_small_application(tmp_path, monkeypatch):

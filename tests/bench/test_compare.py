@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from ringward.bench.compare import compare_runs
+from ringward.bench.report.compare import compare_runs
 from ringward.bench.results import BenchRun, SystemRecord
 from tests.support.bench_results import bench_run, row, sample
 
@@ -144,5 +144,6 @@ def test_runs_without_rows_can_be_compared() -> None:
 
 
 def test_comparing_does_not_import_matplotlib() -> None:
-    program = "import sys, ringward.bench.compare, ringward.bench.targets; sys.exit('matplotlib' in sys.modules)"
+    modules = "ringward.bench.report.compare, ringward.bench.report.targets"
+    program = f"import sys, {modules}; sys.exit('matplotlib' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0

@@ -7,7 +7,15 @@ from statistics import median
 
 import pytest
 
-from ringward.bench.figures import FIGURES, failure_ratio, figures_of, lateness_ms, load_text, medians_of, size_text
+from ringward.bench.report.figures import (
+    FIGURES,
+    failure_ratio,
+    figures_of,
+    lateness_ms,
+    load_text,
+    medians_of,
+    size_text,
+)
 from ringward.bench.results import CheckCounts, ProcessUse
 from tests.support.bench_results import row, sample
 

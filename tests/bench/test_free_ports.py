@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from ringward.bench import processes
-from ringward.bench.processes import free_port, free_ports, is_port_free
+from ringward.local import ports
+from ringward.local.ports import free_port, free_ports, is_port_free
 
 
 def test_a_port_is_returned_once():
@@ -16,8 +16,8 @@ def test_a_port_is_returned_once():
 
 def test_another_process_gets_no_port_of_a_reserved_block():
     port = free_port()
-    first = port - port % processes._BLOCK_SIZE
-    code = f"from ringward.bench import processes as p; p._PORTS = range({first}, {port + 1}); p.free_port()"
+    first = port - port % ports._BLOCK_SIZE
+    code = f"from ringward.local import ports as p; p._PORTS = range({first}, {port + 1}); p.free_port()"
     other = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert f"no free port left between {first} and {port}" in other.stderr
 
@@ -33,5 +33,5 @@ def test_a_reserved_port_is_free_until_it_is_bound(kind):
 
 def test_a_widened_ephemeral_range_is_avoided(tmp_path, monkeypatch):
     (tmp_path / "range").write_text("16000\t65535\n")
-    monkeypatch.setattr(processes, "_EPHEMERAL_RANGE", tmp_path / "range")
-    assert all(next(processes._reserve_ports()) < 16_000 for _ in range(5))
+    monkeypatch.setattr(ports, "_EPHEMERAL_RANGE", tmp_path / "range")
+    assert all(next(ports._reserve_ports()) < 16_000 for _ in range(5))

@@ -11,9 +11,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
-from ringward.bench.load import WRONG as WRONG_ERROR
-from ringward.bench.load import Schedule
-from ringward.bench.processes import family
+from ringward.bench.load.load import WRONG as WRONG_ERROR
+from ringward.bench.load.load import Schedule
+from ringward.local.processes import family
 from tests.support.stub_system import BROKEN, WRONG, StubEndpoint, StubServer, StubSource
 
 SHORT = Schedule(0.2, callers=4)

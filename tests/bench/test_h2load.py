@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from ringward.bench.h2load import FAILED, NO_MESSAGE, H2load, H2loadFailed, read_log, read_output
-from ringward.bench.load import WRONG as WRONG_ERROR
-from ringward.bench.load import LoadResult, Schedule
+from ringward.bench.load.h2load import FAILED, NO_MESSAGE, H2load, H2loadFailed, read_log, read_output
+from ringward.bench.load.load import WRONG as WRONG_ERROR
+from ringward.bench.load.load import LoadResult, Schedule
 from ringward.bench.operations import RequestFailed
-from ringward.bench.processes import family
+from ringward.local.processes import family
 from tests.support.stub_system import WRONG, StubEndpoint, StubServer, stub_check
 
 OUTPUT = """\

@@ -7,14 +7,14 @@ import asyncpg
 import pytest
 from click.testing import CliRunner
 
-from ringward.bench.jobs import JOBS
-from ringward.bench.large_database import large_database
-from ringward.bench.plots import draw_overview
-from ringward.bench.postgres_server import server_folder
+from ringward.bench.report.plots import draw_overview
+from ringward.bench.report.targets import Outcome, compare_with_targets, read_targets
 from ringward.bench.results import BenchRun, from_json
-from ringward.bench.targets import Outcome, compare_with_targets, read_targets
+from ringward.bench.suites.jobs import JOBS
+from ringward.bench.suites.large_database import large_database
 from ringward.bench.workloads.large import LargeData
-from ringward.cli.bench import bench
+from ringward.cli.bench_commands.bench import bench
+from ringward.local.postgres_server import server_folder
 
 MEASURES = {"ringward-postgres: export: p99, ms": 12.0, "ringward-postgres: import: p99, ms": 31.0}
 

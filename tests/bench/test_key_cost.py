@@ -1,7 +1,7 @@
 """The benchmark of scoped keys."""
 
 from ringward.bench import key_cost
-from ringward.bench.targets import TARGETS
+from ringward.bench.report.targets import TARGETS
 from ringward.model.caller import Caller
 
 

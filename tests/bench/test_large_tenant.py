@@ -10,16 +10,16 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from ringward.bench import large_tenant
-from ringward.bench.large_database import LargeDatabase, large_database
 from ringward.bench.operations import expected_answer
-from ringward.bench.postgres_server import server_folder
+from ringward.bench.report.targets import read_targets
 from ringward.bench.results import from_json
+from ringward.bench.suites import large_tenant
+from ringward.bench.suites.large_database import LargeDatabase, large_database
 from ringward.bench.systems.system import NotStarted
-from ringward.bench.targets import read_targets
 from ringward.bench.workloads.large import LargeData
-from ringward.cli.bench import bench
+from ringward.cli.bench_commands.bench import bench
 from ringward.config import loading
+from ringward.local.postgres_server import server_folder
 from ringward.text import value_forms
 
 INDEX_SIZE = "--serve-option=--service-permission-index-max-size"

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis.strategies import floats, lists
 
-from ringward.bench.latency import encode_latencies, percentiles_ms
+from ringward.bench.load.latency import encode_latencies, percentiles_ms
 
 
 @given(lists(floats(min_value=1e-6, max_value=60.0), min_size=1, max_size=30))

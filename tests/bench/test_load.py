@@ -15,7 +15,16 @@ import pytest
 from hypothesis import given
 from hypothesis.strategies import floats, integers, sampled_from
 
-from ringward.bench.load import CHECKED_ANSWERS, UNANSWERED, WRONG, Arrivals, Call, LoadResult, Schedule, generate_load
+from ringward.bench.load.load import (
+    CHECKED_ANSWERS,
+    UNANSWERED,
+    WRONG,
+    Arrivals,
+    Call,
+    LoadResult,
+    Schedule,
+    generate_load,
+)
 from ringward.bench.operations import Answer, Operation, Reply, Request, RequestFailed, Write
 from tests.support.leaping_loop import leaping
 from tests.support.stub_system import StubEndpoint, stub_check
@@ -37,8 +46,8 @@ def on_virtual_time(monkeypatch: pytest.MonkeyPatch):
             await asyncio.sleep(time_s - now_s())
 
     timer = SimpleNamespace(wait_until=wait_until)
-    monkeypatch.setattr("ringward.bench.load.time", SimpleNamespace(monotonic=now_s))
-    monkeypatch.setattr("ringward.bench.load.PreciseTimer.open", lambda: nullcontext(timer))
+    monkeypatch.setattr("ringward.bench.load.load.time", SimpleNamespace(monotonic=now_s))
+    monkeypatch.setattr("ringward.bench.load.load.PreciseTimer.open", lambda: nullcontext(timer))
     return leaping
 
 

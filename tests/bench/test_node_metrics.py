@@ -9,8 +9,8 @@ from threading import Thread
 import pytest
 
 from ringward.bench.node_metrics import MetricsUnavailable, read_cache_counts, read_check_counts, read_metric
-from ringward.bench.processes import free_port
 from ringward.bench.results import CheckCounts
+from ringward.local.ports import free_port
 
 TEXT = """# HELP ringward_requests_total Calls that have ended.
 # TYPE ringward_requests_total counter

@@ -5,13 +5,13 @@ from itertools import islice
 
 import pytest
 
-from ringward.bench.figures import sample_figures
-from ringward.bench.load import REFUSED, TIMED_OUT, CallRecord, Schedule
+from ringward.bench.load.load import REFUSED, TIMED_OUT, CallRecord, Schedule
 from ringward.bench.options import BenchOptions
-from ringward.bench.overload import overload_sample, overload_schedule
-from ringward.bench.report import write_report
+from ringward.bench.report.figures import sample_figures
+from ringward.bench.report.overload import overload_sample, overload_schedule
+from ringward.bench.report.report import write_report
+from ringward.bench.report.targets import Outcome, compare_with_targets, read_targets
 from ringward.bench.results import from_json
-from ringward.bench.targets import Outcome, compare_with_targets, read_targets
 from ringward.bench.workloads.catalogue import choose_workloads
 from tests.support.bench_results import bench_run, row, sample
 

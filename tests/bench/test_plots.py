@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from ringward.bench.plots import draw_overview, draw_plots
+from ringward.bench.report.plots import draw_overview, draw_plots
 from ringward.bench.results import ResultRow
 from tests.support.bench_results import bench_run, row, sample
 

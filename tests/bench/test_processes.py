@@ -10,7 +10,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from ringward.bench.processes import CpuMeter, peak_bytes
+from ringward.bench.machine import CpuMeter
+from ringward.local.processes import peak_bytes
 
 MB = 1 << 20
 

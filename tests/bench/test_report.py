@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from ringward.bench.report import write_report
+from ringward.bench.report.report import write_report
+from ringward.bench.report.targets import MeasureTarget, PerformanceTarget, Targets, compare_with_targets
 from ringward.bench.results import BenchRun, ResultRow, from_json
-from ringward.bench.targets import MeasureTarget, PerformanceTarget, Targets, compare_with_targets
 from tests.support.bench_results import bench_run, row, sample
 from tests.support.html_page import taken_apart
 

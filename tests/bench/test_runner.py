@@ -13,15 +13,15 @@ from typing import NoReturn
 import pytest
 from rich.progress import Progress
 
-from ringward.bench.latency import percentiles_ms
-from ringward.bench.load import Schedule
+from ringward.bench.load.latency import percentiles_ms
+from ringward.bench.load.load import Schedule
 from ringward.bench.operations import Dataset, RequestFailed, RequestStyle
 from ringward.bench.options import BenchOptions
 from ringward.bench.results import BenchRun, Parameter
 from ringward.bench.runner import Runner, schedule_of
 from ringward.bench.systems.system import NotStarted, RunningSystem, StartPostgres
 from ringward.bench.workloads.workload import Workload
-from ringward.cli.bench_run import ProgressBar
+from ringward.cli.bench_commands.bench_run import ProgressBar
 from tests.support.stub_system import BROKEN, WRONG, StubEndpoint, StubServer, stub_workload
 
 QUICK = BenchOptions(runs=2, duration=0.15, warm_up=0.05)

@@ -3,13 +3,13 @@
 from dataclasses import replace
 from itertools import islice
 
-from ringward.bench import scale_out
-from ringward.bench.latency import encode_latencies
+from ringward.bench.load.latency import encode_latencies
 from ringward.bench.options import BenchOptions
+from ringward.bench.report import scale_out
+from ringward.bench.report.targets import compare_with_targets, read_targets
 from ringward.bench.results import ProcessUse, ResultRow, Sample
 from ringward.bench.runner import schedule_of
 from ringward.bench.systems.choice import choose_systems
-from ringward.bench.targets import compare_with_targets, read_targets
 from ringward.bench.workloads.catalogue import choose_workloads
 from tests.support.bench_results import bench_run, sample
 

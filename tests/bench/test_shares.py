@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from ringward.bench.report.shares import share_tables
+from ringward.bench.report.targets import read_targets
 from ringward.bench.results import ResultRow
-from ringward.bench.shares import share_tables
-from ringward.bench.targets import read_targets
 from tests.support.bench_results import bench_run, row, sample
 
 

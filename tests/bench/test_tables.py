@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ringward.bench.tables import MISSING, ReportTable
+from ringward.bench.report.tables import MISSING, ReportTable
 from tests.support.html_page import taken_apart
 
 

@@ -8,8 +8,7 @@ from typing import Any
 
 import pytest
 
-from ringward.bench.results import BenchRun
-from ringward.bench.targets import (
+from ringward.bench.report.targets import (
     MeasureTarget,
     Outcome,
     PerformanceTarget,
@@ -18,6 +17,7 @@ from ringward.bench.targets import (
     Targets,
     compare_with_targets,
 )
+from ringward.bench.results import BenchRun
 from tests.support.bench_results import bench_run, row, sample
 
 CPU = RelativeLimit("openfga", "cpu_us", 0.5)

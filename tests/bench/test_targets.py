@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from ringward.bench.options import BenchOptions
+from ringward.bench.report.targets import TARGETS, InvalidTargets, Targets, read_targets
 from ringward.bench.systems.choice import PEERS, RINGWARD
-from ringward.bench.targets import TARGETS, InvalidTargets, Targets, read_targets
 from ringward.bench.workloads.catalogue import choose_workloads
 from tests.support.bench_results import row
 

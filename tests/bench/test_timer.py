@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from ringward.bench.timer import PreciseTimer
+from ringward.bench.load.timer import PreciseTimer
 from tests.support.patience import PATIENCE_S
 
 

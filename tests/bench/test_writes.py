@@ -16,7 +16,7 @@ from ringward.bench.systems.distant_database import distant_database
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.workloads.catalogue import choose_workloads
 from ringward.bench.workloads.drive import DriveData
-from ringward.cli.bench import bench
+from ringward.cli.bench_commands.bench import bench
 from ringward.model.check import Question
 from ringward.model.tuples import RelationTuple
 

@@ -13,8 +13,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from ringward.bench.cpu_limit import CpuLimitUnavailable
-from ringward.bench.figures import row_text
-from ringward.bench.latency import encode_latencies, percentiles_ms
+from ringward.bench.load.latency import encode_latencies, percentiles_ms
+from ringward.bench.report.figures import row_text
 from ringward.bench.results import BenchRun, ProcessUse, ResultRow, Sample, from_json, to_json
 from ringward.cli.main import main
 from ringward.version import install_command
@@ -173,8 +173,10 @@ def test_overload_rejects_options_that_cannot_apply(option: str) -> None:
 
 
 def test_without_cgroups_a_run_warns_and_has_no_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ringward.cli.bench_run.try_cpu_limit", Mock(side_effect=CpuLimitUnavailable("read-only")))
-    monkeypatch.setattr("ringward.cli.bench_run._measure", measure := Mock(return_value=True))
+    monkeypatch.setattr(
+        "ringward.cli.bench_commands.bench_run.try_cpu_limit", Mock(side_effect=CpuLimitUnavailable("read-only"))
+    )
+    monkeypatch.setattr("ringward.cli.bench_commands.bench_run._measure", measure := Mock(return_value=True))
     result = invoke("--scale-out")
     assert (result.exit_code, measure.call_args.args[0].cpu_limit) == (0, 0)
     assert "warning: measuring without a CPU limit" in result.stderr

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
-from ringward.cli.coverage import coverage
+from ringward.cli.validation_commands.coverage import coverage
 
 SMALL = """
 schema: |

@@ -183,7 +183,7 @@ def test_invalid_options_exit_2(options: tuple[str, ...], word: str, tmp_path: P
 def test_imports_no_unneeded_modules(address: str, tmp_path: Path) -> None:
     with started("health", "--address", address, home=tmp_path, code=ASKED) as process:
         _, loaded = process.communicate()
-    assert {"ringward.cli.health", "grpc"} <= {*loaded.split()}
+    assert {"ringward.cli.admin_commands.health", "grpc"} <= {*loaded.split()}
     ours = {f"ringward.{name}" for name in ("node", "api", "cluster", "storage")}
     assert not {"rich", "google.protobuf", "structlog", *ours} & {*loaded.split()}
 

@@ -268,6 +268,6 @@ def test_repair_fails_without_tables(uri: str) -> None:
 def test_prompt_names_the_database_without_its_password(
     step: str, address: str, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ringward.cli.database._run", lambda _work: [])
+    monkeypatch.setattr("ringward.cli.admin_commands.database._run", lambda _work: [])
     warning = run("migrate", step, f"--database-uri={address}").stderr
     assert (name in warning, "secret" in warning) == (True, False), warning

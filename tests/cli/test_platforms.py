@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from ringward.cli.serve import describe_interfaces
+from ringward.cli.serve_commands.serve import describe_interfaces
 from tests.support.patience import PATIENCE_S
 from tests.support.platforms import WITHOUT_CEL, WITHOUT_UNIX
 from tests.support.programs import RINGWARD, ROOT, node, started

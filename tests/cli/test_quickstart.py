@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from ringward.cli.quickstart import _run
+from ringward.cli.demo_commands.quickstart import _run
 from ringward.node.settings import NodeSettings
 from ringward.text.documents import read_document
 from ringward.validation.reader import read_validation_file

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import trustme
 
-from ringward.cli.serve import reachable
+from ringward.cli.serve_commands.serve import reachable
 from tests.support.certificates import Files, issue
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import REAL_START, finished, read_until, started

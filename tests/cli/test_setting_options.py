@@ -9,7 +9,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from ringward.cli.setting_options import SettingsCommand, configuration_of
+from ringward.cli.serve_commands.setting_options import SettingsCommand, configuration_of
 from ringward.config.loading import Configuration, ValueSource
 from ringward.config.setting import Setting, ValueKind
 from ringward.config.settings_table import SETTINGS

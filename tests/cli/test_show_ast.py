@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from ringward.cli.show_ast import show_ast
+from ringward.cli.validation_commands.show_ast import show_ast
 
 SCHEMA = """
 entity user {}

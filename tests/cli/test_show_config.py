@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from ringward.cli.show_config import show_config
+from ringward.cli.serve_commands.show_config import show_config
 from ringward.config.settings_table import SETTINGS
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from ringward.cli.coverage import coverage
-from ringward.cli.validate import validate
+from ringward.cli.validation_commands.coverage import coverage
+from ringward.cli.validation_commands.validate import validate
 from tests.support.validation_files import SMALL, run, write
 from tests.support.workflow_commands import commands_in
 

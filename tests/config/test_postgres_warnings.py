@@ -4,8 +4,8 @@ import pytest
 
 from ringward.config.loading import load_configuration
 from ringward.config.postgres_warnings import OVERRIDDEN, foreign_uri
-from ringward.storage.postgres.connection import keepalive_settings
-from ringward.storage.postgres.sessions import POOLED
+from ringward.storage.postgres.pool.connection import keepalive_settings
+from ringward.storage.postgres.pool.sessions import POOLED
 from tests.support.programs import finished
 
 SHARED = "each deployment needs a database of its own"

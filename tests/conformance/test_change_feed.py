@@ -11,7 +11,7 @@ from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Change, ChangeKind, Changeset, Commit, Storage
-from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
+from ringward.storage.postgres.read.commit_notifier import PostgresCommitNotifier
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.conformance.factories import DURABLE_KINDS, StoreFactory

@@ -12,7 +12,7 @@ from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.model.periods import Period
 from ringward.storage import history
 from ringward.storage.base import Bundle, Changeset, RequiredSchema, SchemaRecord, Tenant
-from ringward.storage.postgres.history import PostgresHistory
+from ringward.storage.postgres.write.history import PostgresHistory
 from ringward.storage.reads import PageRequest, TupleFilter
 from ringward.storage.sqlite.history import SqliteHistory
 from ringward.storage.tokens import token_of

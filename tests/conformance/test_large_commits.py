@@ -47,7 +47,7 @@ async def test_the_parts_of_a_transaction_are_its_changes_in_order(store, monkey
     whole = [await joined(each) for each in await commits_of(store, start)]
     for name, value in (("MAX_WHOLE_ROWS", 0), ("_ROWS_PER_PART", 2), ("_ATTRIBUTES_PER_PART", 1)):
         monkeypatch.setattr(commit_changes, name, value)
-    monkeypatch.setattr("ringward.storage.postgres.feed._IDS_PER_SCAN", 3)
+    monkeypatch.setattr("ringward.storage.postgres.read.feed._IDS_PER_SCAN", 3)
     monkeypatch.setattr("ringward.storage.sqlite.feed._IDS_PER_STATEMENT", 3)
     parted, since = [], start
     while commits := await store.feed.commits_since("t1", since, 10):

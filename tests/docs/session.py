@@ -12,7 +12,7 @@ from collections import defaultdict
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from ringward.bench.processes import free_port
+from ringward.local.ports import free_port
 from tests.docs.steps import Command, File, matches
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT, read_until

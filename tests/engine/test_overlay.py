@@ -15,7 +15,7 @@ from ringward.model.errors import LimitExceeded
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.schema.compiler import compile_schema
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rules import Rule
 from tests.support.memory_reader import MemoryReader
 
 SCHEMA = """

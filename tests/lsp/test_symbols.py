@@ -10,7 +10,7 @@ from ringward.lsp.diagnostics import SchemaChecker
 from ringward.lsp.outline import Outline
 from ringward.lsp.symbols import SymbolTable
 from ringward.schema.composition import SchemaFile
-from ringward.schema.parser import parse_module
+from ringward.schema.syntax.parser import parse_module
 from tests.support.generated_schemas import schemas
 
 OTHER = """entity user { attribute staff boolean; attribute age integer }

@@ -12,7 +12,7 @@ from click.testing import CliRunner
 
 from ringward.api.settings import LimitSettings, RestSettings
 from ringward.cli.main import main
-from ringward.cluster.invoker.handover import Handover
+from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.peers import forwarding
 from ringward.cluster.task_group import kept_running
 from ringward.node import activity

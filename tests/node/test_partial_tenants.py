@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from ringward.api.health import Health
 from ringward.cli.main import main
 from ringward.cluster.invoker.cache import CacheCounts
-from ringward.cluster.invoker.router import RoutingCounts
+from ringward.cluster.invoker.routing.router import RoutingCounts
 from ringward.cluster.member import Member, MembershipCounts
 from ringward.cluster.peers.admin import NodeCounts, NodeReport, RemoteClusterAdmin
 from ringward.cluster.peers.node_info import PROTOCOLS, NodeInfo, NodeState

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ringward.model.attributes import AttributeKind, PlainValue
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rules import Rule
 
 SAMPLE = """
 entity user {}

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from ringward.model.errors import InvalidSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.composition import ComposedSchema, SchemaFile
-from ringward.schema.parser import parse_schema
+from ringward.schema.syntax.parser import parse_schema
 from tests.support.generated_schemas import schemas
 from tests.support.seeds import seeded
 

@@ -3,7 +3,7 @@
 import pytest
 
 from ringward.model.errors import ErrorCode, InvalidSchema
-from ringward.schema.parser import parse_member, parse_schema
+from ringward.schema.syntax.parser import parse_member, parse_schema
 
 
 def error_of(text, parse=parse_schema):

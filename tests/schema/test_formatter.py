@@ -9,11 +9,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ringward.model.errors import InvalidRequest
-from ringward.schema import formatter
 from ringward.schema.compiler import compile_schema
-from ringward.schema.formatter import format_schema
-from ringward.schema.parser import parse_module
-from ringward.schema.rules import MAX_BODY_CHARACTERS
+from ringward.schema.rules.rules import MAX_BODY_CHARACTERS
+from ringward.schema.syntax import formatter
+from ringward.schema.syntax.formatter import format_schema
+from ringward.schema.syntax.parser import parse_module
 from tests.support.generated_schemas import schemas
 
 # A blank stands where comments may, and | where a line may end too.

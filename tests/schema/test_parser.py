@@ -9,10 +9,10 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded
-from ringward.schema.ast import Binary, EntityNode, Expression, Path, RuleCallNode, RuleNode, SchemaNode
 from ringward.schema.faults import MAX_FAULTS, Faults
-from ringward.schema.parser import _parser, parse_member, parse_schema
 from ringward.schema.source import MAX_SCHEMA_BYTES
+from ringward.schema.syntax.ast import Binary, EntityNode, Expression, Path, RuleCallNode, RuleNode, SchemaNode
+from ringward.schema.syntax.parser import _parser, parse_member, parse_schema
 from ringward.schema.tokens import MAX_NESTING
 
 

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, InvalidSchema, NotFound
 from ringward.schema.compiled import ComputedUserset, RelationTarget
 from ringward.schema.compiler import compile_schema
-from ringward.schema.parser import parse_member, parse_schema
-from ringward.schema.partial import Partial, apply_partials
+from ringward.schema.syntax.parser import parse_member, parse_schema
+from ringward.schema.syntax.partial import Partial, apply_partials
 from tests.schema.samples import SAMPLE
 from tests.support.generated_schemas import schemas
 

@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidSchema
-from ringward.schema import rule_cost
-from ringward.schema.cel_tree import Comprehension, Constant, FunctionCall, Ident, Literal, Node, Select, tree_of
-from ringward.schema.rule_cost import MAX_STATES, Estimate, RuleExpression, states_of
-from ringward.schema.rules import Rule
+from ringward.schema.rules import rule_cost
+from ringward.schema.rules.cel_tree import Comprehension, Constant, FunctionCall, Ident, Literal, Node, Select, tree_of
+from ringward.schema.rules.rule_cost import MAX_STATES, Estimate, RuleExpression, states_of
+from ringward.schema.rules.rules import Rule
 
 PARAMETERS = {"n": AttributeKind.INTEGER, "s": AttributeKind.STRING, "ns": AttributeKind.INTEGER_ARRAY}
 

@@ -13,8 +13,8 @@ from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidSchema, RuleFailed
 from ringward.node_access.schema_text import print_definition
 from ringward.schema.compiler import compile_schema
-from ringward.schema.rule_functions import bind_parameters
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rule_functions import bind_parameters
+from ringward.schema.rules.rules import Rule
 
 
 def rule(body: str) -> Rule:

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from ringward.model.attributes import AttributeKind, PlainValue
 from ringward.model.errors import ErrorCode, InvalidSchema, RuleFailed
-from ringward.schema.rules import MAX_BODY_CHARACTERS, MAX_VALUE_DEPTH, Rule
+from ringward.schema.rules.rules import MAX_BODY_CHARACTERS, MAX_VALUE_DEPTH, Rule
 from tests.schema.samples import ARGUMENTS, DATA, PARAMETERS, evaluate, rule
 from tests.support.programs import ROOT
 
@@ -218,7 +218,7 @@ def test_the_check_of_a_time_zone_does_not_count_towards_the_depth_of_a_rule(nes
 
 def test_without_time_zones_on_the_machine_a_rule_says_what_to_install() -> None:
     program = (
-        "from ringward.schema.rules import Rule; from ringward.model.errors import RuleFailed\n"
+        "from ringward.schema.rules.rules import Rule; from ringward.model.errors import RuleFailed\n"
         "ask = lambda zone: Rule.compile('r', {}, f'timestamp(0).getHours(\\'{zone}\\') == 0').evaluate({}, {})\n"
         "print(ask('UTC'))\n"
         "try: ask('Europe/Berlin')\n"

@@ -6,8 +6,8 @@ from ringward.model.errors import InvalidSchema, NotFound
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_tuple
 from ringward.schema.compiler import compile_schema
-from ringward.schema.parser import parse_schema
-from ringward.schema.printer import print_schema
+from ringward.schema.syntax.parser import parse_schema
+from ringward.schema.syntax.printer import print_schema
 from ringward.schema.warnings import schema_warnings
 
 PEOPLE = """

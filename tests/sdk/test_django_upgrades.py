@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringward.bench.processes import free_port
+from ringward.local.ports import free_port
 from tests.sdk.drive import stored
 from tests.sdk.project import Project
 from tests.support.extended import if_extended

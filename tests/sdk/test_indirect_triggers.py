@@ -7,7 +7,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import DeclarativeBase, mapped_column, relationship
 
-from ringward.bench.postgres_server import programs_folder
+from ringward.local.postgres_server import programs_folder
 from ringward_client import Entity, InvalidDeclaration, Related
 from tests.sdk.drive import stored
 from tests.sdk.drive.tables import engine_for

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import grpc
 import pytest
 
-from ringward.api.admission import TokenBucket
+from ringward.api.limits.admission import TokenBucket
 from ringward.model.errors import LimitExceeded
 from ringward_client import Client, Unavailable, operations, steps
 

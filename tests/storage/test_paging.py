@@ -8,7 +8,7 @@ import pytest
 from ringward.model.periods import Period, Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.sessions import SESSION_SETTINGS
+from ringward.storage.postgres.pool.sessions import SESSION_SETTINGS
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter

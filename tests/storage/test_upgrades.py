@@ -14,8 +14,8 @@ from ringward.model.snapshot import decode_snap_token
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.migrating import Migrations
-from ringward.storage.postgres.readiness import open_connection
+from ringward.storage.postgres.admin.migrating import Migrations
+from ringward.storage.postgres.admin.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage

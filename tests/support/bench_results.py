@@ -6,7 +6,7 @@ import random
 from collections.abc import Mapping, Sequence
 from typing import Literal
 
-from ringward.bench.latency import encode_latencies
+from ringward.bench.load.latency import encode_latencies
 from ringward.bench.results import BenchRun, CheckCounts, Parameter, ProcessUse, ResultRow, Sample, SystemRecord
 
 

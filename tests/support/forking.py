@@ -27,13 +27,13 @@ ROOT = Path(__file__).parents[2]
 
 _PRELOADED = (
     "ringward.cli.main",
-    "ringward.cli.serve",
-    "ringward.storage.postgres.migrating",
+    "ringward.cli.serve_commands.serve",
+    "ringward.storage.postgres.admin.migrating",
     "ringward.storage.postgres.store",
     "uvloop",
 )
 _PRELOADED_IF_CURRENT = (
-    "ringward.cli.shadow",
+    "ringward.cli.shadow_commands.shadow",
     "ringward.cluster.membership.redis",
     "ringward.cluster.membership.serf",
     "tests.support.peers",
@@ -138,7 +138,7 @@ def _main() -> None:
         sys.path.insert(0, source)
     for name in _PRELOADED if source else (*_PRELOADED, *_PRELOADED_IF_CURRENT):
         import_module(name)
-    import_module("ringward.schema.parser").parse_schema("")  # builds the parser's tables
+    import_module("ringward.schema.syntax.parser").parse_schema("")  # builds the parser's tables
     set_by_imports = {name: value for name, value in os.environ.items() if name not in before}
     assert len(os.listdir("/proc/self/task")) == 1, "an import started a thread, which a fork would lose"
     gc.collect()

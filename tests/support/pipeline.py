@@ -10,7 +10,7 @@ import pytest
 
 from ringward.api.headers import staleness_bound
 from ringward.api.rpc.reads import read_rows, state_request
-from ringward.cluster.invoker.state import StateRequest, TokenUse
+from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.cluster.task_group import kept_running
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict

@@ -17,7 +17,8 @@ from unittest.mock import patch
 
 import asyncpg
 
-from ringward.bench.postgres_server import (
+from ringward.local.ports import free_port
+from ringward.local.postgres_server import (
     PROGRAMS,
     SUPERUSER,
     PostgresMissing,
@@ -27,7 +28,6 @@ from ringward.bench.postgres_server import (
     plain_user,
     server_folder,
 )
-from ringward.bench.processes import free_port
 from ringward.storage.postgres.errors import DRIVER_ERRORS
 from tests.support.eventually import eventually
 from tests.support.extended import require_marker
@@ -123,7 +123,7 @@ def postgres_18() -> Iterator[PostgresServer]:
     require_marker("PostgreSQL 18")
     installed = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "ringward", "postgresql-18.6")
     assert installed.exists(), "PostgreSQL 18 is needed: make test-all installs it"
-    with server_folder() as folder, patch("ringward.bench.postgres_server.programs_folder", lambda: folder / "18/bin"):
+    with server_folder() as folder, patch("ringward.local.postgres_server.programs_folder", lambda: folder / "18/bin"):
         clone = ["micromamba", "create", "--yes", "--offline", "--prefix", folder / "18", "--clone", installed]
         subprocess.run(clone, check=True)  # the server's user cannot read root's cache
         server = PostgresServer(folder, free_port())

@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 
 import aiohttp
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.context import ApiContext
 from ringward.api.health import Health
-from ringward.api.observation import CallObserver, Observation
+from ringward.api.limits.admission import AdmissionControl
+from ringward.api.observation.observation import CallObserver, Observation
 from ringward.api.rest.host import RestHost
 from ringward.api.services import Endpoint, Rpc, Services, StreamEndpoint, UnaryEndpoint
 from ringward.api.settings import DecisionLogSettings, RestSettings, WatchSettings

@@ -10,10 +10,10 @@ from unittest.mock import patch
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker import outage
-from ringward.cluster.invoker.handover import Handover
-from ringward.cluster.invoker.placement import Placement, routing_key
-from ringward.cluster.invoker.router import Router
+from ringward.cluster.invoker.routing.handover import Handover
+from ringward.cluster.invoker.routing.placement import Placement, routing_key
+from ringward.cluster.invoker.routing.router import Router
+from ringward.cluster.invoker.state import outage
 from ringward.cluster.member import Member
 from ringward.cluster.peers.forwarding import Forwarder
 from ringward.model.errors import Unavailable

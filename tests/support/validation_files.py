@@ -6,7 +6,7 @@ from pathlib import Path
 
 from click.testing import CliRunner, Result
 
-from ringward.cli.validate import validate
+from ringward.cli.validation_commands.validate import validate
 
 SMALL = """
 schema: |

@@ -17,10 +17,11 @@ from hypothesis import strategies as st
 from ringward.model.attributes import AttributeKind
 from ringward.node_access.data_text import Stored
 from ringward.text.text_file import TextFile
-from ringward.transfer import importing, json_values
+from ringward.transfer import importing
+from ringward.transfer.files import json_values
+from ringward.transfer.files.reading import ReadOptions
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.opening import open_source
-from ringward.transfer.reading import ReadOptions
 from ringward.transfer.source import RowRules
 
 TEMPLATES = ("doc:{id}#viewer@user:{viewer}", "doc:{id}#banned@user:{banned}")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringward.transfer.columns import template_of
+from ringward.transfer.files.columns import template_of
 
 
 @pytest.mark.parametrize(

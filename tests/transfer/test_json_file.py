@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from ringward.model.attributes import AttributeKind
+from ringward.transfer.files.reading import ReadOptions
 from ringward.transfer.opening import open_source
-from ringward.transfer.reading import ReadOptions
 from ringward.transfer.source import Rejected
 
 TUPLE = "document:1#viewer@group:staff#member"

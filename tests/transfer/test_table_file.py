@@ -8,8 +8,8 @@ import pytest
 
 from ringward.model.attributes import AttributeKind
 from ringward.text.documents import UnusableFile
+from ringward.transfer.files.reading import ReadOptions
 from ringward.transfer.opening import open_source
-from ringward.transfer.reading import ReadOptions
 from ringward.transfer.source import Rejected
 
 HEADER = "entity_type,entity_id,relation,subject_type,subject_id,subject_relation"

@@ -4,7 +4,7 @@ from hypothesis import strategies as st
 
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import time_at
-from ringward.transfer.time_columns import in_zone, parse_date_format, parse_zone, read_time
+from ringward.transfer.files.time_columns import in_zone, parse_date_format, parse_zone, read_time
 
 DAYS = ["%Y-%m-%d", "%Y/%-m/%-d", "%Y. %m. %d.", "%-d %b %Y", "%d-%b-%Y", "%A, %B %-d, %Y", "%Y年%m月%d日"]
 CLOCKS = [" %-H:%M:%S", "T%H:%M:%S.000", " %I:%M:%S %p", ", %-I:%M:%S\u202f%p"]

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.transfer.unmapped_columns import UnmappedColumn
+from ringward.transfer.files.unmapped_columns import UnmappedColumn
 
 
 def holds_date(cell, name):

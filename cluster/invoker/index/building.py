@@ -11,12 +11,12 @@ from itertools import accumulate, groupby
 from threading import Thread
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.model.errors import LimitExceeded
 from ringward.storage.versions import VersionPage
 
 if TYPE_CHECKING:  # NumPy is loaded with the first large tenant
-    from ringward.cluster.invoker.index.packer import Packer
+    from ringward.cluster.invoker.index.packed.packer import Packer
 
 T = TypeVar("T")
 
@@ -104,6 +104,6 @@ async def _next_batch(pages: AsyncIterator[VersionPage], size_bytes: int) -> Seq
 
 def _new_packer(expected_rows: int | None) -> Packer:
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # or it starts a thread for each core of the host
-    from ringward.cluster.invoker.index.packer import Packer  # noqa: PLC0415
+    from ringward.cluster.invoker.index.packed.packer import Packer  # noqa: PLC0415
 
     return Packer(expected_rows)

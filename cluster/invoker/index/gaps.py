@@ -21,11 +21,11 @@ from typing import NamedTuple
 
 import structlog
 
-from ringward.cluster.invoker import invalidation_log
-from ringward.cluster.invoker.head_tracker import HeadTracker, TenantHead, UnreadGap
 from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.cluster.invoker.index.lanes import Lane
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
+from ringward.cluster.invoker.state import invalidation_log
+from ringward.cluster.invoker.state.head_tracker import HeadTracker, TenantHead, UnreadGap
 from ringward.model.errors import AuthzError, SnapshotExpired
 from ringward.model.turns import as_check, give_way
 from ringward.storage.versions import VersionPage, VersionReader

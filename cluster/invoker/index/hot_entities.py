@@ -8,7 +8,7 @@ from sys import intern
 from typing import Any, NamedTuple
 
 from ringward.cluster.invoker.index.versioned_records import MAX_NARROW, record_bytes, untrack
-from ringward.cluster.invoker.invalidation_log import InvalidationLog
+from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
 from ringward.engine.records import EntityKey, Record, slot_of
 from ringward.storage.versions import Versions
 

@@ -16,13 +16,13 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
-from ringward.cluster.invoker.head_tracker import HeadReading, HeadTracker, TenantHead, UnreadGap
 from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.cluster.invoker.index.gaps import GapReader
 from ringward.cluster.invoker.index.lanes import Chores
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.loader import Loader
 from ringward.cluster.invoker.index.part import Part
+from ringward.cluster.invoker.state.head_tracker import HeadReading, HeadTracker, TenantHead, UnreadGap
 from ringward.model.turns import give_way
 from ringward.storage.versions import VersionReader, Versions
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 
-from ringward.cluster.invoker.index.packed_keys import zeroed
+from ringward.cluster.invoker.index.packed.packed_keys import zeroed
 from ringward.storage.versions import VersionPage
 
 AS_SUBJECT = "@"

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Hashable, Iterator
 from functools import partial
 
 from ringward.cluster.invoker.index import building
-from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
 from ringward.model.turns import give_way
 

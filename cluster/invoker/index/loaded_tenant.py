@@ -19,14 +19,14 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, S
 from math import inf
 from typing import Literal, NamedTuple
 
-from ringward.cluster.invoker.head_tracker import TenantHead, UnreadGap
 from ringward.cluster.invoker.index import building, part
 from ringward.cluster.invoker.index.estimates import PACKED, RECORDS, Estimate, Form, MissingType
 from ringward.cluster.invoker.index.lanes import Chores
-from ringward.cluster.invoker.index.packed_index import DECODED_SHARE, PackedIndex
+from ringward.cluster.invoker.index.packed.packed_index import DECODED_SHARE, PackedIndex
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
 from ringward.cluster.invoker.index.unread import HeldChange, UnreadChanges
+from ringward.cluster.invoker.state.head_tracker import TenantHead, UnreadGap
 from ringward.model.snapshot import Snapshot
 from ringward.storage.versions import Gap, VersionPage, Versions
 

@@ -14,7 +14,6 @@ from math import ceil, inf
 
 import structlog
 
-from ringward.cluster.invoker.head_tracker import HeadTracker, TenantHead
 from ringward.cluster.invoker.index import estimates, loaded_tenant
 from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.cluster.invoker.index.estimates import PACKED, RECORDS, MissingType
@@ -22,6 +21,7 @@ from ringward.cluster.invoker.index.lanes import Chores, Lane
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.part_builder import PartBuilder
+from ringward.cluster.invoker.state.head_tracker import HeadTracker, TenantHead
 from ringward.model.errors import AuthzError
 from ringward.storage.versions import TypeRange, VersionReader
 from ringward.text.value_forms import print_size

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from ringward.cluster.invoker.index.journal import Journal
-from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
 from ringward.model.snapshot import Snapshot
 from ringward.storage.versions import VersionPage, Versions

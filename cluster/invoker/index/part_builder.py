@@ -10,16 +10,16 @@ from collections.abc import Callable
 from contextlib import aclosing
 from functools import partial
 
-from ringward.cluster.invoker.head_tracker import HeadTracker
 from ringward.cluster.invoker.index import building, part
 from ringward.cluster.invoker.index.budget import IndexBudget
 from ringward.cluster.invoker.index.estimates import PACKED, Estimate
 from ringward.cluster.invoker.index.journal import Journal
 from ringward.cluster.invoker.index.lanes import Chores
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
-from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import TenantIndex
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.model.errors import Unavailable
 from ringward.model.turns import give_way
 from ringward.storage.versions import TypeRange, VersionReader

@@ -13,10 +13,10 @@ from functools import partial
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.journal import AS_SUBJECT, Journal
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
-from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.cluster.invoker.index.part import Part
 from ringward.cluster.invoker.index.tenant_index import IndexedListing, Smallest
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.engine.records import EntityKey, Peek, PeekHolders, Record, facts_from_record
 from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot

@@ -16,7 +16,7 @@ from collections import Counter, deque
 from collections.abc import Collection, Iterable, Set
 from dataclasses import dataclass
 
-from ringward.cluster.invoker.head_tracker import UnreadGap
+from ringward.cluster.invoker.state.head_tracker import UnreadGap
 from ringward.model.snapshot import Snapshot
 from ringward.storage.versions import VersionPage
 

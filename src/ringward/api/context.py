@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.health import Health
-from ringward.api.observation import Observation
+from ringward.api.limits.admission import AdmissionControl
+from ringward.api.observation.observation import Observation
 from ringward.api.services import Services
 from ringward.transport.health import HEALTH_SERVICE
 

@@ -20,7 +20,7 @@ from ringward.schema.compiled import (
     SubjectArrow,
     depth_of,
 )
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rules import Rule
 
 _MAX_DEPTH = 45  # protobuf reads messages 100 deep: two for each operation, and ten around them
 

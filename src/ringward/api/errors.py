@@ -17,7 +17,7 @@ from google.rpc.error_details_pb2 import ErrorInfo, RequestInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
-from ringward.api.observation import CallRecord
+from ringward.api.observation.observation import CallRecord
 from ringward.model.current_call import current_call
 from ringward.model.errors import (
     AuthzError,

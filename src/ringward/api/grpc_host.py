@@ -14,21 +14,21 @@ from functools import partial
 from google.protobuf.message import Message
 
 from ringward.api.addresses import local_address, wanted_address
-from ringward.api.admission import Admission, AdmissionControl, CallOrigin, tenant_in
 from ringward.api.auth.roles import is_public
-from ringward.api.batched_call import CheckRoute
-from ringward.api.check_handler import CheckHandler
+from ringward.api.checks.batched_call import CheckRoute
+from ringward.api.checks.check_handler import CheckHandler
+from ringward.api.checks.grpc_checks import GrpcChecks
 from ringward.api.context import REFLECTION_SERVICES, ApiContext
 from ringward.api.errors import fail_call
-from ringward.api.grpc_checks import GrpcChecks
 from ringward.api.headers import CallStaleness, reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.ignored_input import warn_of_headers
-from ringward.api.observation import EdgeTransport, Observation
+from ringward.api.limits.admission import Admission, AdmissionControl, CallOrigin, tenant_in
+from ringward.api.limits.request_memory import Reservation
+from ringward.api.limits.send_budget import LargeResponse
+from ringward.api.limits.time_limits import TimeLimits
+from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
-from ringward.api.request_memory import Reservation
-from ringward.api.send_budget import LargeResponse
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
-from ringward.api.time_limits import TimeLimits
 from ringward.api.tls import ListenerTls
 from ringward.model.current_call import EXACT, time_limited
 from ringward.transport.calls import SMALL_MESSAGE_BYTES, Bounds, Call, Handle, Method, MethodKind, Transport

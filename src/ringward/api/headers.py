@@ -14,8 +14,8 @@ from functools import lru_cache
 from typing import Self
 
 from ringward.api.ignored_input import warn_ignored
-from ringward.api.observation import CallHead
-from ringward.cluster.invoker.state import State
+from ringward.api.observation.observation import CallHead
+from ringward.cluster.invoker.state.state import State
 from ringward.engine.decisions import Reason
 from ringward.model.caller import Role, current_caller
 from ringward.model.current_call import EXACT, StalenessBound, set_wants_reasons

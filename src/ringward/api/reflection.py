@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError, Message
 from grpc_reflection.v1alpha import reflection
 from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest
 
-from ringward.api.admission import AdmissionControl, CallOrigin
+from ringward.api.limits.admission import AdmissionControl, CallOrigin
 from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import Call, Handle
 

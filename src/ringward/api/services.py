@@ -20,8 +20,8 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
 from ringward.api.auth.roles import tenant_field_of
+from ringward.api.observation.traces import describe
 from ringward.api.streams import Responses, ResponseStream, pour
-from ringward.api.traces import describe
 from ringward.api.validation import check_fields
 from ringward.model.caller import current_caller
 from ringward.model.current_call import note_origin

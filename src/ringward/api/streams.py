@@ -16,7 +16,7 @@ from typing import Protocol
 from google.protobuf.message import Message
 
 from ringward.api.headers import staleness_headers
-from ringward.api.send_budget import LargeResponse
+from ringward.api.limits.send_budget import LargeResponse
 from ringward.model.caller import current_caller
 from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.transport.calls import Metadata

@@ -14,8 +14,8 @@ from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile, is_stream
 from ringward.transfer.backup.export_file import ExportFile
 from ringward.transfer.file_source import FileSource
+from ringward.transfer.files.reading import InputShape, ReadOptions
 from ringward.transfer.import_log import ImportLog
-from ringward.transfer.reading import InputShape, ReadOptions
 from ringward.transfer.unused_options import unused_options
 
 

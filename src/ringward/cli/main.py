@@ -13,8 +13,8 @@ from typing import Any
 import click
 
 from ringward.cli.exit_codes import ended_by_code
-from ringward.cli.hangup import ignore_hangup
 from ringward.cli.leading_options import with_options_moved
+from ringward.cli.serve_commands.hangup import ignore_hangup
 from ringward.model.errors import RulesUnavailable
 from ringward.model.suggestions import closest_name
 
@@ -31,37 +31,37 @@ their name. Each has a variable: RINGWARD_ADDRESS, RINGWARD_TLS_CA and so on.
 74 if the output cannot be written, 2 for a wrong command line."""
 
 _COMMANDS = {  # where each is, in the order in which help lists them
-    "serve": "ringward.cli.serve:serve",
-    "health": "ringward.cli.health:health",
-    "quickstart": "ringward.cli.quickstart:quickstart",
-    "validate": "ringward.cli.validate:validate",
-    "coverage": "ringward.cli.coverage:coverage",
-    "ast": "ringward.cli.show_ast:show_ast",
+    "serve": "ringward.cli.serve_commands.serve:serve",
+    "health": "ringward.cli.admin_commands.health:health",
+    "quickstart": "ringward.cli.demo_commands.quickstart:quickstart",
+    "validate": "ringward.cli.validation_commands.validate:validate",
+    "coverage": "ringward.cli.validation_commands.coverage:coverage",
+    "ast": "ringward.cli.validation_commands.show_ast:show_ast",
     "schema": "ringward.cli.schema_commands.schema:schema",
-    "lsp": "ringward.cli.lsp:lsp",
+    "lsp": "ringward.cli.validation_commands.lsp:lsp",
     "data": "ringward.cli.node_commands.data:data",
     "check": "ringward.cli.node_commands.questions:check",
     "lookup": "ringward.cli.node_commands.questions:lookup",
     "filter": "ringward.cli.node_commands.questions:list_filter",
     "explain": "ringward.cli.node_commands.explain:explain",
-    "replay": "ringward.cli.replay:replay",
-    "import": "ringward.cli.import_data:import_file",
-    "export": "ringward.cli.export:export_file",
-    "compare": "ringward.cli.compare:compare_node",
-    "reconcile": "ringward.cli.reconcile:reconcile",
-    "shadow": "ringward.cli.shadow:shadow",
+    "replay": "ringward.cli.validation_commands.replay:replay",
+    "import": "ringward.cli.transfer_commands.import_data:import_file",
+    "export": "ringward.cli.transfer_commands.export:export_file",
+    "compare": "ringward.cli.transfer_commands.compare:compare_node",
+    "reconcile": "ringward.cli.transfer_commands.reconcile:reconcile",
+    "shadow": "ringward.cli.shadow_commands.shadow:shadow",
     "decisions": "ringward.cli.node_commands.decisions:decisions",
     "history": "ringward.cli.node_commands.history:history",
     "erase": "ringward.cli.node_commands.erase:erase",
     "tenant": "ringward.cli.node_commands.tenant:tenant",
-    "key": "ringward.cli.keys:key",
+    "key": "ringward.cli.admin_commands.keys:key",
     "context": "ringward.cli.node_commands.contexts:context",
-    "migrate": "ringward.cli.database:migrate",
-    "repair": "ringward.cli.database:repair",
-    "cluster": "ringward.cli.cluster:cluster",
-    "local-cluster": "ringward.cli.local_cluster:local_cluster",
-    "bench": "ringward.cli.bench:bench",
-    "config": "ringward.cli.show_config:show_config",
+    "migrate": "ringward.cli.admin_commands.database:migrate",
+    "repair": "ringward.cli.admin_commands.database:repair",
+    "cluster": "ringward.cli.admin_commands.cluster:cluster",
+    "local-cluster": "ringward.cli.demo_commands.local_cluster:local_cluster",
+    "bench": "ringward.cli.bench_commands.bench:bench",
+    "config": "ringward.cli.serve_commands.show_config:show_config",
     "version": "ringward.cli.version:print_version",
     "completion": "ringward.cli.completion:completion",
 }

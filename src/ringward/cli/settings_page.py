@@ -9,7 +9,7 @@ import re
 import sys
 from pathlib import Path
 
-from ringward.cli.setting_options import SECTIONS, section_of
+from ringward.cli.serve_commands.setting_options import SECTIONS, section_of
 from ringward.config.setting import Setting
 from ringward.config.settings_table import SETTINGS, UNUSED_KEYS
 from ringward.config.sources import COMPATIBLE_ENV_PREFIX, ENV_PREFIX

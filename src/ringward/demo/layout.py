@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ringward.bench.processes import free_port, free_ports, is_port_free
+from ringward.local.ports import free_port, free_ports, is_port_free
 
 _HOST = "127.0.0.1"
 _ZONES = ("east", "east", "west")

@@ -27,8 +27,8 @@ from ringward.lsp.symbols import SymbolTable
 from ringward.lsp.workspace import SchemaReader, canonical_uri
 from ringward.model.errors import AuthzError, InvalidSchema
 from ringward.schema.composition import SchemaFile
-from ringward.schema.formatter import format_schema
 from ringward.schema.source import TextSpan, with_line_feeds
+from ringward.schema.syntax.formatter import format_schema
 from ringward.text.documents import UnusableFile
 from ringward.version import installed_version
 

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 from ringward.cluster.invoker.cache import AnswerCache
 from ringward.cluster.invoker.evaluator import Evaluator
-from ringward.cluster.invoker.head_tracker import HeadTracker
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.invoker import Flights, Invoker
-from ringward.cluster.invoker.router import Router
-from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
+from ringward.cluster.invoker.routing.router import Router
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
+from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import replica_of

@@ -17,10 +17,10 @@ from ringward.api.health import NodeStatus
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.tls import ListenerTls
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.handover import Handover, Holdings
-from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.invoker.router import Router
+from ringward.cluster.invoker.routing.handover import Handover, Holdings
+from ringward.cluster.invoker.routing.placement import Placement
+from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.warm_up import HotEntries, WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.membership.backends import membership_of

@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 
 import structlog
 
-from ringward.cluster.invoker.placement import Placement
 from ringward.cluster.invoker.results import NoAnswer
-from ringward.cluster.invoker.snapshot_resolver import SnapshotResolver
-from ringward.cluster.invoker.state import StateRequest
+from ringward.cluster.invoker.routing.placement import Placement
+from ringward.cluster.invoker.state.snapshot_resolver import SnapshotResolver
+from ringward.cluster.invoker.state.state import StateRequest
 from ringward.cluster.membership.member_table import Absence
 from ringward.cluster.membership.member_tracker import MemberTracker
 from ringward.cluster.peers.admin import (

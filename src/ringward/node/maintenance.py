@@ -16,23 +16,23 @@ from ringward.node.settings import DatabaseSettings
 from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 if TYPE_CHECKING:
-    from ringward.storage.postgres.migrating import Migrations, MigrationStep
-    from ringward.storage.postgres.repair import Counter, Repair
+    from ringward.storage.postgres.admin.migrating import Migrations, MigrationStep
+    from ringward.storage.postgres.admin.repair import Counter, Repair
 
 __all__ = ["Counter", "MigrationStep", "Migrations", "Repair", "migrations_of", "name_of", "postgres_of", "repair_of"]
 
 
 def migrations_of(settings: DatabaseSettings) -> Migrations:
     """The migrations of a PostgreSQL database. Raises Misconfigured for another engine."""
-    from ringward.storage.postgres.migrating import Migrations
-    from ringward.storage.postgres.readiness import open_connection
+    from ringward.storage.postgres.admin.migrating import Migrations
+    from ringward.storage.postgres.admin.readiness import open_connection
 
     return Migrations(partial(open_connection, postgres_of(settings)))
 
 
 def repair_of(settings: DatabaseSettings, *, batch_size: int, retries: int) -> Repair:
     """The repair of a PostgreSQL database. Raises Misconfigured for another engine."""
-    from ringward.storage.postgres.repair import Repair
+    from ringward.storage.postgres.admin.repair import Repair
 
     return Repair(postgres_of(settings), batch_size=batch_size, retries=retries)
 

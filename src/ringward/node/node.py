@@ -9,13 +9,16 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.auth.keys import is_token_subject, opened_authenticator
-from ringward.api.cluster_limit import opened_cluster_limit
 from ringward.api.context import ApiContext
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
-from ringward.api.observation import CallIds, CallObserver, Observation
+from ringward.api.limits.admission import AdmissionControl
+from ringward.api.limits.cluster_limit import opened_cluster_limit
+from ringward.api.limits.send_budget import SendBudget
+from ringward.api.observation.observation import CallIds, CallObserver, Observation
+from ringward.api.observation.slow_calls import SlowCalls
+from ringward.api.observation.traces import CallTraces
 from ringward.api.rest.host import RestHost
 from ringward.api.rpc.backup import BackupService
 from ringward.api.rpc.bundle import BundleListService, BundleService
@@ -29,11 +32,8 @@ from ringward.api.rpc.relationships import RelationshipService
 from ringward.api.rpc.schema import SchemaService
 from ringward.api.rpc.tenancy import TenancyService
 from ringward.api.rpc.watch import WatchService
-from ringward.api.send_budget import SendBudget
 from ringward.api.services import Services, StreamEndpoint
-from ringward.api.slow_calls import SlowCalls
 from ringward.api.tls import ListenerTls
-from ringward.api.traces import CallTraces
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.task_group import kept_running
 from ringward.cluster.watch.tails import Tails

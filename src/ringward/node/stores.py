@@ -18,7 +18,7 @@ from ringward.storage.postgres.settings import place_of
 from ringward.storage.sqlite.store import SqliteStorage
 
 if TYPE_CHECKING:
-    from ringward.storage.postgres.replica import ReplicaReader
+    from ringward.storage.postgres.read.replica import ReplicaReader
 
 log = structlog.get_logger(__name__)
 
@@ -66,7 +66,7 @@ async def _open(settings: DatabaseSettings) -> Storage:
 
 
 async def _open_postgres(settings: DatabaseSettings) -> Storage:
-    from ringward.storage.postgres.readiness import is_migrated, wait_for_server  # noqa: PLC0415
+    from ringward.storage.postgres.admin.readiness import is_migrated, wait_for_server  # noqa: PLC0415
     from ringward.storage.postgres.store import PostgresStorage  # noqa: PLC0415
 
     postgres = postgres_of(settings)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, OutsideSchema
 from ringward.model.tuples import WILDCARD, SubjectRef
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rules import Rule
 
 
 class Operator(Enum):

@@ -11,17 +11,17 @@ import re
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded
 from ringward.model.turns import give_way_on_thread
-from ringward.schema.ast import AttributeNode, EntityNode, PermissionNode, RelationNode, RuleNode, SchemaNode
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget, Rewrite, SubjectArrow, leaves_of
 from ringward.schema.faults import Faults
 from ringward.schema.names import Names, check_references, declared_kind
-from ringward.schema.parser import parse_schema
-from ringward.schema.printer import readable_text, source_lines
 from ringward.schema.reach import relation_reach, schema_reach
 from ringward.schema.rewrites import Resolver
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rules import Rule
 from ringward.schema.source import SchemaText
-from ringward.schema.syntax_errors import invisible_character
+from ringward.schema.syntax.ast import AttributeNode, EntityNode, PermissionNode, RelationNode, RuleNode, SchemaNode
+from ringward.schema.syntax.parser import parse_schema
+from ringward.schema.syntax.printer import readable_text, source_lines
+from ringward.schema.syntax.syntax_errors import invisible_character
 
 MAX_RULES = 1_000
 """How many rules one schema may have; checking one costs about half a millisecond."""

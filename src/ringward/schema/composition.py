@@ -18,12 +18,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ringward.model.errors import ErrorCode, InvalidSchema
-from ringward.schema.ast import EVERYTHING, EntityNode, Name, SchemaNode
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.faults import Faults, combined
-from ringward.schema.parser import parse_module
 from ringward.schema.source import SchemaText, Suggester, TextSpan
+from ringward.schema.syntax.ast import EVERYTHING, EntityNode, Name, SchemaNode
+from ringward.schema.syntax.parser import parse_module
 from ringward.schema.tokens import comments_in
 from ringward.schema.warnings import warnings_by_line
 

@@ -8,7 +8,9 @@ from types import MappingProxyType
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, InvalidRequest, InvalidSchema
-from ringward.schema.ast import (
+from ringward.schema.faults import Faults
+from ringward.schema.source import SchemaText, Suggester, did_you_mean
+from ringward.schema.syntax.ast import (
     EVERYTHING,
     AttributeNode,
     Member,
@@ -19,8 +21,6 @@ from ringward.schema.ast import (
     SchemaNode,
     TargetNode,
 )
-from ringward.schema.faults import Faults
-from ringward.schema.source import SchemaText, Suggester, did_you_mean
 
 
 @dataclass(frozen=True, slots=True)

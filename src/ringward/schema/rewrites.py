@@ -7,18 +7,6 @@ from dataclasses import dataclass
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import ErrorCode, InvalidSchema
-from ringward.schema.ast import (
-    AttributeNode,
-    Binary,
-    Expression,
-    Name,
-    Path,
-    PermissionNode,
-    RelationNode,
-    RuleCallNode,
-    RuleNode,
-    SubjectPath,
-)
 from ringward.schema.compiled import (
     Arrow,
     ComputedAttribute,
@@ -31,6 +19,18 @@ from ringward.schema.compiled import (
 )
 from ringward.schema.faults import Faults
 from ringward.schema.names import Names, kind_of
+from ringward.schema.syntax.ast import (
+    AttributeNode,
+    Binary,
+    Expression,
+    Name,
+    Path,
+    PermissionNode,
+    RelationNode,
+    RuleCallNode,
+    RuleNode,
+    SubjectPath,
+)
 
 _UNRESOLVED = ComputedUserset("")  # stands for an operand in a schema that is refused
 _MESSAGES = {

@@ -8,7 +8,6 @@ from collections.abc import Iterator, Set
 from ringward.model.check import Context
 from ringward.model.identifiers import MAX_NAME_LENGTH
 from ringward.model.tuples import WILDCARD, RelationTuple
-from ringward.schema.cel_tree import keys_beside_data, tree_of
 from ringward.schema.compiled import (
     Arrow,
     CompiledSchema,
@@ -22,7 +21,8 @@ from ringward.schema.compiled import (
     leaves_of,
 )
 from ringward.schema.components import components
-from ringward.schema.rule_errors import beside_data
+from ringward.schema.rules.cel_tree import keys_beside_data, tree_of
+from ringward.schema.rules.rule_errors import beside_data
 
 _MAX_QUOTED = 200
 _ELSEWHERE_TIGHTER_THAN = {"and": "or", "or": "not"}  # in most languages; in SpiceDB's

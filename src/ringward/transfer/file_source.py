@@ -12,10 +12,10 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiled import CompiledSchema
-from ringward.transfer.condition_cells import VALUES_ADVICE
+from ringward.transfer.files.condition_cells import VALUES_ADVICE
+from ringward.transfer.files.reading import FileReader, ReadContext
 from ringward.transfer.foreign.grants import Grants
 from ringward.transfer.foreign.names import RowNames
-from ringward.transfer.reading import FileReader, ReadContext
 from ringward.transfer.source import Conditional, Rejected, Row, RowItem, has_ended
 
 _SUSPECT_ID = re.compile(

@@ -16,14 +16,14 @@ from ringward.schema.source import with_line_feeds
 from ringward.text.documents import SourceDocument, UnusableFile, is_web_address
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
-from ringward.transfer.columns import KindOf
 from ringward.transfer.file_source import FileSource
+from ringward.transfer.files.columns import KindOf
+from ringward.transfer.files.json_file import JsonFile
+from ringward.transfer.files.reading import FileReader, ReadContext, ReadOptions, checked_schema
+from ringward.transfer.files.table_file import TableFile
 from ringward.transfer.foreign.spicedb import SPICEDB_START
 from ringward.transfer.foreign.store_file import store_file_of
-from ringward.transfer.json_file import JsonFile
-from ringward.transfer.reading import FileReader, ReadContext, ReadOptions, checked_schema
 from ringward.transfer.source import Row
-from ringward.transfer.table_file import TableFile
 from ringward.validation.reader import parse_yaml, read_validation_file
 
 _YAML = re.compile(

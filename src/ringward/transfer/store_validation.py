@@ -19,10 +19,10 @@ from ringward.text.documents import SourceDocument, UnusableFile
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlMap, YamlNode
 from ringward.transfer.file_source import FileSource
+from ringward.transfer.files.reading import FileReader, ReadContext, ReadOptions
 from ringward.transfer.foreign.assertions import OpenFgaAssertions, SpiceDbAssertions
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.opening import open_store, schema_key, store_of_schema
-from ringward.transfer.reading import FileReader, ReadContext, ReadOptions
 from ringward.transfer.source import RowRules, Source, has_ended
 from ringward.validation.file import ValidationFile
 from ringward.validation.reader import parse_yaml

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from ringward.transfer.columns import column_name, references_in
-from ringward.transfer.reading import InputShape, ReadOptions
+from ringward.transfer.files.columns import column_name, references_in
+from ringward.transfer.files.reading import InputShape, ReadOptions
 
 
 def unused_options(options: ReadOptions, shape: InputShape) -> Iterator[str]:

@@ -18,7 +18,7 @@ from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.node_access.change_request import APPLY, apply_request
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
-from ringward.schema.rule_errors import MISSING_CONTEXT
+from ringward.schema.rules.rule_errors import MISSING_CONTEXT
 from ringward.validation.clients import (
     CHECK,
     LOOKUP_ENTITY,

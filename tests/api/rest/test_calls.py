@@ -12,8 +12,8 @@ import aiohttp
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.api.admission import AdmissionControl, CallOrigin
 from ringward.api.health import Health
+from ringward.api.limits.admission import AdmissionControl, CallOrigin
 from ringward.api.rest import connection, exchange
 from ringward.api.settings import RestSettings
 from ringward.model.errors import (

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.health import Health
+from ringward.api.limits.admission import AdmissionControl
 from ringward.api.settings import LimitSettings, RestSettings
 from tests.api.fake_pipeline import OK, FakePipeline, Onlooker, check, has, serving
 from tests.support.eventually import eventually

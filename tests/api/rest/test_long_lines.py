@@ -7,8 +7,8 @@ from contextlib import AsyncExitStack
 import aiohttp
 import pytest
 
+from ringward.api.limits.send_budget import LargeResponse, Room, SendBudget
 from ringward.api.rest import long_lines
-from ringward.api.send_budget import LargeResponse, Room, SendBudget
 from ringward.api.streams import StreamOpened
 from ringward.model.errors import Unavailable
 from ringward.proto.base.v1.service_pb2 import WatchResponse

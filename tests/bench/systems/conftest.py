@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from ringward.bench.postgres_server import PostgresServer
 from ringward.bench.systems.system import durable_server
+from ringward.local.postgres_server import PostgresServer
 
 
 @pytest.fixture(scope="session")

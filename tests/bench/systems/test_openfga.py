@@ -13,10 +13,10 @@ from aiohttp import web
 from openfga_sdk import ApiClient, Configuration, models
 
 from ringward.bench.operations import Check, LookupEntities, Operation, RequestFailed, Write, is_expected
-from ringward.bench.postgres_server import PostgresServer
 from ringward.bench.systems.openfga import OpenFgaEndpoint, openfga, openfga_model
 from ringward.bench.systems.system import RunningSystem
 from ringward.bench.workloads.drive import DRIVE_SCHEMA
+from ringward.local.postgres_server import PostgresServer
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from tests.bench.systems.answering import ANN, PLAN, answers_all, status_of, takes_writes

@@ -17,7 +17,6 @@ import pytest
 from ringward.bench.node_metrics import read_check_counts, read_metric
 from ringward.bench.operations import BenchEndpoint, Check, Dataset, RequestStyle, Write
 from ringward.bench.options import BenchOptions
-from ringward.bench.postgres_server import PostgresServer
 from ringward.bench.runner import compare_answers, styled_endpoint
 from ringward.bench.systems.openfga import openfga
 from ringward.bench.systems.permify import permify
@@ -27,6 +26,7 @@ from ringward.bench.workloads.catalogue import all_workloads, choose_workloads
 from ringward.bench.workloads.company import ChangedCompanyData
 from ringward.bench.workloads.long_lists import LongListData, LongLookups, root_changes
 from ringward.bench.workloads.workload import Workload
+from ringward.local.postgres_server import PostgresServer
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from tests.bench.systems.answering import ANN, agrees, answers_all, takes_writes

@@ -12,8 +12,6 @@ import asyncpg
 import pytest
 
 from ringward.bench.operations import BATCH, Reply, Request, RequestFailed
-from ringward.bench.postgres_server import PostgresServer
-from ringward.bench.processes import free_port
 from ringward.bench.systems.system import (
     BenchDatabase,
     NotStarted,
@@ -24,6 +22,8 @@ from ringward.bench.systems.system import (
     run_server,
     store,
 )
+from ringward.local.ports import free_port
+from ringward.local.postgres_server import PostgresServer
 from ringward.model.tuples import RelationTuple
 from tests.bench.systems.small_dataset import SmallDataset
 from tests.support.eventually import eventually

@@ -4,7 +4,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from ringward.cli import cluster, health
+from ringward.cli.admin_commands import cluster, health
 from ringward.cli.main import main
 from ringward.cli.node_commands import command
 

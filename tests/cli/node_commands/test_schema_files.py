@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from ringward.transfer.files.reading import ReadOptions
 from ringward.transfer.opening import open_source
-from ringward.transfer.reading import ReadOptions
 
 CORE = "entity user {}\nentity org {\n  relation member @user\n}\n"
 BANS = "extend entity org {\n  relation banned @user\n  permission view = member not banned\n}\n"

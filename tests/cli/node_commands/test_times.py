@@ -90,7 +90,7 @@ def test_compare_sees_times_and_the_previous_release_rejects_the_export(ringward
 @pytest.fixture
 def in_2100(monkeypatch):
     """The clock of `compare` alone, so the node keeps its relationships."""
-    monkeypatch.setattr("ringward.cli.compare.time", SimpleNamespace(time=lambda: 4_102_444_800))
+    monkeypatch.setattr("ringward.cli.transfer_commands.compare.time", SimpleNamespace(time=lambda: 4_102_444_800))
 
 
 @pytest.mark.usefixtures("in_2100")

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from ringward.cli import quickstart
+from ringward.cli.demo_commands import quickstart
 from ringward.cli.leading_options import WORDS_OF_OPTION
 from ringward.cli.node_commands import command
 from ringward.config.sources import TARGET_VARIABLES, from_environment

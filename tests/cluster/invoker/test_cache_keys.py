@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringward.cluster.invoker.cache import question_key, request_of, scope_of
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
-from ringward.cluster.invoker.state import State
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state.state import State
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
 from ringward.model.snapshot import Snapshot

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from ringward.api.rpc.permission import PermissionService
-from ringward.cluster.invoker.state import StateRequest
+from ringward.cluster.invoker.state.state import StateRequest
 from ringward.convert import RESULTS
 from ringward.model.check import Context, PermissionsRequest, Verdict
 from ringward.model.current_call import EXACT

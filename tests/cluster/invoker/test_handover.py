@@ -3,8 +3,8 @@
 import pytest
 
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.handover import Handover, Holdings
 from ringward.cluster.invoker.results import NoAnswer
+from ringward.cluster.invoker.routing.handover import Handover, Holdings
 from ringward.cluster.member import Member
 from ringward.cluster.task_group import kept_running
 from ringward.model.check import NO_CONTEXT, Context

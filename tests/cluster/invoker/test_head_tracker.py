@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from ringward.api.headers import CallStaleness
-from ringward.cluster.invoker import head_tracker
-from ringward.cluster.invoker.head_tracker import HeadTracker
+from ringward.cluster.invoker.state import head_tracker
+from ringward.cluster.invoker.state.head_tracker import HeadTracker
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import OutcomeUnknown, Unavailable
 from ringward.model.snapshot import decode_snap_token

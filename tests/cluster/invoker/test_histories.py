@@ -24,8 +24,7 @@ from hypothesis import strategies as st
 
 from ringward.api.rpc.reads import state_request
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker import cache, invalidation_log, placement
-from ringward.cluster.invoker.handover import Handover
+from ringward.cluster.invoker import cache
 from ringward.cluster.invoker.index import (
     estimates,
     former_holders,
@@ -33,19 +32,22 @@ from ringward.cluster.invoker.index import (
     indexes,
     loaded_tenant,
     loader,
-    packer,
     part,
     reader,
     tenant_index,
     unread,
     versioned_records,
 )
-from ringward.cluster.invoker.placement import Placement
+from ringward.cluster.invoker.index.packed import packer
 from ringward.cluster.invoker.results import CheckResults, NoAnswer, Pending, completed
-from ringward.cluster.invoker.router import Router
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
-from ringward.cluster.invoker.state import Offer, State
-from ringward.cluster.invoker.subject_spread import SubjectSpread
+from ringward.cluster.invoker.routing import placement
+from ringward.cluster.invoker.routing.handover import Handover
+from ringward.cluster.invoker.routing.placement import Placement
+from ringward.cluster.invoker.routing.router import Router
+from ringward.cluster.invoker.routing.subject_spread import SubjectSpread
+from ringward.cluster.invoker.state import invalidation_log
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state.state import Offer, State
 from ringward.cluster.member import Member
 from ringward.cluster.task_group import kept_running
 from ringward.engine.check import check as engine

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.cluster.invoker import invalidation_log
-from ringward.cluster.invoker.invalidation_log import InvalidationLog
+from ringward.cluster.invoker.state import invalidation_log
+from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
 from ringward.engine.decisions import ANY_ENTITY, holders_key
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import RelationTuple

@@ -7,7 +7,7 @@ import gc
 import weakref
 from typing import Any
 
-from ringward.cluster.invoker.outage import WriterOutage
+from ringward.cluster.invoker.state.outage import WriterOutage
 
 
 async def test_a_cancelled_call_is_freed_without_the_garbage_collector() -> None:

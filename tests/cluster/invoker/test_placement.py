@@ -9,8 +9,8 @@ from math import inf
 import pytest
 
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.placement import Placement, routing_key
-from ringward.cluster.invoker.subject_spread import SubjectSpread
+from ringward.cluster.invoker.routing.placement import Placement, routing_key
+from ringward.cluster.invoker.routing.subject_spread import SubjectSpread
 from ringward.cluster.member import Member
 from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, SubjectRef

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.cluster.invoker.recent_counts import RecentCounts
+from ringward.cluster.invoker.routing.recent_counts import RecentCounts
 
 WINDOW = 20
 SEQUENCES = st.lists(st.integers(0, 5), max_size=5 * WINDOW)

@@ -6,11 +6,12 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from ringward.api.batches import CheckBatches
+from ringward.api.checks.batches import CheckBatches
 from ringward.api.headers import SNAP_TOKEN, CallStaleness, staleness_headers
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker import invoker, outage
+from ringward.cluster.invoker import invoker
 from ringward.cluster.invoker.results import NoAnswer
+from ringward.cluster.invoker.state import outage
 from ringward.cluster.invoker.warm_up import WarmUp
 from ringward.cluster.member import Member
 from ringward.cluster.peers import forwarding

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ringward.cluster.invoker.subject_spread import EVERYWHERE, SubjectSpread, _parts_of
+from ringward.cluster.invoker.routing.subject_spread import EVERYWHERE, SubjectSpread, _parts_of
 
 WINDOW = 4_000
 BUSY = b"service account"

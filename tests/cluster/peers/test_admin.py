@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from ringward.cluster.invoker.cache import CacheCounts
-from ringward.cluster.invoker.router import RoutingCounts
+from ringward.cluster.invoker.routing.router import RoutingCounts
 from ringward.cluster.member import Member, MembershipCounts
 from ringward.cluster.peers.admin import (
     KeyOwners,

@@ -10,7 +10,7 @@ import pytest
 
 from ringward.api.settings import DecisionLogSettings, DecisionRule, WhenFull
 from ringward.cluster.invoker.results import CheckResults
-from ringward.cluster.invoker.state import State
+from ringward.cluster.invoker.state.state import State
 from ringward.insight.decision_log.recorder import DecisionRecorder
 from ringward.insight.decision_log.records import DecisionEncoder
 from ringward.insight.decision_log.search import as_decision

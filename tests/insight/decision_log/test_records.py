@@ -9,7 +9,7 @@ from time import perf_counter
 import pytest
 
 from ringward.cluster.invoker.results import CheckResults
-from ringward.cluster.invoker.state import State
+from ringward.cluster.invoker.state.state import State
 from ringward.engine.check.reads import Tally
 from ringward.insight.decision_log.records import DecisionEncoder, context_text
 from ringward.insight.decision_log.search import LineFilter, as_decision

@@ -9,12 +9,12 @@ import grpc
 import pytest
 
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.placement import _owner_of, _placement_owners, routing_key
+from ringward.cluster.invoker.routing.placement import _owner_of, _placement_owners, routing_key
 from ringward.cluster.member import Member
 from ringward.model.tuples import SubjectRef
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.lookup_pb2 import FilterRequest
-from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
+from ringward.storage.postgres.write.locks import lock_statement, locks_on_tenant
 from ringward_client.errors import failure_of
 from tests.support.cluster_load import SCHEMA, client_of
 from tests.support.eventually import wait_until

@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 
 from ringward.cluster.hashring.ring import Ring
-from ringward.cluster.invoker.placement import _placement_owners, routing_key
+from ringward.cluster.invoker.routing.placement import _placement_owners, routing_key
 from ringward.cluster.member import Member
 from ringward.model.tuples import SubjectRef
 from tests.support.cluster_load import SCHEMA, client_of

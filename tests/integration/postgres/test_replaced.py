@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from ringward.node.node import open_node
-from ringward.storage.postgres.repair import Counter, Repair
+from ringward.storage.postgres.admin.repair import Counter, Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.integration.postgres.load import failure_of
 from tests.integration.postgres.serving import SCHEMA, settings_of, until_not_serving, until_serving

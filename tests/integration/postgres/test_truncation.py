@@ -14,7 +14,7 @@ from ringward.model.errors import NotFound, SnapshotExpired
 from ringward.model.periods import Period
 from ringward.model.snapshot import decode_snap_token
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.repair import Repair
+from ringward.storage.postgres.admin.repair import Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, Wanted

@@ -28,7 +28,7 @@ from ringward.node.node import Node, open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.storage.postgres import reading
+from ringward.storage.postgres.read import reading
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.client import Answer, Client, check_request
 from tests.support.eventually import eventually, wait_until

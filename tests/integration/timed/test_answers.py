@@ -11,11 +11,11 @@ import pytest
 from structlog.testing import capture_logs
 
 from ringward.api.headers import CallStaleness
-from ringward.cluster.invoker import transitions as transitions_module
-from ringward.cluster.invoker.head_tracker import TenantHead
 from ringward.cluster.invoker.results import completed
-from ringward.cluster.invoker.state import PeerTerms, TokenUse
-from ringward.cluster.invoker.transitions import Transitions
+from ringward.cluster.invoker.state import transitions as transitions_module
+from ringward.cluster.invoker.state.head_tracker import TenantHead
+from ringward.cluster.invoker.state.state import PeerTerms, TokenUse
+from ringward.cluster.invoker.state.transitions import Transitions
 from ringward.cluster.task_group import kept_running
 from ringward.engine.check.check import check
 from ringward.engine.decisions import ALLOWED
@@ -27,10 +27,10 @@ from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_tok
 from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import stalled
-from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
+from ringward.storage.postgres.pool import stalled
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.write.locks import lock_statement, locks_on_tenant
 from ringward.storage.reads import TupleFilter
 from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, grant, period
 from tests.support.eventually import wait_until

@@ -9,8 +9,8 @@ import pytest
 from ringward.model.errors import StorageFailed
 from ringward.proto.ringward.v1.insight_pb2 import HistoryRequest
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest
-from ringward.storage.postgres.migrating import Migrations
-from ringward.storage.postgres.readiness import open_connection
+from ringward.storage.postgres.admin.migrating import Migrations
+from ringward.storage.postgres.admin.readiness import open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import TupleFilter

@@ -218,7 +218,7 @@ async def test_concurrent_filters_equal_the_naive_evaluator(store, clock, node, 
             monkeypatch.setattr(columns, name, chance.randrange(3))
         monkeypatch.setattr(timed_scan, "ROWS_PER_READ", 3)
         monkeypatch.setattr(filters, "_IDS_INSTEAD_OF_SCAN", 1)
-        monkeypatch.setattr("ringward.storage.postgres.timed_scan._MAX_RECENT", 2)
+        monkeypatch.setattr("ringward.storage.postgres.read.timed_scan._MAX_RECENT", 2)
     texts = [f"doc:{doc}#{name}@user:{user}" for doc in DOCS for name in COLUMNS[1:] for user in ("ann", "ben")]
     texts += [f"doc:{doc}#parent@folder:{folder}" for doc in DOCS for folder in "fg"]
     fixed = [*OTHERS, "folder:f#viewer@user:ann", *(f"doc:other{n}#parent@folder:f" for n in range(5))]

@@ -11,12 +11,12 @@ from ringward.model.errors import FailedPrecondition
 from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import Deletion, Precondition
 from ringward.storage.base import AtomicChange, Changeset
-from ringward.storage.postgres import changes
-from ringward.storage.postgres.filters import have_matches, read_matches
-from ringward.storage.postgres.locks import lock_statement, locks_on_keys
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from ringward.storage.postgres.transaction_record import record_transaction
+from ringward.storage.postgres.write import changes
+from ringward.storage.postgres.write.filters import have_matches, read_matches
+from ringward.storage.postgres.write.locks import lock_statement, locks_on_keys
+from ringward.storage.postgres.write.transaction_record import record_transaction
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.storage.postgres.transactions import apply, connection
 from tests.support.writes import write_to

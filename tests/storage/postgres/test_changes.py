@@ -13,10 +13,10 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.changes import ensure_no_nul
-from ringward.storage.postgres import changes, transaction_record
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.write import changes, transaction_record
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.storage.postgres.transactions import apply, connection
 from tests.support.patience import PATIENCE_S

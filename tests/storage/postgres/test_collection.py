@@ -11,10 +11,10 @@ import pytest
 from ringward.model.errors import SnapshotExpired
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset, CollectionReport
-from ringward.storage.postgres import collection
-from ringward.storage.postgres.collection import Collector
 from ringward.storage.postgres.snapshots import snapshot_of
 from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.write import collection
+from ringward.storage.postgres.write.collection import Collector
 from ringward.storage.reads import TupleFilter
 from tests.support.patience import PATIENCE_S
 from tests.support.store_examples import head_of, tuples

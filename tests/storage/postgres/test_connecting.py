@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from ringward.model.errors import Misconfigured, StorageFailed, Unavailable
-from ringward.storage.postgres.readiness import is_migrated, open_connection, wait_for_server
+from ringward.storage.postgres.admin.readiness import is_migrated, open_connection, wait_for_server
 from ringward.storage.postgres.settings import PostgresSettings, place_of
 from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled

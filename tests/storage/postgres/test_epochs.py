@@ -5,8 +5,8 @@ import pytest
 
 from ringward.model.errors import SnapshotExpired, Unavailable
 from ringward.model.snapshot import decode_snap_token, encode_snap_token
-from ringward.storage.postgres.migrating import Migrations
-from ringward.storage.postgres.repair import Repair
+from ringward.storage.postgres.admin.migrating import Migrations
+from ringward.storage.postgres.admin.repair import Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.writes import write_to
 

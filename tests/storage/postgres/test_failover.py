@@ -11,9 +11,9 @@ import pytest
 from ringward.model.errors import AuthzError, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.connection import PooledConnection
-from ringward.storage.postgres.idle_connections import IdleConnections
-from ringward.storage.postgres.pools import Pool
+from ringward.storage.postgres.pool.connection import PooledConnection
+from ringward.storage.postgres.pool.idle_connections import IdleConnections
+from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.eventually import eventually

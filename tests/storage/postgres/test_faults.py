@@ -12,7 +12,7 @@ import pytest
 
 from ringward.model.errors import AuthzError, ErrorCode, StorageFailed, Unavailable
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.pools import Pool
+from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.eventually import eventually, wait_until

@@ -13,11 +13,11 @@ from ringward.model.errors import InvalidRequest, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, Commit
-from ringward.storage.postgres.commit_notifier import PostgresCommitNotifier
-from ringward.storage.postgres.feed import PostgresChangeReader
-from ringward.storage.postgres.heads import HeadReader
-from ringward.storage.postgres.pools import Pool
-from ringward.storage.postgres.readiness import open_connection
+from ringward.storage.postgres.admin.readiness import open_connection
+from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.read.commit_notifier import PostgresCommitNotifier
+from ringward.storage.postgres.read.feed import PostgresChangeReader
+from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import AttributeFilter, TupleFilter

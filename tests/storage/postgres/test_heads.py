@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 from ringward.model.errors import InvalidRequest, StorageFailed, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset, Head
-from ringward.storage.postgres.head_query import _HEAD, _TENANT
-from ringward.storage.postgres.heads import HeadReader
-from ringward.storage.postgres.pools import Pool
+from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.read.head_query import _HEAD, _TENANT
+from ringward.storage.postgres.read.heads import HeadReader
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.store_examples import head_of, is_same_state, tuples

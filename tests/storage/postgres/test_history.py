@@ -11,12 +11,12 @@ import pytest
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.storage.base import Changeset
 from ringward.storage.history import read_history
-from ringward.storage.postgres.history import PostgresHistory
-from ringward.storage.postgres.migrating import Migrations
-from ringward.storage.postgres.readiness import open_connection
-from ringward.storage.postgres.sessions import SESSION_SETTINGS
+from ringward.storage.postgres.admin.migrating import Migrations
+from ringward.storage.postgres.admin.readiness import open_connection
+from ringward.storage.postgres.pool.sessions import SESSION_SETTINGS
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.write.history import PostgresHistory
 from ringward.storage.reads import PageRequest
 from tests.support.store_examples import tuples
 from tests.support.store_reads import changes

@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 import asyncpg
 import pytest
 
-from ringward.storage.postgres import idle_connections
-from ringward.storage.postgres.idle_connections import IdleConnections
+from ringward.storage.postgres.pool import idle_connections
+from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.database_proxy import database_proxy
 from tests.support.eventually import wait_until

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.locks import MOST_STRIPES, Locks, locks_on_keys, locks_on_schemas, locks_on_tenant
+from ringward.storage.postgres.write.locks import MOST_STRIPES, Locks, locks_on_keys, locks_on_schemas, locks_on_tenant
 from tests.support.store_examples import attributes, changesets, tuples
 
 

@@ -12,8 +12,8 @@ import pytest
 from ringward.model.errors import DeadlineExceeded, SnapshotExpired, StorageFailed
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import repair
-from ringward.storage.postgres.repair import MARGIN, Counter, Repair
+from ringward.storage.postgres.admin import repair
+from ringward.storage.postgres.admin.repair import MARGIN, Counter, Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.documented_sql import statements_with

@@ -16,9 +16,9 @@ from ringward.model.errors import InvalidRequest, StorageFailed, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Bundle, Changeset
-from ringward.storage.postgres import readiness
-from ringward.storage.postgres.migrating import Migrations
-from ringward.storage.postgres.readiness import ensure_ready, ensure_server_supported, open_connection
+from ringward.storage.postgres.admin import readiness
+from ringward.storage.postgres.admin.migrating import Migrations
+from ringward.storage.postgres.admin.readiness import ensure_ready, ensure_server_supported, open_connection
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.documented_sql import statements_with

@@ -10,7 +10,7 @@ import pytest
 
 from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import readiness
+from ringward.storage.postgres.admin import readiness
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, PageRequest, TupleFilter, Wanted

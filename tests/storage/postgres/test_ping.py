@@ -9,7 +9,7 @@ import pytest
 from ringward.api.health import Health
 from ringward.model.errors import LimitExceeded
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import heads
+from ringward.storage.postgres.read import heads
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.eventually import eventually

@@ -12,7 +12,7 @@ import asyncpg
 import pytest
 
 from ringward.model.tuples import EntityRef, SubjectRef
-from ringward.storage.postgres.sessions import SESSION_SETTINGS
+from ringward.storage.postgres.pool.sessions import SESSION_SETTINGS
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import (

@@ -12,8 +12,8 @@ import pytest
 
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageFailed, Unavailable
 from ringward.storage.postgres.errors import is_lost_connection
-from ringward.storage.postgres.idle_connections import IdleConnections
-from ringward.storage.postgres.pools import Pool
+from ringward.storage.postgres.pool.idle_connections import IdleConnections
+from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.eventually import eventually, wait_until
 from tests.support.patience import NEVER_S, PATIENCE_S

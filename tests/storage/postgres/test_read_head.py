@@ -15,7 +15,7 @@ import pytest
 from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import head_query
+from ringward.storage.postgres.read import head_query
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.truncation import FILES

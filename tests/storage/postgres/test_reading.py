@@ -8,9 +8,9 @@ import pytest
 
 from ringward.model.errors import InvalidRequest, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.storage.postgres.heads import HeadReader
-from ringward.storage.postgres.pools import Pools
-from ringward.storage.postgres.reading import SnapshotReads
+from ringward.storage.postgres.pool.pools import Pools
+from ringward.storage.postgres.read.heads import HeadReader
+from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.settings import PostgresSettings
 
 ANN = "doc:1#viewer@user:ann"

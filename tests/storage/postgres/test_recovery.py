@@ -8,8 +8,8 @@ import pytest
 from ringward.model.backoff import Backoff
 from ringward.model.errors import StorageFailed
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import heads
 from ringward.storage.postgres.position import POSITION, POSITION_BY_SESSION
+from ringward.storage.postgres.read import heads
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.extended import if_extended

@@ -11,9 +11,9 @@ import pytest
 
 from ringward.model.errors import DeadlineExceeded, StorageFailed, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.storage.postgres.migrating import Migrations
-from ringward.storage.postgres.readiness import ensure_ready, open_connection
-from ringward.storage.postgres.repair import LIMIT_S, MARGIN, Counter, Repair
+from ringward.storage.postgres.admin.migrating import Migrations
+from ringward.storage.postgres.admin.readiness import ensure_ready, open_connection
+from ringward.storage.postgres.admin.repair import LIMIT_S, MARGIN, Counter, Repair
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import PageRequest, TupleFilter

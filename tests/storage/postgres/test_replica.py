@@ -14,7 +14,7 @@ from ringward.model.current_call import set_writer_lost
 from ringward.model.errors import Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.replica import RetryPause
+from ringward.storage.postgres.read.replica import RetryPause
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import TupleFilter
@@ -155,7 +155,7 @@ async def test_a_replica_that_lagged_while_another_was_set_up_catches_up_and_ans
 
 @pytest.mark.slow
 async def test_a_hung_replica_delays_only_one_reader(primary: PostgresServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ringward.storage.postgres.replica._PAUSE_S", 3600.0)
+    monkeypatch.setattr("ringward.storage.postgres.read.replica._PAUSE_S", 3600.0)
     with socket.socket() as silent:  # takes connections and never says a word
         silent.bind(("127.0.0.1", 0))
         silent.listen()

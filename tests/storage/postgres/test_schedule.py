@@ -2,7 +2,7 @@
 
 import asyncpg
 
-from ringward.storage.postgres import schedule
+from ringward.storage.postgres.write import schedule
 
 _FILL = """
 INSERT INTO ringward.schedule

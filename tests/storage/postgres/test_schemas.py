@@ -8,9 +8,9 @@ import asyncpg
 import pytest
 
 from ringward.model.errors import Conflict, ErrorCode, InvalidRequest
-from ringward.storage.postgres.locks import lock_statement, locks_on_schemas
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.write.locks import lock_statement, locks_on_schemas
 from ringward.storage.reads import PageRequest
 from ringward.storage.tokens import token_of
 

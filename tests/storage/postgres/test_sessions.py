@@ -10,13 +10,13 @@ import pytest
 
 from ringward.model.errors import OutcomeUnknown
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import stalled
-from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
-from ringward.storage.postgres.migrating import Migrations
-from ringward.storage.postgres.readiness import open_connection
-from ringward.storage.postgres.repair import Repair
+from ringward.storage.postgres.admin.migrating import Migrations
+from ringward.storage.postgres.admin.readiness import open_connection
+from ringward.storage.postgres.admin.repair import Repair
+from ringward.storage.postgres.pool import stalled
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.write.locks import lock_statement, locks_on_tenant
 from ringward.transfer.reconcile.database import open_database
 from tests.support.database_proxy import database_proxy
 from tests.support.eventually import eventually

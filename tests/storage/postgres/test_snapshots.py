@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_token
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.lowering import LOWEST
+from ringward.storage.postgres.admin.lowering import LOWEST
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import (
     is_possible,

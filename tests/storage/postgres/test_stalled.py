@@ -8,10 +8,10 @@ import pytest
 
 from ringward.model.errors import Unavailable
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import stalled
-from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
+from ringward.storage.postgres.pool import stalled
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.write.locks import lock_statement, locks_on_tenant
 from tests.support.eventually import eventually
 from tests.support.store_examples import tuples, tuples_at
 from tests.support.writes import write_to

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ringward.storage.postgres.snapshot_query import is_searchable
+from ringward.storage.postgres.read.snapshot_query import is_searchable
 
 
 @pytest.mark.parametrize("texts", [(), ("",), ("doc", "1"), ("é", "\uffff", "\U0001f600"), ("\x01",)])

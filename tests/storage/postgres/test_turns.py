@@ -9,10 +9,10 @@ import pytest
 from ringward.model.errors import DeadlineExceeded, Unavailable
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import pools
-from ringward.storage.postgres.locks import lock_statement, locks_on_tenant
+from ringward.storage.postgres.pool import pools
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.postgres.write.locks import lock_statement, locks_on_tenant
 from ringward.storage.reads import TupleFilter
 from tests.storage.postgres.transactions import connection
 from tests.support.eventually import eventually, wait_until

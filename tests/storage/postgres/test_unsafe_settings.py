@@ -4,7 +4,7 @@ import asyncpg
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.storage.postgres.readiness import ensure_ready
+from ringward.storage.postgres.admin.readiness import ensure_ready
 
 ROW_SECURITY = "ALTER TABLE ringward.tuples ENABLE ROW LEVEL SECURITY"
 OTHER_ROLE = "CREATE ROLE limited IN ROLE pg_read_all_data; SET ROLE limited"

@@ -8,7 +8,8 @@ import asyncpg
 import pytest
 
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import commit_notifier, pools, watchdog
+from ringward.storage.postgres.pool import pools, watchdog
+from ringward.storage.postgres.read import commit_notifier
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.database_proxy import database_proxy

@@ -14,15 +14,15 @@ from ringward.model.errors import ErrorCode, LimitExceeded, NotFound, OutcomeUnk
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset, RequiredSchema
-from ringward.storage.postgres.changes import changeset_statements
-from ringward.storage.postgres.groups import GroupCommitter
-from ringward.storage.postgres.idle_connections import IdleConnections
-from ringward.storage.postgres.locks import Locks, lock_statement, locks_on_keys
-from ringward.storage.postgres.pools import Pool
+from ringward.storage.postgres.pool.idle_connections import IdleConnections
+from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from ringward.storage.postgres.transaction_record import record_transaction
-from ringward.storage.postgres.writer import PostgresWriter
+from ringward.storage.postgres.write.changes import changeset_statements
+from ringward.storage.postgres.write.groups import GroupCommitter
+from ringward.storage.postgres.write.locks import Locks, lock_statement, locks_on_keys
+from ringward.storage.postgres.write.transaction_record import record_transaction
+from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.reads import TupleFilter
 from tests.support.eventually import eventually
 from tests.support.patience import PATIENCE_S

@@ -8,7 +8,7 @@ import asyncpg
 import pytest
 
 from ringward.storage.base import Changeset
-from ringward.storage.postgres import changes
+from ringward.storage.postgres.write import changes
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from ringward.bench.postgres_server import postgres_server, programs_folder
+from ringward.local.postgres_server import postgres_server, programs_folder
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import ROOT
 from tests.transfer.backup.nodes import command, fill, on_postgres, serving

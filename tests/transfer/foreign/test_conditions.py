@@ -12,7 +12,7 @@ import pytest
 from ringward.model.errors import InvalidRequest
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import UnusableFile
-from ringward.transfer.condition_cells import parse_limited_item
+from ringward.transfer.files.condition_cells import parse_limited_item
 from ringward.transfer.foreign.openfga import translate_openfga
 from ringward.transfer.foreign.spicedb import translate_spicedb
 from tests.support.seeds import seeded

@@ -12,9 +12,9 @@ from uuid import uuid4
 import pytest
 
 from ringward.schema.compiler import compile_schema
+from ringward.transfer.files.reading import ReadOptions
 from ringward.transfer.foreign.spicedb import translate_spicedb
 from ringward.transfer.opening import open_source
-from ringward.transfer.reading import ReadOptions
 from ringward.transfer.source import Rejected
 from tests.support.commands import Run
 from tests.support.programs import node

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from ringward.text.documents import UnusableFile
+from ringward.transfer.files.reading import ReadOptions
 from ringward.transfer.opening import open_source
-from ringward.transfer.reading import ReadOptions
 from ringward.transfer.source import Rejected, Source
 
 SPICEDB = """schema: |-

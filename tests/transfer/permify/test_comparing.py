@@ -8,7 +8,7 @@ from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.data_text import DataItem, parse_item
-from ringward.transfer.permify.comparing import compare
+from ringward.transfer.comparing import compare
 
 ITEMS = [parse_item(f"document:{number}#owner@user:a") for number in range(8)]
 ITEMS += [parse_item(f"document:{number}$size|integer:{size}") for number in range(3) for size in range(3)]

@@ -16,12 +16,14 @@ from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.message import Message
 from grpc import StatusCode
 
-from ringward.api.admission import AdmissionControl, CallOrigin
 from ringward.api.errors import code_of
 from ringward.api.headers import CallStaleness, reason_headers, staleness_bound_of, staleness_headers, want_reason
 from ringward.api.ignored_input import warn_ignored
-from ringward.api.observation import EdgeTransport, Observation
-from ringward.api.request_memory import Reservation
+from ringward.api.limits.admission import AdmissionControl, CallOrigin
+from ringward.api.limits.request_memory import Reservation
+from ringward.api.limits.send_budget import LargeResponse
+from ringward.api.limits.time_limits import TimeLimits
+from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.rest.dropped_input import (
     refuse_dropped_filters,
     refuse_filters_in_query,
@@ -33,9 +35,7 @@ from ringward.api.rest.field_names import DroppedField
 from ringward.api.rest.json_form import from_json, to_json
 from ringward.api.rest.long_lines import LongLines, line_of
 from ringward.api.rest.request import ClientLeft
-from ringward.api.send_budget import LargeResponse
 from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
-from ringward.api.time_limits import TimeLimits
 from ringward.model.errors import InvalidRequest
 from ringward.proto.ringward.v1.insight_pb2 import ExplainRequest
 from ringward.proto.ringward.v1.relationships_pb2 import CountRelationshipsRequest

@@ -7,18 +7,18 @@ from collections.abc import Callable, Coroutine
 from functools import lru_cache
 from typing import Any
 
-from ringward.api.admission import flow_of
-from ringward.api.batched_call import CheckRoute, ClientCheck
-from ringward.api.check_handler import CheckHandler
-from ringward.api.observation import CallRecord, EdgeTransport, Observation
-from ringward.api.overload import OVERLOADED
-from ringward.api.request_memory import SMALL_REQUEST_BYTES
+from ringward.api.checks.batched_call import CheckRoute, ClientCheck
+from ringward.api.checks.check_handler import CheckHandler
+from ringward.api.limits.admission import flow_of
+from ringward.api.limits.overload import OVERLOADED
+from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
+from ringward.api.limits.time_limits import timed_out
+from ringward.api.observation.observation import CallRecord, EdgeTransport, Observation
 from ringward.api.rest.calls import Binding, HttpCall, HttpCallContext, UnaryCall, parse_request
 from ringward.api.rest.dropped_input import warn_of_head
 from ringward.api.rest.exchange import Exchange, PathFields
 from ringward.api.rest.json_form import to_json
 from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, UnaryEndpoint
-from ringward.api.time_limits import timed_out
 from ringward.model.check import CheckRequest
 from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import Metadata

@@ -14,11 +14,11 @@ from grpc import StatusCode
 
 from ringward.api.errors import Refusal, code_of, refusal_of, rich_status, status_of, status_of_bug
 from ringward.api.ignored_input import warn_ignored
-from ringward.api.observation import CallRecord
-from ringward.api.request_memory import Reservation
+from ringward.api.limits.request_memory import Reservation
+from ringward.api.limits.time_limits import parse_timeout
+from ringward.api.observation.observation import CallRecord
 from ringward.api.rest.json_form import print_json, to_object
 from ringward.api.rest.request import HttpRequest, encode_headers
-from ringward.api.time_limits import parse_timeout
 from ringward.model.current_call import MOST_CHARACTERS, REQUEST_ID, usable_id
 from ringward.model.errors import AuthzError, DeadlineExceeded, LimitExceeded, StorageFailed, Unauthenticated
 

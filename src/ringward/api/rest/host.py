@@ -20,8 +20,9 @@ from starlette.routing import Mount, Route, compile_path
 from starlette.types import ASGIApp
 
 from ringward.api.auth.roles import is_public
-from ringward.api.check_handler import CheckHandler
+from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.context import ApiContext
+from ringward.api.limits.time_limits import TimeLimits
 from ringward.api.rest.asgi import asgi_handler
 from ringward.api.rest.authzen.discovery import discovery_routes
 from ringward.api.rest.authzen.exchange import DEFAULT_TENANT, AuthzenExchange
@@ -38,7 +39,6 @@ from ringward.api.rest.request import HttpRequest, encode_headers
 from ringward.api.rest.server import HttpServer
 from ringward.api.services import StreamEndpoint
 from ringward.api.settings import RestSettings
-from ringward.api.time_limits import TimeLimits
 from ringward.transport.open_files import most_open_files
 
 MAX_CONNECTIONS = 20_000

@@ -18,7 +18,7 @@ from ringward.model.caller import Role, current_caller
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.snapshot import encode_snap_token
 from ringward.proto.ringward.v1 import backup_pb2 as pb
-from ringward.schema.printer import shown_text
+from ringward.schema.syntax.printer import shown_text
 from ringward.storage.base import SchemaRecord, Storage, Tenant
 from ringward.storage.reads import Page, PageRequest
 

@@ -17,8 +17,8 @@ from functools import partial
 from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
+from ringward.api.limits.send_budget import SMALL_RESPONSE_BYTES, LargeResponse, Room
 from ringward.api.rpc.pages import MAX_RESPONSE_BYTES
-from ringward.api.send_budget import SMALL_RESPONSE_BYTES, LargeResponse, Room
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.convert import attribute_to_proto, fill_period, fill_tuple
 from ringward.model.periods import Relationship

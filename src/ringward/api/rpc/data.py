@@ -28,8 +28,8 @@ from ringward.api.rpc.bundle import find_bundle, warn_of_lists
 from ringward.api.rpc.pages import copying, fill_page, page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.snapshot_resolver import latest_version
-from ringward.cluster.invoker.state import TokenUse
+from ringward.cluster.invoker.state.snapshot_resolver import latest_version
+from ringward.cluster.invoker.state.state import TokenUse
 from ringward.convert import (
     attribute_filter_from_proto,
     attribute_from_proto,

@@ -19,14 +19,14 @@ from typing import TYPE_CHECKING, Any
 import structlog
 from google.protobuf.message import Message
 
-from ringward.api.batched_call import BatchedCall
-from ringward.api.check_handler import CheckHandler
+from ringward.api.checks.batched_call import BatchedCall
+from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.reads import ReadHandler
 from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import OF_THE_REQUEST, CheckResults
-from ringward.cluster.invoker.state import State, has_reached
+from ringward.cluster.invoker.state.state import State, has_reached
 from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.wire import decode_terms
 from ringward.model.current_call import (

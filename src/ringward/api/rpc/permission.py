@@ -10,8 +10,8 @@ from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
-from ringward.api.batches import CheckBatches
-from ringward.api.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder, DecideHandler
+from ringward.api.checks.batches import CheckBatches
+from ringward.api.checks.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder, DecideHandler
 from ringward.api.headers import note_state, staleness_bound
 from ringward.api.ignored_input import warn_ignored
 from ringward.api.rpc.pages import MAX_RESPONSE_BYTES, MOST_ITEMS, cursor_of, page_of, tokens_of
@@ -19,8 +19,8 @@ from ringward.api.rpc.reads import ReadHandler, state_request
 from ringward.api.services import parsed_off_loop, takes
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import CheckResults
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
-from ringward.cluster.invoker.state import StateRequest, TokenUse
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder
 from ringward.convert import (
     RESULTS,

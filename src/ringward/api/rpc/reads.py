@@ -14,8 +14,8 @@ from ringward.api.rpc.pages import PageCursor
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.lookups import Request
 from ringward.cluster.invoker.results import PeerCall, Pending
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
-from ringward.cluster.invoker.state import PeerTerms, State, StateRequest, TokenUse
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder, common_fields, fields_of
 from ringward.model.current_call import StalenessBound
 from ringward.model.expand import ExpandRequest

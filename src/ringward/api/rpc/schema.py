@@ -9,10 +9,10 @@ from ringward.api.convert_schema import schema_to_proto
 from ringward.api.rpc.author import current_author
 from ringward.api.rpc.pages import page_request
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.snapshot_resolver import latest_version
+from ringward.cluster.invoker.state.snapshot_resolver import latest_version
 from ringward.model.errors import Conflict
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.schema.partial import Partial, apply_partials
+from ringward.schema.syntax.partial import Partial, apply_partials
 from ringward.storage.base import Storage
 
 

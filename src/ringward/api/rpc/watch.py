@@ -8,9 +8,9 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from math import inf
 
+from ringward.api.limits.send_budget import LargeResponse, Room, SendBudget
 from ringward.api.rpc.commit_messages import CommitMessages, Response
 from ringward.api.rpc.feed_options import FeedOptions
-from ringward.api.send_budget import LargeResponse, Room, SendBudget
 from ringward.api.settings import WatchSettings
 from ringward.api.streams import StreamOpened, StreamStalled
 from ringward.cluster.watch.tail import ChangeCursor

@@ -18,7 +18,7 @@ from ringward.cli.terminal import give_up, say_line
 from ringward.model.errors import AuthzError, InvalidSchema
 from ringward.schema.composition import SchemaFile
 from ringward.schema.faults import schema_problems
-from ringward.schema.formatter import format_schema
+from ringward.schema.syntax.formatter import format_schema
 from ringward.text.documents import STANDARD_INPUT, UnusableFile, read_document
 from ringward.text.encoding import decode_text, encoding_of
 from ringward.text.limits import read_limited

@@ -38,8 +38,8 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.composition import ComposedSchema
-from ringward.schema.parser import parse_schema
-from ringward.schema.printer import print_schema, shown_text
+from ringward.schema.syntax.parser import parse_schema
+from ringward.schema.syntax.printer import print_schema, shown_text
 from ringward.transfer.backup.catalog import read_latest_version, read_text, write_version
 from ringward.transfer.orphans import find_orphans, find_revived
 

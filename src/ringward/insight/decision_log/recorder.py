@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache
 from json.encoder import encode_basestring_ascii as quoted
 
-from ringward.api.observation import CallHead
+from ringward.api.observation.observation import CallHead
 from ringward.api.settings import DecisionLogSettings, WhenFull
 from ringward.cluster.invoker.results import CheckResults
 from ringward.insight.decision_log.group_commit import GroupCommit

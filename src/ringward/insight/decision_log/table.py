@@ -27,7 +27,7 @@ _BETWEEN_REMOVALS_S = 600.0
 
 
 class DecisionRows(Protocol):
-    """The rows of the table; ``storage/postgres/decisions.py`` has them."""
+    """The rows of the table; ``storage/postgres/write/decisions.py`` has them."""
 
     async def add(self, records: Sequence[StoredDecision]) -> None:
         """Add records, but for those that are there. Raises AuthzError."""

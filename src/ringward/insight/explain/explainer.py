@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from ringward.api.headers import note_state, staleness_bound
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.snapshot_resolver import ResolvedRequest
-from ringward.cluster.invoker.state import StateRequest, TokenUse
+from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import Evaluation
 from ringward.insight.explain.explain import explain, with_other_paths

@@ -11,7 +11,7 @@ from ringward.insight.explain.evaluation import Evaluation
 from ringward.insight.explain.members import RuleResult
 from ringward.model.attributes import INT32_MAX, INT32_MIN, Attribute, AttributeKind, AttributeValue, PlainValue, Scalar
 from ringward.model.errors import AuthzError
-from ringward.schema.cel_tree import (
+from ringward.schema.rules.cel_tree import (
     Comprehension,
     Constant,
     FunctionCall,

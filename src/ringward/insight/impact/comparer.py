@@ -8,7 +8,7 @@ from weakref import WeakValueDictionary
 
 from ringward.api.streams import Responses
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.state import StateRequest
+from ringward.cluster.invoker.state.state import StateRequest
 from ringward.insight.impact.affected import AffectedMembers
 from ringward.insight.impact.comparison import SchemaComparison
 from ringward.insight.impact.data import TenantSnapshot

@@ -14,9 +14,9 @@ from ringward.engine.plan import Plan
 from ringward.model.attributes import PlainValue
 from ringward.model.context_mask import mask_affects
 from ringward.model.errors import RuleFailed
-from ringward.schema.cel_tree import context_paths, tree_of
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.rules import Rule
+from ringward.schema.rules.cel_tree import context_paths, tree_of
+from ringward.schema.rules.rules import Rule
 
 
 def masked_plan(plan: Plan, masks: Collection[str]) -> Plan:

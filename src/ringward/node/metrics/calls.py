@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections import Counter
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.auth.keys import Keys
-from ringward.api.cluster_limit import ClusterLimit
+from ringward.api.limits.admission import AdmissionControl
+from ringward.api.limits.cluster_limit import ClusterLimit
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.node.check_stack import CheckStack
 from ringward.node.load import partial_tenants

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from ringward.api.admission import AdmissionControl
 from ringward.api.grpc_host import GrpcHost
 from ringward.api.health import Health
+from ringward.api.limits.admission import AdmissionControl
 from ringward.api.tls import ListenerTls
 from ringward.cluster.watch.tails import Tails
 from ringward.node.check_stack import CheckStack

@@ -10,7 +10,7 @@ from ringward.node.housekeeping import CollectionCounts
 from ringward.telemetry.metrics import Metrics, Numbers
 
 if TYPE_CHECKING:  # its driver is loaded where it is used
-    from ringward.storage.postgres.pools import PoolCounts
+    from ringward.storage.postgres.pool.pools import PoolCounts
     from ringward.storage.postgres.store import PostgresStorage
 
 ReadLatest = Callable[[], float | None]

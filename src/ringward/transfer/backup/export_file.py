@@ -36,7 +36,7 @@ from ringward.text.not_json import wrapped_json_problem
 from ringward.text.text_file import Emit, TextFile
 from ringward.transfer.backup.catalog import parse_time
 from ringward.transfer.backup.state import Gap, TenantState
-from ringward.transfer.reading import InputWarnings
+from ringward.transfer.files.reading import InputWarnings
 from ringward.transfer.source import Row
 
 _FORMAT = "ringward-export-1"

@@ -20,9 +20,9 @@ from ringward.node_access.cel_text import NotPrintable
 from ringward.node_access.data_text import DataItem, Stored, without_times
 from ringward.node_access.schema_text import print_definition
 from ringward.schema.admission import admit_attribute, admit_tuple
-from ringward.schema.cel_library import HAS_CEL
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.schema.rules.cel_library import HAS_CEL
 from ringward.storage.base import SchemaRecord
 from ringward.transfer.source import RowItem, RowRules, shape_of
 

@@ -17,7 +17,7 @@ from itertools import product
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
-from ringward.schema.rule_functions import parse_values
+from ringward.schema.rules.rule_functions import parse_values
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlMap
 from ringward.transfer.foreign.names import RowNames

@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidSchema
-from ringward.schema.rule_functions import parse_parameters
-from ringward.schema.rules import Rule
+from ringward.schema.rules.rule_functions import parse_parameters
+from ringward.schema.rules.rules import Rule
 from ringward.schema.tokens import split_at_strings
 from ringward.text.documents import UnusableFile
 from ringward.transfer.foreign.names import unused_name

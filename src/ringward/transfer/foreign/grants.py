@@ -27,11 +27,11 @@ from ringward.model.tuples import RelationTuple
 from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem, DataPattern
 from ringward.schema.compiled import CompiledSchema, ComputedUserset, Operator, RelationTarget, RuleCall, SetOperation
-from ringward.schema.rule_functions import Parameter, parse_values, typed_values
-from ringward.transfer.condition_cells import VALUES_ADVICE
+from ringward.schema.rules.rule_functions import Parameter, parse_values, typed_values
+from ringward.transfer.files.condition_cells import VALUES_ADVICE
+from ringward.transfer.files.unmapped_columns import words_of
 from ringward.transfer.foreign.names import rule_name
 from ringward.transfer.source import Conditional, has_ended
-from ringward.transfer.unmapped_columns import words_of
 
 
 def grant_id(row: RelationTuple) -> str:

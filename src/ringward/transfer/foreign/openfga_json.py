@@ -11,8 +11,8 @@ from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
 from ringward.text.not_json import why_not_json
+from ringward.transfer.files.json_bodies import is_comment_key
 from ringward.transfer.foreign.tokens import Token
-from ringward.transfer.json_bodies import is_comment_key
 
 WORD = r"[\w/.\-]+"
 

@@ -14,14 +14,14 @@ from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar
 from ringward.text.not_json import wrapped_json_problem
 from ringward.text.text_file import TextFile
-from ringward.transfer.condition_cells import parse_limited_item
+from ringward.transfer.files.condition_cells import parse_limited_item
+from ringward.transfer.files.json_file import JsonMapper
+from ringward.transfer.files.reading import FileReader, ReadContext, with_unique_positions
 from ringward.transfer.foreign.expressions import ForeignTarget
 from ringward.transfer.foreign.names import local_name
 from ringward.transfer.foreign.openfga import translate_modules, translate_openfga
 from ringward.transfer.foreign.spicedb import SPICEDB_START, read_spicedb
 from ringward.transfer.foreign.translation import Translated, Translation
-from ringward.transfer.json_file import JsonMapper
-from ringward.transfer.reading import FileReader, ReadContext, with_unique_positions
 from ringward.transfer.source import Conditional, Rejected, Row, RowItem
 from ringward.validation.reader import parse_yaml
 

@@ -19,9 +19,9 @@ import asyncpg
 
 from ringward.config.postgres_warnings import foreign_uri
 from ringward.model.errors import ErrorCode, Unavailable
-from ringward.storage.postgres.connection import PooledConnection
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, translated
-from ringward.storage.postgres.sessions import connect_to_foreign
+from ringward.storage.postgres.pool.connection import PooledConnection
+from ringward.storage.postgres.pool.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
 from ringward.storage.postgres.snapshots import parse_snapshot, text_of, trimmed
 from ringward.text.documents import UnusableFile

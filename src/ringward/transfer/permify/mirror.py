@@ -26,9 +26,9 @@ from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
 from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.schema_versions import VersionRules
+from ringward.transfer.comparing import Comparison, compare
 from ringward.transfer.import_log import ImportLog, ImportProgress, save_state, state_file
 from ringward.transfer.importing import BATCH_SIZE, Writer, import_rows
-from ringward.transfer.permify.comparing import Comparison, compare
 from ringward.transfer.permify.database import PermifySnapshot
 from ringward.transfer.permify.definitions import (
     bundle_names,

@@ -19,9 +19,9 @@ from typing import Protocol, TypeVar
 from ringward.config.postgres_uri import is_postgres_address
 from ringward.config.postgres_warnings import foreign_uri
 from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
-from ringward.storage.postgres.sessions import connect_to_foreign
+from ringward.storage.postgres.pool.sessions import connect_to_foreign
 from ringward.storage.postgres.settings import place_of
-from ringward.transfer.columns import Cells
+from ringward.transfer.files.columns import Cells
 from ringward.transfer.reconcile.queries import without_terminator
 
 Conditions = Mapping[str, Collection[str]]

@@ -15,7 +15,7 @@ from ringward.model.tuples import WILDCARD
 from ringward.node_access.data_text import DataItem
 from ringward.schema.compiled import CompiledSchema
 from ringward.sdk.rows import Row, StoredRows
-from ringward.transfer.columns import Cells, RowTemplate, template_of
+from ringward.transfer.files.columns import Cells, RowTemplate, template_of
 from ringward.transfer.reconcile.database import ReadFailed, SqlDatabase
 from ringward.transfer.reconcile.queries import Query
 from ringward.transfer.reconcile.templates import Declared, declared_by

@@ -12,7 +12,7 @@ from ringward.model.tuples import ELLIPSIS_RELATION, RelationTuple
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema, RelationTarget
 from ringward.schema.grants import is_grant
-from ringward.transfer.columns import SHAPE, Cells, place_of, references_in
+from ringward.transfer.files.columns import SHAPE, Cells, place_of, references_in
 
 _TEMPLATE = re.compile(r"([^:#$]+):([^#$]+)(?:#([^@]+)@(.+)|\$([^|]+)\|(?:([^:]+):)?.+)").fullmatch
 _SUBJECT = re.compile(r"([^:#]+):([^#]+)(?:#(.+))?").fullmatch

@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 import pytest
 
 from ringward.api.headers import CallStaleness
-from ringward.cluster.invoker import head_tracker
 from ringward.cluster.invoker.index import gaps
 from ringward.cluster.invoker.index.reader import IndexReader
-from ringward.cluster.invoker.state import StateRequest
+from ringward.cluster.invoker.state import head_tracker
+from ringward.cluster.invoker.state.state import StateRequest
 from ringward.cluster.task_group import kept_running
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import OutcomeUnknown, Unavailable
@@ -138,7 +138,7 @@ async def test_all_types_are_unknown_while_the_search_for_them_fails(storage, pi
 
 
 async def test_rows_of_a_type_that_is_not_held_are_not_fetched_for_the_index(storage, monkeypatch):
-    monkeypatch.setattr("ringward.cluster.invoker.invalidation_log.MAX_GAP_ROWS", 100)
+    monkeypatch.setattr("ringward.cluster.invoker.state.invalidation_log.MAX_GAP_ROWS", 100)
     await write(storage, *docs(3000))
     pipeline = Pipeline(storage, index_bytes=100_000)
     await pipeline.load()

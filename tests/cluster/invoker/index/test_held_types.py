@@ -3,8 +3,8 @@
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.cluster.invoker.index import packer
 from ringward.cluster.invoker.index.loader import NO_ROOM_S
+from ringward.cluster.invoker.index.packed import packer
 from ringward.cluster.invoker.index.reader import IndexReader
 from ringward.cluster.task_group import kept_running
 from ringward.model.erasure import Erasure, SubjectMentions

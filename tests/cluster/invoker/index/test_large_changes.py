@@ -7,9 +7,10 @@ import pytest
 from structlog.testing import capture_logs
 
 from ringward.cluster.invoker import evaluator
-from ringward.cluster.invoker.index import gaps, journal, packer
+from ringward.cluster.invoker.index import gaps, journal
 from ringward.cluster.invoker.index.indexes import IDLE_S
-from ringward.cluster.invoker.index.packed_index import PackedIndex
+from ringward.cluster.invoker.index.packed import packer
+from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
 from ringward.cluster.task_group import kept_running
 from ringward.model.errors import Unavailable
 from ringward.storage.postgres.settings import PostgresSettings

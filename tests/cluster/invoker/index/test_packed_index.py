@@ -9,9 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ringward.bench.workloads.drive import DriveData
-from ringward.cluster.invoker.index import packed_rows, packer, tenant_index, versioned_records
-from ringward.cluster.invoker.index.packed_index import PackedIndex
-from ringward.cluster.invoker.index.packed_keys import MISSING
+from ringward.cluster.invoker.index import tenant_index, versioned_records
+from ringward.cluster.invoker.index.packed import packed_rows, packer
+from ringward.cluster.invoker.index.packed.packed_index import PackedIndex
+from ringward.cluster.invoker.index.packed.packed_keys import MISSING
 from ringward.engine.records import contextual_records
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.check import Context
@@ -114,8 +115,8 @@ def run_history(seed):
 def tiny(monkeypatch):
     force_packing(monkeypatch)
     monkeypatch.setattr(versioned_records, "MAX_NARROW", 2)
-    monkeypatch.setattr("ringward.cluster.invoker.index.packed_index._USUAL_RECORD_BYTES", 20)
-    monkeypatch.setattr("ringward.cluster.invoker.index.packed_index.DECODED_SHARE", 1)
+    monkeypatch.setattr("ringward.cluster.invoker.index.packed.packed_index._USUAL_RECORD_BYTES", 20)
+    monkeypatch.setattr("ringward.cluster.invoker.index.packed.packed_index.DECODED_SHARE", 1)
 
 
 @pytest.mark.usefixtures("tiny")

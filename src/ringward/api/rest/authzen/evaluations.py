@@ -9,8 +9,9 @@ from contextlib import suppress
 from time import perf_counter
 from typing import NamedTuple
 
-from ringward.api.check_handler import CheckHandler
+from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.headers import note_reason
+from ringward.api.observation.traces import describe
 from ringward.api.rest.authzen.exchange import DENIED, Unanswerable, with_reason
 from ringward.api.rest.authzen.reader import (
     DEPTH,
@@ -26,7 +27,6 @@ from ringward.api.rest.authzen.reader import (
     question_of,
     warn_of_unknown,
 )
-from ringward.api.traces import describe
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, NotFound

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from math import ceil
 
 from ringward.api.errors import Refusal, code_of, explanation_of, shorten, status_of
-from ringward.api.observation import CallRecord
+from ringward.api.observation.observation import CallRecord
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.json_form import print_json
 from ringward.api.rest.request import encode_headers

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from ringward.api.batched_call import CheckRoute
-from ringward.api.check_handler import CheckHandler
+from ringward.api.checks.batched_call import CheckRoute
+from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.context import ApiContext
 from ringward.api.headers import reason_headers, staleness_headers, want_reason
-from ringward.api.observation import EdgeTransport, Observation
+from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.rest.authzen.evaluations import Evaluator, batch_of
 from ringward.api.rest.authzen.exchange import (
     EVALUATION,

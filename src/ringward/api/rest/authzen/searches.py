@@ -12,6 +12,7 @@ from hashlib import blake2b
 from typing import Any, NamedTuple
 
 from ringward.api.ignored_input import warn_ignored
+from ringward.api.observation.traces import describe
 from ringward.api.rest.authzen.exchange import NO_RESULTS, Unanswerable
 from ringward.api.rest.authzen.reader import (
     DEPTH,
@@ -27,7 +28,6 @@ from ringward.api.rest.calls import aside
 from ringward.api.rest.json_form import print_json
 from ringward.api.rpc.pages import MOST_ITEMS, cursor_of
 from ringward.api.rpc.permission import DEFAULT_PAGE_SIZE
-from ringward.api.traces import describe
 from ringward.convert import RESULTS
 from ringward.model.check import Context, PermissionsRequest, Verdict
 from ringward.model.errors import InvalidRequest, NotFound

@@ -1,0 +1,1 @@
+"""Sends load on a schedule and records latencies."""

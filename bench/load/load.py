@@ -1,0 +1,296 @@
+"""Sends requests on a schedule and records latencies and errors.
+
+In an open loop, requests start at a given rate whether or not earlier ones were answered, and latency counts from the
+intended start. A server that stalls is therefore charged for every request that had to wait (no coordinated omission).
+In a closed loop a number of callers each send the next request after the previous answer. That finds the highest
+throughput, but hides stalls.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import math
+import random
+import time
+from array import array
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from itertools import count, islice
+from typing import Literal, NamedTuple, TypeAlias
+
+from ringward.bench.load.timer import PreciseTimer
+from ringward.bench.operations import (
+    BenchConnection,
+    BenchEndpoint,
+    Operation,
+    Reply,
+    Request,
+    RequestFailed,
+    Write,
+    is_expected,
+)
+
+WRONG = "WRONG"
+"""The error of an unexpected answer."""
+
+UNANSWERED = "UNANSWERED"
+"""The error of a request that was not answered within ``ANSWER_TIMEOUT_S`` after the end of the load."""
+
+REFUSED = "RESOURCE_EXHAUSTED"
+TIMED_OUT = "DEADLINE_EXCEEDED"
+
+ANSWER_TIMEOUT_S = 60.0
+CHECKED_ANSWERS = 500
+"""The number of answers, chosen at random, that are checked after the load: decoding them would take time from it."""
+
+_MOST_OPEN = 2_000
+_COUNTED_S = 600.0  # the time limit for a fixed number of requests
+_LEAD_S = 0.02
+
+Arrivals = Literal["poisson", "constant"]
+Call: TypeAlias = tuple[Operation, Request]
+
+
+class Phase(NamedTuple):
+    """A part of an open loop."""
+
+    duration_s: float
+    rate_per_s: float
+
+
+class CallRecord(NamedTuple):
+    """The result of one call. start_s: its intended start, from the start of the load. error: empty for an answer."""
+
+    start_s: float
+    latency_s: float
+    error: str = ""
+    tenant: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """When requests start: at ``rate_per_s`` (an open loop), or as answers arrive at ``callers`` (a closed loop).
+
+    requests: send this number in a closed loop, however long it takes. seed: for the random arrivals. most_open: an
+    open loop drops requests while this many are unanswered. most_requests: the load ends early after this many.
+    deadline_s: requests time out so long after their intended start, and none is dropped. before, after: phases of an
+    open loop at other rates, in addition to the duration. pins_callers: each caller stays with one server. Otherwise
+    callers gather at a server that is throttled, and the others are not saturated. min_requests: a closed loop goes on
+    after its duration until it has sent this many.
+    """
+
+    duration_s: float
+    callers: int = 0
+    requests: int | None = None
+    rate_per_s: float | None = None
+    arrivals: Arrivals = "poisson"
+    seed: int = 0
+    most_open: int = _MOST_OPEN
+    most_requests: int | None = None
+    deadline_s: float | None = None
+    before: Phase | None = None
+    after: Phase | None = None
+    pins_callers: bool = False
+    min_requests: int = 0
+
+    def __str__(self) -> str:
+        if self.rate_per_s is not None:
+            return f"{self.rate_per_s:g} a second, {self.arrivals}"
+        return f"{self.callers} callers" + ("" if self.requests is None else f", {self.requests} requests each time")
+
+    def starts_s(self) -> Iterator[float]:
+        """Intended start times of an open loop, from 0."""
+        assert self.rate_per_s is not None
+        chance, began_s = random.Random(self.seed), 0.0
+        for duration_s, rate_per_s in filter(None, (self.before, Phase(self.duration_s, self.rate_per_s), self.after)):
+            at_s, numbers = 0.0, count(1)
+            while at_s < duration_s:
+                yield began_s + at_s
+                is_constant = self.arrivals == "constant"
+                at_s = next(numbers) / rate_per_s if is_constant else at_s + chance.expovariate(rate_per_s)
+            began_s += duration_s
+
+
+@dataclass(slots=True)
+class LoadResult:
+    """What one process measured. Requests in the background count only if they fail.
+
+    sent: requests that should have started. dropped: of these, the ones that did not. began_s, ended_s: of the load,
+    by ``time.monotonic``. latencies_s: from the intended start to the answer. delays_s: from the intended to the actual
+    start. calls: recorded only if they have a deadline.
+    """
+
+    began_s: float
+    ended_s: float
+    sent: int = 0
+    dropped: int = 0
+    errors: Counter[str] = field(default_factory=Counter)
+    latencies_s: array[float] = field(default_factory=lambda: array("d"))
+    delays_s: array[float] = field(default_factory=lambda: array("d"))
+    calls: list[CallRecord] = field(default_factory=list)
+
+    @property
+    def completed(self) -> int:
+        """Requests with a correct answer."""
+        return len(self.latencies_s) - self.errors[WRONG]
+
+    @classmethod
+    def merge(cls, parts: Sequence[LoadResult]) -> LoadResult:
+        """Combine the results of processes that ran side by side."""
+        merged = cls(min(part.began_s for part in parts), max(part.ended_s for part in parts))
+        for part in parts:
+            merged.sent += part.sent
+            merged.dropped += part.dropped
+            merged.errors += part.errors
+            merged.latencies_s += part.latencies_s
+            merged.delays_s += part.delays_s
+            merged.calls += part.calls
+        return merged
+
+
+def percentile_ms(times_s: Sequence[float], percent: int) -> float:
+    """A percentile of latencies or delays, of which there must be some."""
+    return sorted(times_s)[len(times_s) * percent // 100] * 1e3
+
+
+async def generate_load(
+    endpoint: BenchEndpoint,
+    connection: BenchConnection,
+    calls: Iterator[Call],
+    schedule: Schedule,
+    *,
+    process: int = 0,
+    processes: int = 1,
+    answer_timeout_s: float = ANSWER_TIMEOUT_S,
+) -> LoadResult:
+    """Send requests until the schedule or the calls end, and wait for the answers.
+
+    process, processes: the schedule is shared by this many processes, and this is the part of one of them.
+    """
+    recorder = _Recorder(connection, schedule.deadline_s)
+    if schedule.most_requests is not None:
+        calls = islice(calls, len(range(process, schedule.most_requests, processes)))
+    duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_S
+    with suppress(TimeoutError), _no_garbage_collection():
+        async with asyncio.timeout(duration_s + answer_timeout_s + (_COUNTED_S if schedule.min_requests else 0)):
+            if schedule.rate_per_s is not None:
+                most_open = math.inf if schedule.deadline_s else -(-schedule.most_open // processes)
+                await _open_loop(recorder, calls, islice(schedule.starts_s(), process, None, processes), most_open)
+            else:
+                if schedule.requests is not None:
+                    calls = islice(calls, len(range(process, schedule.requests, processes)))
+                callers = len(range(process, schedule.callers, processes))
+                fewest = -(-schedule.min_requests // min(processes, schedule.callers))
+                part = replace(schedule, duration_s=duration_s, callers=callers, min_requests=fewest)
+                await _closed_loop(recorder, calls, part)
+    recorder.check_answers(endpoint)
+    return recorder.result
+
+
+class _Recorder:
+    """Sends requests and records their results."""
+
+    def __init__(self, connection: BenchConnection, deadline_s: float | None) -> None:
+        now_s = time.monotonic()
+        self.result = LoadResult(now_s, now_s)
+        self._connection = connection
+        self._deadline_s = deadline_s
+        self._answered = 0
+        self._chance = random.Random(1)
+        self._to_check: list[tuple[Operation, Reply]] = []
+
+    async def send(self, call: Call, intended_s: float) -> None:
+        operation, request = call
+        is_measured = not (isinstance(operation, Write) and operation.in_background)
+        result = self.result
+        if is_measured:
+            result.sent += 1
+            result.delays_s.append(time.monotonic() - intended_s)
+        try:
+            reply = await (self._call_in_time(call, intended_s) if self._deadline_s else self._connection.call(request))
+        except RequestFailed as error:
+            result.errors[error.status] += 1
+        except asyncio.CancelledError:
+            result.errors[UNANSWERED] += 1
+            raise
+        else:
+            if is_measured:
+                result.latencies_s.append(time.monotonic() - intended_s)
+                self._keep(operation, reply)
+        result.ended_s = time.monotonic()
+
+    def check_answers(self, endpoint: BenchEndpoint) -> None:
+        """Count the wrong ones among those kept."""
+        wrong = sum(not is_expected(endpoint, operation, reply) for operation, reply in self._to_check)
+        self.result.errors += Counter({WRONG: wrong})
+
+    async def _call_in_time(self, call: Call, intended_s: float) -> Reply:
+        """Cancel the call at its deadline, as gRPC clients do, and record it. Raises RequestFailed."""
+        assert self._deadline_s is not None
+        (operation, request), error = call, ""
+        try:
+            async with asyncio.timeout(intended_s + self._deadline_s - time.monotonic()):
+                reply = await self._connection.call(request._replace(timeout_s=self._deadline_s))
+        except TimeoutError:
+            error = TIMED_OUT
+        except RequestFailed as failed:
+            error = failed.status
+        if (latency_s := time.monotonic() - intended_s) > self._deadline_s:
+            error = TIMED_OUT
+        self.result.calls.append(CallRecord(intended_s - self.result.began_s, latency_s, error, operation.tenant))
+        if error:
+            raise RequestFailed(error, "no answer within the deadline")
+        return reply
+
+    def _keep(self, operation: Operation, reply: Reply) -> None:
+        """Reservoir sampling: each answer is kept with the same probability."""
+        self._answered += 1
+        if len(self._to_check) < CHECKED_ANSWERS:
+            self._to_check.append((operation, reply))
+        elif (place := self._chance.randrange(self._answered)) < CHECKED_ANSWERS:
+            self._to_check[place] = (operation, reply)
+
+
+async def _open_loop(recorder: _Recorder, calls: Iterator[Call], starts_s: Iterator[float], most_open: float) -> None:
+    result = recorder.result
+    result.began_s = result.ended_s = began_s = time.monotonic() + _LEAD_S
+    unanswered: set[asyncio.Task[None]] = set()
+    async with asyncio.TaskGroup() as group:
+        with PreciseTimer.open() as timer:
+            for start_s, call in zip(starts_s, calls, strict=False):  # the calls may end first
+                await timer.wait_until(began_s + start_s)
+                if len(unanswered) >= most_open:
+                    result.sent += 1
+                    result.dropped += 1
+                    continue
+                task = group.create_task(recorder.send(call, began_s + start_s))
+                unanswered.add(task)
+                task.add_done_callback(unanswered.discard)
+
+
+async def _closed_loop(recorder: _Recorder, calls: Iterator[Call], schedule: Schedule) -> None:
+    result, pins = recorder.result, schedule.pins_callers
+    result.began_s = result.ended_s = time.monotonic()
+    end_s = result.began_s + schedule.duration_s
+
+    async def call_repeatedly(caller: int) -> None:
+        while (time.monotonic() < end_s or result.sent < schedule.min_requests) and (call := next(calls, None)):
+            operation, request = call
+            await recorder.send((operation, request._replace(caller=caller)) if pins else call, time.monotonic())
+
+    async with asyncio.TaskGroup() as group:
+        for caller in range(schedule.callers):
+            group.create_task(call_repeatedly(caller))
+
+
+@contextmanager
+def _no_garbage_collection() -> Iterator[None]:
+    """Its pauses would count as the server's latency."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.enable()

@@ -1,0 +1,159 @@
+"""Computes the figures of a row of results: latency, throughput, CPU time and memory of each sample."""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from ringward.bench.load.latency import percentiles_ms
+from ringward.bench.load.load import REFUSED, TIMED_OUT
+from ringward.bench.report.tables import MISSING
+from ringward.bench.results import Parameter, ProcessUse, ResultRow, Sample
+
+MOST_FAILURES = 0.001
+"""If a larger share of the requests of a row failed or was dropped, its figures say nothing about speed."""
+
+NO_BREAK = "\N{NO-BREAK SPACE}"
+
+
+@dataclass(frozen=True, slots=True)
+class Figure:
+    """title: with the unit. digits: after the decimal point."""
+
+    title: str
+    digits: int
+    more_is_better: bool = False
+
+    def text(self, value: float) -> str:
+        """The value without its unit."""
+        return f"{value:_.{self.digits}f}".replace("_", NO_BREAK)
+
+
+FIGURES: Mapping[str, Figure] = {
+    "p50_ms": Figure("p50, ms", 2),
+    "p90_ms": Figure("p90, ms", 2),
+    "p99_ms": Figure("p99, ms", 2),
+    "p99_9_ms": Figure("p99.9, ms", 2),
+    "max_ms": Figure("slowest, ms", 1),
+    "per_s": Figure("completed a second", 0, more_is_better=True),
+    "items_per_s": Figure("items a second", 0, more_is_better=True),
+    "cpu_us": Figure("CPU of server and database, µs", 0),
+    "server_cpu_us": Figure("CPU of server, µs", 0),
+    "database_cpu_us": Figure("CPU of database, µs", 0),
+    "round_trips": Figure("round trips to the database a check", 2),
+    "hit_ratio": Figure("share of checks answered from a cache", 3, more_is_better=True),
+    "server_mb": Figure("memory of server, MB", 0),
+    "database_mb": Figure("memory of database, MB", 0),
+    "cpu_used": Figure("share of the CPU limit used", 2),
+    "idle_cores": Figure("idle cores of the machine", 2, more_is_better=True),
+    "proxy_cores": Figure("cores used by the delay proxy", 2),
+    "standby_cores": Figure("cores used by the standby", 2),
+    "standby_proxy_cores": Figure("cores used by the standby's delay proxy", 2),
+    "carried": Figure("single nodes carried", 2, more_is_better=True),
+    "capacity_per_s": Figure("capacity, checks a second", 0, more_is_better=True),
+    "goodput": Figure("share of the capacity answered in time", 2, more_is_better=True),
+    "refused": Figure("share refused", 3),
+    "timed_out": Figure("share timed out", 3),
+    "recovery_s": Figure("time until latency is usual, s", 1),
+    "quiet_answered": Figure("share of the quiet tenant's calls answered", 3, more_is_better=True),
+}
+"""All figures, under the names that targets use.
+
+CPU time is for each completed request, or for each item of it. Memory is the maximum so far; the database's is shared
+by all systems. Systems count their own hits, and peers include those of sub-checks. Ringward also counts its round
+trips, without the reads of the head, which checks share.
+"""
+
+_PERCENTILES = {"p50_ms": 50.0, "p90_ms": 90.0, "p99_ms": 99.0, "p99_9_ms": 99.9, "max_ms": 100.0}
+
+
+def figures_of(row: ResultRow) -> Mapping[str, Sequence[float]]:
+    """The values of each figure, one for each sample that has it. Figures without a value are left out."""
+    samples = [sample_figures(sample, row.items) for sample in row.samples]
+    return {name: values for name in FIGURES if (values := [each[name] for each in samples if name in each])}
+
+
+def medians_of(row: ResultRow) -> Mapping[str, float]:
+    """The median of each figure: one sample during which the machine was busy doesn't change it much."""
+    return {name: statistics.median(values) for name, values in figures_of(row).items()}
+
+
+def failure_ratio(row: ResultRow) -> float:
+    """The share of requests that failed or were dropped; 1 if there were none.
+
+    At a multiple of the capacity, refusals and timeouts are the result and don't count.
+    """
+    expected = (REFUSED, TIMED_OUT) if "offered" in row.parameters else ()
+    sent = sum(sample.sent for sample in row.samples)
+    failed = sum(count for sample in row.samples for status, count in sample.errors.items() if status not in expected)
+    return (failed + sum(sample.dropped for sample in row.samples)) / sent if sent else 1.0
+
+
+def lateness_ms(row: ResultRow) -> float:
+    """How late the load generator sent requests, in its worst sample (99th percentile)."""
+    return max((sample.lateness_p99_ms for sample in row.samples), default=0.0)
+
+
+def load_text(workload: str, parameters: Mapping[str, Parameter], rate_per_s: float | None) -> str:
+    """A workload with its sizes and rate."""
+    sizes = [f"{name} {size_text(value)}" for name, value in parameters.items()]
+    rate = [f"{size_text(rate_per_s)} a second"] if rate_per_s is not None else []
+    return f"{workload} ({', '.join(sizes + rate)})" if sizes or rate else workload
+
+
+def system_text(row: ResultRow) -> str:
+    """The system of a row with its number of nodes."""
+    return f"{row.system}, {row.parameters['nodes']} nodes" if "nodes" in row.parameters else row.system
+
+
+def row_text(row: ResultRow) -> str:
+    """The most important figures of a row, on one line."""
+    medians = medians_of(row)
+    shown = [name for name in ("goodput", "p50_ms", "p99_ms", "per_s", "items_per_s", "cpu_us") if name in medians]
+    figures = [f"{FIGURES[name].title} {FIGURES[name].text(medians[name])}" for name in shown]
+    if ratio := failure_ratio(row):
+        figures.append(f"{ratio:.2%} failed or dropped")
+    return f"{load_text(row.workload, row.parameters, row.rate_per_s)} on {row.system}: {'; '.join(figures)}"
+
+
+def figure_cells(sample: Sample, names: Iterable[str]) -> Sequence[str]:
+    """Some figures of a sample as cells of a table."""
+    figures = sample_figures(sample)
+    return [FIGURES[name].text(figures[name]) if name in figures else MISSING for name in names]
+
+
+def size_text(value: Parameter) -> str:
+    """A parameter such as 100 000, 0.01 or zipf."""
+    return value if isinstance(value, str) else f"{value:_.10g}".replace("_", NO_BREAK)
+
+
+def sample_figures(sample: Sample, items: int = 1) -> Mapping[str, float]:
+    """The figures that one sample has. items: of each request."""
+    if not sample.completed:
+        return sample.figures
+    databases = [use for use in sample.processes if use.name.startswith("database")]
+    servers = [use for use in sample.processes if use not in databases]
+    figures = dict(zip(_PERCENTILES, percentiles_ms(sample.latency, _PERCENTILES.values()), strict=True))
+    if not figures["max_ms"] and "goodput" in sample.figures:  # no answer during an overload
+        figures.clear()
+    figures["per_s"] = sample.completed / sample.elapsed_s
+    if items > 1:
+        figures["items_per_s"] = figures["per_s"] * items
+    for name, uses in (("server", servers), ("database", databases)):
+        if uses:
+            figures[f"{name}_cpu_us"] = _cpu_us(uses) / sample.completed / items
+            figures[f"{name}_mb"] = sum(use.peak_bytes for use in uses) / 1e6
+    if servers:
+        figures["cpu_us"] = _cpu_us(sample.processes) / sample.completed / items
+    if servers and sample.cpu_limit:
+        figures["cpu_used"] = _cpu_us(servers) / 1e6 / (sample.elapsed_s * sample.cpu_limit * len(servers))
+    if sample.checks and sample.checks.asked:
+        if sample.checks.rounds is not None:
+            figures["round_trips"] = sample.checks.rounds / sample.checks.asked
+        figures["hit_ratio"] = 1 - sample.checks.evaluated / sample.checks.asked
+    return {**figures, **sample.figures}
+
+
+def _cpu_us(uses: Iterable[ProcessUse]) -> float:
+    return sum(use.cpu_s for use in uses) * 1e6

@@ -1,0 +1,223 @@
+"""Draws the plots of the report: an overview, overload, latency by percentile, and cost by size."""
+
+from __future__ import annotations
+
+import io
+import math
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import cycle
+from statistics import median
+
+from matplotlib import rc_context
+from matplotlib.axes import Axes
+from matplotlib.figure import Figure as Drawing
+from matplotlib.patches import Patch
+
+from ringward.bench.load.latency import percentiles_ms
+from ringward.bench.report.figures import FIGURES, figures_of, load_text, size_text, system_text
+from ringward.bench.results import BenchRun, ResultRow
+
+_PERCENTILES = (25, 50, 75, 90, 95, 97.5, 99, 99.5, 99.75, 99.9, 99.95, 99.975, 99.99)
+_TICKS = (50, 90, 99, 99.9, 99.99)
+_SIZES = {
+    "depth": "levels of nesting",
+    "members": "members of a group",
+    "width": "groups that share a folder",
+    "tuples": "tuples stored",
+    "nodes": "nodes",
+}
+_MARKERS = "os^DvPX*"
+_OVERVIEW = {"per_s": "requests a second", "cpu_us": "CPU time a request or item, µs", "p99_ms": "latency at p99, ms"}
+_BESIDE_JOBS = {"p99, ms": 30, "p99 of an untouched tenant, ms": 15}  # with their targets
+_COLOURS = ("#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#999999")  # safe for colour blindness
+
+
+def draw_overview(run: BenchRun) -> str:
+    """An SVG element with a bar for each workload, system and main figure; empty if nothing was measured.
+
+    The overview of an overload benchmark shows answers and latency against the offered load instead, and that of
+    ``--jobs`` the latency beside each job.
+    """
+    rows = [row for row in run.rows if figures_of(row)]
+    if overloads := [row for row in rows if row.workload == "overload"]:
+        return _svg(_overload(overloads, run.machine))
+    if any(name.endswith(f": {figure}") for name in run.measures for figure in _BESIDE_JOBS):
+        return _svg(_beside_jobs(run.measures, run.machine))
+    return _svg(_overview(rows, run.machine)) if rows else ""
+
+
+def draw_plots(rows: Sequence[ResultRow]) -> Iterator[str]:
+    """The plots as SVG elements, each with ids of its own."""
+    for number, drawing in enumerate(_drawings(rows)):
+        drawing.axes[0].legend(fontsize=8)
+        yield re.sub(r'(\bid="|href="#|url\(#)', rf"\g<1>plot{number}-", _svg(drawing))
+
+
+def _overview(rows: Sequence[ResultRow], machine: str) -> Drawing:
+    loads = _short_loads(rows)
+    lines, systems = list(dict.fromkeys(loads)), list(dict.fromkeys(map(system_text, rows)))
+    names = [name for name in _OVERVIEW if any(name in figures_of(row) for row in rows)]
+    drawing = Drawing(figsize=(10, 1.3 + len(lines) * (0.12 + 0.15 * len(systems))), layout="constrained")
+    colours, height = dict(zip(systems, cycle(_COLOURS), strict=False)), 0.8 / len(systems)
+    for name, axes in zip(names, drawing.subplots(1, len(names), sharey=True, squeeze=False)[0], strict=True):
+        for row, load in zip(rows, loads, strict=True):
+            if value := median(figures_of(row).get(name, (0,))):
+                place = lines.index(load) - 0.4 + height * (systems.index(system_text(row)) + 0.5)
+                bar = axes.barh(place, value, height, color=colours[system_text(row)], log=True)
+                axes.bar_label(bar, [FIGURES[name].text(value)], padding=3, fontsize=7)
+        _style_overview(axes, _OVERVIEW[name], lines)
+    _add_legend(drawing, colours, f"Medians on logarithmic scales; {machine}")
+    return drawing
+
+
+def _beside_jobs(measures: Mapping[str, float], machine: str) -> Drawing:
+    """Measures are named by system, job and figure."""
+    named = {tuple(name.split(": ")): value for name, value in measures.items()}
+    values = {name: value for name, value in named.items() if name[-1] in _BESIDE_JOBS}
+    systems, jobs = (list(dict.fromkeys(name[place] for name in values)) for place in (0, 1))
+    drawing = Drawing(figsize=(10, 1.3 + len(jobs) * (0.12 + 0.15 * len(systems))), layout="constrained")
+    colours, height = dict(zip(systems, cycle(_COLOURS), strict=False)), 0.8 / len(systems)
+    for (figure, target), axes in zip(_BESIDE_JOBS.items(), drawing.subplots(1, 2, sharey=True), strict=True):
+        for (system, job, _), value in (each for each in values.items() if each[0][-1] == figure):
+            place = jobs.index(job) - 0.4 + height * (systems.index(system) + 0.5)
+            bar = axes.barh(place, value, height, color=colours[system], log=True)
+            axes.bar_label(bar, [f"{value:.0f}"], padding=3, fontsize=7)
+        axes.axvline(target, color="#555555", linestyle=":")
+        _style_overview(axes, f"{figure} (target: {target})", jobs)
+    _add_legend(drawing, colours, f"Logarithmic scales; {machine}")
+    return drawing
+
+
+def _add_legend(drawing: Drawing, colours: Mapping[str, str], caption: str) -> None:
+    handles = [Patch(color=colour, label=system) for system, colour in colours.items()]
+    drawing.legend(handles=handles, loc="outside upper center", ncols=min(4, len(colours)), frameon=False, fontsize=9)
+    drawing.supxlabel(caption, fontsize=7, color="#555555", parse_math=False)
+
+
+def _overload(rows: Sequence[ResultRow], machine: str) -> Drawing:
+    """A baseline has the colour of its system, and a dashed line."""
+    drawing = Drawing(figsize=(10, 4.2), layout="constrained")
+    answered, latency = drawing.subplots(1, 2, sharex=True)
+    most = max(1.0, *(float(row.parameters["offered"]) for row in rows))
+    answered.plot((0, 1, most), (0, 1, 1), color="#999999", linestyle=":", label="ideal")
+    systems = list(dict.fromkeys(map(system_text, rows)))
+    kinds = dict.fromkeys(system.replace("-baseline", "") for system in systems)
+    styles = dict(zip(kinds, zip(cycle(_COLOURS), cycle(_MARKERS)), strict=False))
+    for axes, name, title in (
+        (answered, "goodput", "answered in time, relative to the capacity"),
+        (latency, "p50_ms", "median latency of these answers, ms"),
+    ):
+        for system in systems:
+            colour, marker = styles[system.replace("-baseline", "")]
+            x, y = _points((row for row in rows if system_text(row) == system), "offered", name)
+            axes.plot(x, y, "--" if "-baseline" in system else "-", color=colour, marker=marker, label=system)
+        axes.set_title(title, fontsize=10, loc="left")
+        axes.set(xlabel="offered load, relative to the capacity", xlim=(0, most * 1.05), ylim=(0, None))
+        axes.grid(linewidth=0.3)
+    drawing.legend(
+        handles=answered.lines, loc="outside upper center", ncols=4, frameon=False, fontsize=8, handlelength=4
+    )
+    drawing.supxlabel(machine, fontsize=7, color="#555555", parse_math=False)
+    return drawing
+
+
+def _style_overview(axes: Axes, title: str, lines: Sequence[str]) -> None:
+    low, high = axes.get_xlim()
+    if low > 0:
+        axes.set_xlim(10 ** math.floor(math.log10(low * 0.8)), high * 3)  # with room for the labels
+    axes.set_ylim(len(lines) - 0.5, -0.5)
+    axes.set_yticks(range(len(lines)), lines, parse_math=False)
+    axes.set_title(title, fontsize=10, loc="left")
+    axes.xaxis.set_major_formatter(lambda value, _: size_text(value))
+    axes.minorticks_off()
+    axes.tick_params(labelsize=8, length=0)
+    axes.grid(axis="x", linewidth=0.3)
+    axes.set_axisbelow(True)
+    for side in ("top", "right", "bottom"):
+        axes.spines[side].set_visible(False)
+
+
+def _short_loads(rows: Sequence[ResultRow]) -> list[str]:
+    """The load of each row, with only those sizes that tell rows of its workload apart."""
+
+    def varies(workload: str, name: str) -> bool:
+        return name != "nodes" and len({row.parameters.get(name) for row in rows if row.workload == workload}) > 1
+
+    return [
+        load_text(row.workload, {k: v for k, v in row.parameters.items() if varies(row.workload, k)}, row.rate_per_s)
+        for row in rows
+    ]
+
+
+def _drawings(rows: Sequence[ResultRow]) -> Iterator[Drawing]:
+    measured = [row for row in rows if any(sample.completed for sample in row.samples)]
+    for load, group in _groups((row for row in measured if row.rate_per_s), "nodes").items():
+        drawing, axes = _new_plot(f"{load}: latency by percentile")
+        _plot_latencies(axes, group)
+        yield drawing
+    for size, label in _SIZES.items():
+        for load, group in _groups((row for row in measured if size in row.parameters), size).items():
+            if len({row.parameters[size] for row in group}) > 1:
+                for name in ("per_s", "cpu_us") if size == "nodes" else ("cpu_us", "p50_ms"):
+                    drawing, axes = _new_plot(f"{load}: {FIGURES[name].title}")
+                    _plot_by_size(axes, group, size, name)
+                    axes.set_xlabel(label)
+                    yield drawing
+
+
+def _groups(rows: Iterable[ResultRow], without: str) -> Mapping[str, Sequence[ResultRow]]:
+    """Rows whose load differs in one parameter at most."""
+    groups: dict[str, list[ResultRow]] = {}
+    for row in rows:
+        parameters = {name: value for name, value in row.parameters.items() if name != without}
+        groups.setdefault(load_text(row.workload, parameters, row.rate_per_s), []).append(row)
+    return groups
+
+
+def _plot_latencies(axes: Axes, rows: Sequence[ResultRow]) -> None:
+    """Each further nine takes as much room as the one before."""
+    for row, marker in zip(rows, cycle(_MARKERS), strict=False):
+        fewest = min(sample.completed for sample in row.samples if sample.completed)
+        shown = [each for each in _PERCENTILES if fewest * (100 - each) >= 100]
+        samples = [percentiles_ms(sample.latency, shown) for sample in row.samples if sample.completed]
+        values = [median(each) for each in zip(*samples, strict=True)]
+        axes.plot([_nines(each) for each in shown], values, marker=marker, label=row.system)
+    axes.set_yscale("log")
+    axes.set_xticks([_nines(each) for each in _TICKS], [f"{each} %" for each in _TICKS])
+    axes.set_xlabel("percentile of the requests")
+    axes.set_ylabel("ms")
+
+
+def _plot_by_size(axes: Axes, rows: Sequence[ResultRow], size: str, name: str) -> None:
+    for system, marker in zip(dict.fromkeys(row.system for row in rows), cycle(_MARKERS), strict=False):
+        axes.plot(*_points((row for row in rows if row.system == system), size, name), marker=marker, label=system)
+    if size in {"members", "width", "tuples"}:
+        axes.set_xscale("log")
+    axes.set_ylim(bottom=0)
+
+
+def _points(rows: Iterable[ResultRow], size: str, name: str) -> tuple[list[float], list[float]]:
+    """The values of a parameter in order, and the median of a figure at each."""
+    points = sorted((float(row.parameters[size]), median(each)) for row in rows if (each := figures_of(row).get(name)))
+    return [x for x, _ in points], [y for _, y in points]
+
+
+def _new_plot(title: str) -> tuple[Drawing, Axes]:
+    drawing = Drawing(figsize=(6, 3.5), layout="constrained")
+    axes = drawing.add_subplot()
+    axes.set_title(title, fontsize=9)
+    axes.grid(visible=True, linewidth=0.3)
+    return drawing, axes
+
+
+def _svg(drawing: Drawing) -> str:
+    """The element without the XML declaration."""
+    svg = io.StringIO()
+    with rc_context({"svg.fonttype": "none"}):
+        drawing.savefig(svg, format="svg")
+    return svg.getvalue()[svg.getvalue().index("<svg") :]
+
+
+def _nines(percentile: float) -> float:
+    return -math.log10(1 - percentile / 100)

@@ -1,0 +1,1 @@
+"""Holds the parts of a benchmark that have a set-up of their own."""

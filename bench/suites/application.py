@@ -1,0 +1,270 @@
+"""Measures what a SQLAlchemy application sees: the first load, the outbox, and list pages. ``ringward bench
+application``.
+
+The application has documents in folders of a hundred, on the PostgreSQL server of the node. One user owns 50
+documents; the others may view a fortieth and a half of the folders. The sides of each comparison take turns.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
+from pathlib import Path
+from statistics import median
+from subprocess import DEVNULL, PIPE, CalledProcessError, run
+from time import perf_counter
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+
+from ringward.bench.systems.system import run_server
+from ringward.local.ports import free_port
+from ringward.local.postgres_server import PostgresServer, postgres_server
+from ringward.local.processes import cpu_s
+from ringward.sdk import AsyncClient, Entity, Related
+from ringward.sdk.sqlalchemy import AsyncOutbox, permitted_async
+
+_SCHEMA = """
+entity user {}
+entity folder { relation parent @folder  relation viewer @user  permission view = viewer or parent.view }
+entity document {
+  relation parent @folder  relation owner @user  relation blocked @user
+  permission view = (owner or parent.view) not blocked
+}
+"""
+_FILL = """
+INSERT INTO documents (id, folder, owner, created)
+SELECT n, n % {folders}, CASE WHEN n <= 50 THEN 'small' ELSE 'u' || n % 1000 END, n::bigint * 7919 % 1000003
+FROM generate_series(1, {rows}) AS n
+"""
+_IMPORT = "from ringward.sdk.sqlalchemy import AsyncOutbox"
+_ROUNDS = 150
+_LOOKUP_ROUNDS = 3
+
+
+class Figure(NamedTuple):
+    """A measured value, and the limit of its target if it has one."""
+
+    name: str
+    value: float
+    at_least: float | None = None
+    at_most: float | None = None
+
+    @property
+    def is_met(self) -> bool:
+        """Whether the value is within its limit."""
+        return self.value >= (self.at_least or 0) and (self.at_most is None or self.value <= self.at_most)
+
+
+class _Base(DeclarativeBase):
+    pass
+
+
+class _Document(_Base):
+    __tablename__ = "documents"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    folder: Mapped[int] = mapped_column(index=True)
+    owner: Mapped[str] = mapped_column(index=True)
+    created: Mapped[int] = mapped_column(index=True)
+    __ringward__ = Entity(
+        "document", relations={"parent": Related("folder", type="folder"), "owner": Related("owner", type="user")}
+    )
+
+
+class _Node(NamedTuple):
+    client: AsyncClient
+    pid: int
+    address: str
+
+
+async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> AsyncGenerator[Figure]:
+    """Yield the figures. baseline: the program to compare with; else this one. Raises NotStarted."""
+    async with AsyncExitStack() as stack:
+        server = stack.enter_context(postgres_server())
+        server.execute("CREATE DATABASE application")
+        engine = create_async_engine(server.uri("application").replace("postgresql:", "postgresql+asyncpg:"))
+        stack.push_async_callback(engine.dispose)
+        node = await stack.enter_async_context(_node(Path(sys.executable).with_name("ringward"), server.uri(), folder))
+        outbox = AsyncOutbox(node.client, engine, _Base)
+        stack.callback(outbox.close)
+        async for figure in _synchronizing(engine, outbox, node.client, rows):
+            yield figure
+        for database in ("postgres", "application"):
+            server.execute("VACUUM ANALYZE", database)
+        other = await stack.enter_async_context(_node(baseline, server.uri(), folder)) if baseline else node
+        async for figure in _listing(engine, node, other, rows // 100):
+            yield figure
+        async for figure in _writing(stack, server, node, baseline, members=rows * 3 // 20):
+            yield figure
+
+
+async def _synchronizing(
+    engine: AsyncEngine, outbox: AsyncOutbox, client: AsyncClient, rows: int
+) -> AsyncIterator[Figure]:
+    await client.write_schema(_SCHEMA)
+    async with engine.begin() as connection:
+        await connection.run_sync(_Base.metadata.create_all)
+        await connection.execute(sa.text(_FILL.format(rows=rows, folders=rows // 100)))
+        await connection.execute(sa.text("TRUNCATE ringward_outbox"))  # as if the rows were older than the triggers
+    yield Figure(
+        "first load, relationships a second", 2 * rows / await _seconds(partial(outbox.reconcile, repair=True))
+    )
+    async with engine.begin() as connection:  # outside a session, so that all is left to the worker
+        changes = (
+            await connection.execute(sa.update(_Document).where(_Document.id > rows * 0.9).values(owner="new"))
+        ).rowcount
+    yield Figure("one worker, changes a second", changes / await _seconds(outbox.deliver), at_least=1000)
+    if (await outbox.reconcile()).differences:
+        raise RuntimeError("the worker has left differences")
+
+
+async def _writing(
+    stack: AsyncExitStack, server: PostgresServer, node: _Node, baseline: Path | None, *, members: int
+) -> AsyncIterator[Figure]:
+    """Each build's client has a database and a tenant of its own, on the same node."""
+    sides: list[Callable[[str], Awaitable[float]]] = []
+    for python in (sys.executable, *_python_of(baseline)):
+        server.execute(f"CREATE DATABASE {(name := f'writes{len(sides)}')}")
+        uri = server.uri(name).replace("postgresql:", "postgresql+asyncpg:")
+        arguments = (Path(__file__).with_name("application_writer.py"), uri, node.address, name, str(members))
+        sides.append(await stack.enter_async_context(_writer(python, "-P", *arguments)))
+        server.execute("VACUUM ANALYZE", name)
+    names = {each: f"{each} of a declared row" for each in ("insert", "update", "delete")}
+    for kind, name in (names | {"join": f"new member of a team of {members}"}).items():
+        times: dict[Any, list[float]] = {side: [] for side in sides}
+        for number in range(1, 1 + (_ROUNDS if kind in names else _ROUNDS // 10 + 1)):
+            for side in sides[:: (-1) ** number]:
+                times[side].append(await side(f"{kind} {number}\n"))
+        ours, *theirs = map(median, times.values())
+        yield Figure(f"{name}, ms", 1000 * ours)
+        if theirs:
+            yield Figure("  relative to the baseline", ours / theirs[0], at_most=1)
+
+
+def _python_of(baseline: Path | None) -> list[str]:
+    """Empty unless the program has a Python beside it, and a client with an outbox."""
+    if baseline is None:
+        return []
+    python = str(baseline.resolve().with_name("python"))
+    with suppress(OSError, CalledProcessError):
+        run([python, "-Pc", _IMPORT], stderr=DEVNULL, check=True)  # noqa: S603 - the user's program
+        return [python]
+    print(f"writes are not compared: {python} cannot run {_IMPORT!r}", file=sys.stderr)
+    return []
+
+
+@asynccontextmanager
+async def _writer(*command: str | Path) -> AsyncIterator[Callable[[str], Awaitable[float]]]:
+    async def write(line: str) -> float:
+        process.stdin.write(line.encode())
+        if not (answer := await process.stdout.readline()):
+            raise RuntimeError(f"the writer under {command[0]} has failed")
+        return float(answer)
+
+    process: Any = await asyncio.create_subprocess_exec(*command, stdin=PIPE, stdout=PIPE)
+    try:
+        await write("")
+        yield write
+    finally:
+        with suppress(ProcessLookupError):
+            process.kill()
+        await process.communicate()
+
+
+async def _listing(engine: AsyncEngine, node: _Node, other: _Node, folders: int) -> AsyncIterator[Figure]:
+    shares = {"medium": range(folders // 40), "large": range(folders // 2)}
+    for user, numbers in shares.items():
+        for start in range(0, len(numbers), 1000):
+            await node.client.write(*(f"folder:{each}#viewer@user:{user}" for each in numbers[start : start + 1000]))
+
+    def permitted(user: str, client: AsyncClient = node.client, key: Any = _Document.id) -> Awaitable[Any]:
+        return permitted_async(client, f"user:{user}", "view", "document", key)
+
+    async def written_in(user: str) -> Any:
+        return _Document.folder.in_(sa.bindparam(None, [*shares[user]], literal_execute=True))
+
+    async def lookup() -> None:
+        async for _ in other.client.lookup_entities("user:large", "view", "document"):
+            pass
+
+    for each in {node, other}:
+        await _until_loaded(each)
+    references: dict[str, Callable[[], Awaitable[Any]]] = {
+        "small": partial(permitted, "small", other.client, _Document.__table__.c.id),
+        **{user: partial(written_in, user) for user in shares},
+    }
+    for user, reference in references.items():
+        sides = {
+            "filter": partial(_page, engine, partial(permitted, user)),
+            "reference": partial(_page, engine, reference),
+        }
+        if (found := await sides["filter"]()) != await sides["reference"]():
+            raise RuntimeError(f"the filter selects other rows for the {user} user")
+        times = await _medians(sides)
+        yield Figure(f"page and count of {found[0]} rows, ms", 1000 * times["filter"])
+        kind, limit = ("listed ids", 1) if user == "small" else ("folder ids written in", 2)
+        yield Figure(f"  relative to {kind}", times["filter"] / times["reference"], at_most=limit)
+    pairs = [
+        (await _cpu_s(node, partial(permitted, "large"), _ROUNDS), await _cpu_s(other, lookup, 1))
+        for _ in range(_LOOKUP_ROUNDS)
+    ]
+    yield Figure("node's CPU for the largest filter, ms", 1000 * median(ours for ours, _ in pairs))
+    yield Figure("  relative to a lookup", median(ours / max(theirs, 0.01) for ours, theirs in pairs), at_most=1 / 50)
+
+
+async def _page(engine: AsyncEngine, condition: Callable[[], Awaitable[Any]]) -> tuple[Any, ...]:
+    """Return the count, and the ids of the first page."""
+    where = await condition()
+    newest = sa.select(_Document.id).where(where).order_by(_Document.created.desc(), _Document.id).limit(25)
+    async with engine.connect() as connection:
+        count = await connection.scalar(sa.select(sa.func.count(_Document.id)).where(where))
+        return count, *await connection.scalars(newest)
+
+
+@asynccontextmanager
+async def _node(program: Path, uri: str, folder: Path) -> AsyncIterator[_Node]:
+    port = free_port()
+    options = ("--server-host=127.0.0.1", "--http-enabled=false", "--log-level=error", "--server-rate-limit=0")
+    command = (
+        program,
+        "serve",
+        f"--grpc-port={port}",
+        f"--database-uri={uri}",
+        "--service-permission-index-max-size=2GiB",
+    )
+    async with (
+        run_server((*command, *options), port=port, log=folder / f"ringward-{port}.log") as pid,
+        AsyncClient(f"127.0.0.1:{port}", timeout=120) as client,
+    ):
+        yield _Node(client, pid, f"127.0.0.1:{port}")
+
+
+async def _until_loaded(node: _Node) -> None:
+    """A first check has the tenant loaded, which is over when the node is idle."""
+    await node.client.check("user:small", "view", "document:1")
+    while await _cpu_s(node, partial(asyncio.sleep, 0.5), 1) > 0.02:
+        pass
+
+
+async def _medians(sides: Mapping[str, Callable[[], Awaitable[object]]]) -> dict[str, float]:
+    orders = [[*sides], [*sides][::-1]] * (_ROUNDS // 2)
+    rounds = [{name: await _seconds(sides[name]) for name in order} for order in orders]
+    return {name: median(each[name] for each in rounds) for name in sides}
+
+
+async def _seconds(work: Callable[[], Awaitable[object]]) -> float:
+    began_s = perf_counter()
+    await work()
+    return perf_counter() - began_s
+
+
+async def _cpu_s(node: _Node, work: Callable[[], Awaitable[object]], times: int) -> float:
+    before_s = cpu_s([node.pid])
+    for _ in range(times):
+        await work()
+    return (cpu_s([node.pid]) - before_s) / times

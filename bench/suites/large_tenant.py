@@ -1,0 +1,215 @@
+"""Runs the parts of ``--large``, each of which measures nodes with a certain budget over one large tenant."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, ExitStack, aclosing, asynccontextmanager
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import TypeAlias
+
+from ringward.bench.node_metrics import MetricsUnavailable
+from ringward.bench.operations import RequestFailed
+from ringward.bench.options import BenchOptions
+from ringward.bench.results import BenchRun
+from ringward.bench.runner import RunProgress
+from ringward.bench.suites.large_database import LargeDatabase, large_database
+from ringward.bench.suites.large_node import LOAD_TIME, MeasuredNode
+from ringward.bench.systems.choice import choose_systems
+from ringward.bench.systems.ringward import RingwardSystem
+from ringward.bench.systems.system import NotStarted
+from ringward.bench.tenant_index import IndexNotLoaded
+from ringward.bench.workloads.large import LargeData
+from ringward.local.postgres_server import PostgresMissing, server_folder
+
+FAILURES = (RequestFailed, MetricsUnavailable, IndexNotLoaded, NotStarted, PostgresMissing, OSError)
+
+BUDGETS_OF_4_GIB = {
+    "service.permission.index.max_size": 2_048 * 2**20,
+    "service.permission.cache.max_cost": 4 * 2**30 // 50,
+    "service.schema.cache.max_size": 409 * 2**20,
+    "server.max_request_memory": 384 * 2**20,
+}
+"""The defaults of a node whose memory limit is 4 GiB. The limit itself is not a setting."""
+
+_WHOLE_BYTES = 110  # budgets of the index, for each relationship
+_PARTIAL_BYTES = 20
+_BASELINE_PARTS = {f"baseline-{budget}": budget for budget in (_PARTIAL_BYTES, _WHOLE_BYTES, 200)}
+_ON_ONE_NODE = ("load", "check", "lookup", "delete")
+_PARTS = (*_ON_ONE_NODE, "partial", *_BASELINE_PARTS, "memory-limit", "merge", "import")  # the slowest to undo last
+_KINDS = ("check", "bulk check", "lookup")
+_MEDIUM_SIZE = 5_000_000  # the largest for the baseline's load, deletes and imports
+_IMPORTED = 1_000_000
+_RATE_PER_S = 500.0
+
+_Figures: TypeAlias = AsyncGenerator[tuple[RingwardSystem, Mapping[str, float]], None]
+
+
+class LargeTenantRunner:
+    """Measures the selected parts of each size. The smallest size is only the reference for checks and lookups.
+
+    Raises ValueError for options that select nothing, or another system than one node over PostgreSQL.
+    """
+
+    def __init__(self, options: BenchOptions) -> None:
+        self._options = options
+        self._smallest, *sizes = sorted(set(options.tuples))
+        if not sizes:
+            raise ValueError(f"--large compares sizes, got only {self._smallest}: give --tuples at least twice")
+        self._systems: list[RingwardSystem] = []
+        for system in choose_systems(options):
+            if not isinstance(system, RingwardSystem) or system.name.removesuffix("-baseline") != "ringward-postgres":
+                raise ValueError(f"--large measures ringward-postgres and its baseline, got {system.name}")
+            self._systems.append(system)
+        self.parts = _choose_parts(sizes, options.workloads or ("*",), has_baseline=len(self._systems) > 1)
+        self.listed = [f"{part} tuples={size}" for size, parts in self.parts.items() for part in parts]
+
+    async def run(self, results: BenchRun, problems: list[str], progress: RunProgress, folder: Path) -> None:
+        """Add measures to the results, and failures to the problems. folder: empty, for files."""
+        progress.set_total(len(self.parts))
+        for size, parts in self.parts.items():
+            progress.describe(f"filling and measuring {size} tuples")
+            together = [part for part in parts if part in _ON_ONE_NODE]
+            with ExitStack() as stack:
+                parent = self._options.keep or stack.enter_context(server_folder())
+                for group in filter(None, (together, *([part] for part in parts if part not in together))):
+                    try:
+                        async with (
+                            large_database(parent, LargeData(size)) as database,  # undoes the changes of other parts
+                            aclosing(_Parts(self._options, self._systems, database, folder).measure(group)) as measured,
+                        ):
+                            async for system, figures in measured:
+                                for figure, value in figures.items():
+                                    results.measures[name := f"{system.name}: tuples={size}: {figure}"] = value
+                                    progress.print(f"{name} {value:.2f}")
+                    except FAILURES as error:
+                        problems.append(f"tuples={size}: {', '.join(group)}: {error}")
+            progress.advance()
+        results.complete = True
+
+
+def _choose_parts(sizes: Sequence[int], patterns: Sequence[str], *, has_baseline: bool) -> Mapping[int, Sequence[str]]:
+    def fits(size: int, part: str, pattern: str) -> bool:
+        absent = ("memory-limit",) if size <= _MEDIUM_SIZE else ("delete", "import")
+        exists = part not in absent and (has_baseline or part not in _BASELINE_PARTS)
+        return exists and (fnmatchcase(part, pattern) or fnmatchcase(f"{part} tuples={size}", pattern))
+
+    for pattern in patterns:
+        if not any(fits(size, part, pattern) for size in sizes for part in _PARTS):
+            raise ValueError(f"no workload fits {pattern!r}; ringward bench --large --list shows them")
+    chosen = {size: [part for part in _PARTS if any(fits(size, part, each) for each in patterns)] for size in sizes}
+    return {size: parts for size, parts in chosen.items() if parts}
+
+
+@dataclass(frozen=True, slots=True)
+class _Parts:
+    """The parts over one running database. systems: the measured one, then its baseline, if there is one."""
+
+    options: BenchOptions
+    systems: Sequence[RingwardSystem]
+    database: LargeDatabase
+    folder: Path
+
+    def measure(self, parts: Sequence[str]) -> _Figures:
+        """Measure some of the parts that share a node, or one other part."""
+        if parts[0] in _ON_ONE_NODE:
+            return self._whole(parts)
+        if parts[0] in _BASELINE_PARTS:
+            return self._against_baseline(parts[0])
+        others = {"partial": self._partial, "memory-limit": self._limited, "merge": self._merge, "import": self._import}
+        return others[parts[0]]()
+
+    async def _whole(self, parts: Sequence[str]) -> _Figures:
+        (system, *others), runs = self.systems, self.options.runs
+        baseline: Mapping[str, float] = {}
+        for other in others if "load" in parts and self.database.data.size <= _MEDIUM_SIZE else ():
+            async with self._start(other, _ample(self.database.data)) as node:
+                yield other, (baseline := await node.load())
+                await node.require_complete()
+        async with self._start(system, self._budget(_WHOLE_BYTES)) as node:
+            yield system, (loaded := await node.load())
+            await node.require_complete()
+            if baseline:
+                yield system, {"time to load, relative to the baseline": loaded[LOAD_TIME] / baseline[LOAD_TIME]}
+            if kinds := [part for part in parts if part in _KINDS]:
+                async with self._smallest() as reference:
+                    for kind in kinds:
+                        yield system, await node.compare(reference, kind=kind, runs=runs, against="the smallest size")
+            if "delete" in parts:
+                yield system, await node.after_delete(runs)
+
+    async def _partial(self) -> _Figures:
+        system = self.systems[0]
+        async with (
+            self._loaded(system, _ample(self.database.data)) as whole,
+            self._loaded(system, self._budget(_PARTIAL_BYTES)) as node,
+        ):
+            await whole.require_complete()
+            for kind in _KINDS:
+                figures = await node.compare(whole, kind=kind, runs=self.options.runs, against="the whole tenant")
+                yield system, _of_part("partial", figures)
+
+    async def _against_baseline(self, part: str) -> _Figures:
+        system, budget = self.systems[0], self._budget(_BASELINE_PARTS[part])
+        async with self._loaded(self.systems[-1], budget) as baseline, self._loaded(system, budget) as node:
+            for kind in _KINDS:
+                figures = await node.compare(baseline, kind=kind, runs=self.options.runs, against="the baseline")
+                yield system, _of_part(part, figures)
+
+    async def _limited(self) -> _Figures:
+        system = self.systems[0]
+        budgets = [f"--{key.replace('.', '-').replace('_', '-')}={size}B" for key, size in BUDGETS_OF_4_GIB.items()]
+        async with self._loaded(system, budgets) as node, self._smallest() as reference:
+            figures = await node.compare(reference, kind="check", runs=self.options.runs, against="the smallest size")
+            yield system, _of_part("memory-limit", {**figures, "peak resident memory, GiB": node.peak_bytes / 2**30})
+
+    async def _merge(self) -> _Figures:
+        system, rows = self.systems[0], self.database.data.size // 10
+        async with self._loaded(system, self._budget(_WHOLE_BYTES, added=rows)) as node:
+            yield system, await node.merge(rows)
+            await node.require_complete()
+
+    async def _import(self) -> _Figures:
+        system, rows = self.systems[0], min(_IMPORTED, self.database.data.size // 5)
+        file, rate_per_s = self.folder / "import.csv", self.options.rate or _RATE_PER_S
+        async with self._loaded(system, self._budget(_WHOLE_BYTES, added=rows)) as node:
+            await node.require_complete()
+            yield system, await node.beside_import(rows, file=file, rate_per_s=rate_per_s)
+
+    def _budget(self, bytes_each: int, *, added: int = 0) -> Sequence[str]:
+        return _index_size(bytes_each * (self.database.data.relationships + added))
+
+    def _start(self, system: RingwardSystem, options: Sequence[str]) -> AbstractAsyncContextManager[MeasuredNode]:
+        return MeasuredNode.start(system, self.database, options=options, folder=self.folder)
+
+    @asynccontextmanager
+    async def _loaded(self, system: RingwardSystem, options: Sequence[str]) -> AsyncIterator[MeasuredNode]:
+        async with self._start(system, options) as node:
+            await node.load()
+            yield node
+
+    @asynccontextmanager
+    async def _smallest(self) -> AsyncIterator[MeasuredNode]:
+        """Run a node that holds the whole tenant of the smallest size."""
+        data = LargeData(min(self.options.tuples))
+        async with (
+            large_database(self.database.server.folder.parent, data) as database,
+            MeasuredNode.start(self.systems[0], database, options=_ample(data), folder=self.folder) as node,
+        ):
+            await node.load()
+            await node.require_complete()
+            yield node
+
+
+def _ample(data: LargeData) -> Sequence[str]:
+    """A budget in which any build holds the whole tenant, also a small one."""
+    return _index_size(300 * (data.size + 1_000_000))
+
+
+def _index_size(size_bytes: int) -> Sequence[str]:
+    return [f"--service-permission-index-max-size={size_bytes}B"]
+
+
+def _of_part(part: str, figures: Mapping[str, float]) -> Mapping[str, float]:
+    return {f"{part}: {name}": value for name, value in figures.items()}

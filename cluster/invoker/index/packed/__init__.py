@@ -1,0 +1,1 @@
+"""Holds the large entity types of a tenant as flat arrays."""

@@ -1,0 +1,182 @@
+"""Holds one entity type of a large tenant as packed rows, and a ``TenantIndex`` of the changes since they were packed.
+
+Each row version is in exactly one of the two, and a read joins both. A decoded record is cached at its second read, in
+the one place that its hash selects.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from ringward.cluster.invoker.index.packed.packed_rows import OTHER_VALUE, TRUE, PackedArrays, PackedRows
+from ringward.cluster.invoker.index.tenant_index import IndexedListing, TenantIndex
+from ringward.cluster.invoker.index.versioned_records import untrack
+from ringward.engine.records import EntityKey, Record, merge_records, slot_of
+from ringward.model.snapshot import Snapshot
+from ringward.storage.reads import SubjectsHeld, WithAttribute
+from ringward.storage.versions import AttributeVersion, TupleVersion, Versions
+
+DECODED_SHARE = 8
+"""The packed rows of a tenant take so many times the memory of its decoded records."""
+
+_CACHE_TOLERANCE = 1.2  # a cache that is this close to its new size keeps its records
+_USUAL_RECORD_BYTES = 900
+_ENTRY_BYTES = 450  # without its rows and the characters of its key
+_EXPIRY_BYTES = 120
+_FREED_PER_STEP = 500
+
+_Decoded = list[Any]
+"""A key, its record, its number, its size in bytes, and its ``last_change`` once that is known."""
+
+
+class PackedIndex:
+    """Has the interface of ``TenantIndex``."""
+
+    def __init__(self, arrays: PackedArrays) -> None:
+        self.rows = PackedRows(arrays)
+        self.changes = TenantIndex(len(arrays.created) // 10)
+        self.packed_bytes = arrays.size_bytes
+        self.packed_rows = len(arrays.created)
+        self._relationships = arrays.relationships
+        self._attributes = len(arrays.created) - arrays.relationships
+        self._make_cache(self.packed_bytes // DECODED_SHARE)
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate, with a full cache."""
+        return self.packed_bytes + self._cache_bytes + self.changed_bytes
+
+    @property
+    def changed_bytes(self) -> int:
+        """The memory that a merge would free."""
+        return self.changes.size_bytes + _EXPIRY_BYTES * self.rows.removed
+
+    @property
+    def expired_rows(self) -> int:
+        """How many of the packed rows have expired, before or after they were packed."""
+        return len(self.rows.arrays.expired_by_entity.edges) + self.rows.removed
+
+    @property
+    def relationships(self) -> int:
+        """How many are live."""
+        return self._relationships + self.changes.relationships
+
+    @property
+    def attributes(self) -> int:
+        """How many are live."""
+        return self._attributes + self.changes.attributes
+
+    def record(self, entity: EntityKey) -> Record:
+        """See ``TenantIndex``."""
+        entry = self._decoded[hash(entity) % len(self._decoded)]
+        record: Record = (entry if entry and entry[0] == entity else self._decode(entity))[1]
+        return record
+
+    def record_at(self, snapshot: Snapshot, entity: EntityKey) -> Record | None:
+        """See ``TenantIndex``."""
+        if self.rows.arrays.dropped >= snapshot.xmin or (changed := self.changes.record_at(snapshot, entity)) is None:
+            return None
+        entry = self._decoded[hash(entity) % len(self._decoded)]
+        entry = entry if entry and entry[0] == entity else self._decode(entity)
+        if entry[4] is None:
+            entry[4] = self.rows.last_change(entry[2])
+        record: Record | None = entry[1]
+        if entry[4] < snapshot.xmin and changed is self.changes.record(entity):
+            return record
+        record = self.rows.record_at(entry[2], snapshot)
+        return merge_records(record, changed) if changed and record is not None else record
+
+    def holders(self, entity_type: str, slot: str, subject: EntityKey, limit: int) -> Sequence[EntityKey]:
+        """See ``TenantIndex``."""
+        found = self.rows.holders(entity_type, slot, subject, limit)
+        return [*found, *self.changes.holders(entity_type, slot, subject, limit - len(found))]
+
+    def holders_since(
+        self, snapshot: Snapshot, entity_type: str, slot: str, subject: EntityKey, limit: int
+    ) -> Sequence[EntityKey] | None:
+        """See ``TenantIndex``."""
+        packed = self.rows.holders_since(snapshot, entity_type, slot, subject, limit)
+        changed = self.changes.holders_since(snapshot, entity_type, slot, subject, limit)
+        if packed is None or changed is None or self.rows.arrays.dropped >= snapshot.xmin:
+            return None
+        return [*packed, *changed]
+
+    def runs(self, listing: IndexedListing, beyond: EntityKey, limit: int) -> Iterator[Sequence[EntityKey]]:
+        """See ``TenantIndex``."""
+        rows = self.rows.arrays.by_subject
+        if isinstance(listing, WithAttribute):
+            slot, keys = listing.name, iter([TRUE] if listing.is_true else [TRUE, OTHER_VALUE])
+        else:
+            slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
+            if isinstance(listing, SubjectsHeld):
+                rows, keys = self.rows.arrays.by_entity, iter([f"{listing.entity_type}:{listing.entity_id}"])
+            else:
+                keys = map(f"{listing.subject_type}:".__add__, listing.subject_ids)
+        yield from self.rows.runs(rows, slot, keys, beyond=beyond, limit=limit)
+        if self.changes.size_bytes:
+            yield from self.changes.runs(listing, beyond, limit)
+
+    def apply(self, versions: Versions) -> None:
+        """See ``TenantIndex``."""
+        tuples = [row for row in versions.tuples if not self._remove_tuple(row)]
+        attributes = [row for row in versions.attributes if not self._remove_attribute(row)]
+        self._relationships -= len(versions.tuples) - len(tuples)
+        self._attributes -= len(versions.attributes) - len(attributes)
+        self.changes.apply(Versions(tuples, attributes))
+
+    def clear(self) -> Iterator[None]:
+        """Free all but the packed rows, in steps of about a millisecond."""
+        yield from self.changes.clear()
+        yield from _emptied(self._decoded)
+
+    def resize_cache(self, size_bytes: int) -> Iterator[None]:
+        """Give the decoded records another size. Returns the steps that free the former ones."""
+        if 1 / _CACHE_TOLERANCE < (size_bytes + _USUAL_RECORD_BYTES) / self._cache_bytes < _CACHE_TOLERANCE:
+            return iter(())
+        former = self._decoded
+        self._make_cache(size_bytes)
+        return _emptied(former)
+
+    def _make_cache(self, size_bytes: int) -> None:
+        self._cache_bytes = self._room_bytes = size_bytes + _USUAL_RECORD_BYTES
+        self._decoded: list[_Decoded | None] = [None] * (self._cache_bytes // _USUAL_RECORD_BYTES)
+        self._missed = array("q", [0]) * len(self._decoded)
+        untrack(self._decoded)
+
+    def _remove_tuple(self, row: TupleVersion) -> bool:
+        """Evict the row's entity. Returns whether the version was the expiry of a packed row."""
+        self._evict(entity := f"{row[0]}:{row[1]}")
+        return row[7] > 0 and self.rows.remove(entity, slot_of(row[2], row[3], row[5]), f"{row[3]}:{row[4]}", *row[6:])
+
+    def _remove_attribute(self, row: AttributeVersion) -> bool:
+        self._evict(entity := f"{row[0]}:{row[1]}")
+        return row[5] > 0 and self.rows.remove(entity, row[2], None, *row[4:])
+
+    def _decode(self, entity: EntityKey) -> _Decoded:
+        record, size = self.rows.record(number := self.rows.keys.number(entity))
+        size += _ENTRY_BYTES + len(entity)
+        if changed := self.changes.record(entity):
+            record = merge_records(record, changed)
+        entry, hashed = [entity, record, number, size, None], hash(entity)
+        if self._missed[place := hashed % len(self._decoded)] != hashed:
+            self._missed[place] = hashed
+            return entry
+        self._evict(entity)
+        if size <= self._room_bytes:
+            self._decoded[place] = entry
+            self._room_bytes -= size
+        return entry
+
+    def _evict(self, entity: EntityKey) -> None:
+        place = hash(entity) % len(self._decoded)
+        if entry := self._decoded[place]:
+            self._decoded[place] = None
+            self._room_bytes += entry[3]
+
+
+def _emptied(decoded: list[_Decoded | None]) -> Iterator[None]:
+    while decoded:
+        del decoded[-_FREED_PER_STEP:]
+        yield

@@ -1,0 +1,1 @@
+"""Decides which node answers a request."""

@@ -1,0 +1,76 @@
+"""Decides over how many nodes the questions about one subject are spread, by how many of the requests they are.
+
+Normally one node answers all questions about a subject, since they share sub-checks. A subject that is asked about very
+often, such as a service account, would overload that node. Its questions are therefore divided into parts, each small
+compared with what a node gets anyway, and each part has an owner of its own.
+
+A node only counts the requests of its own callers. That is enough to bound the load in the whole cluster: if no node
+sends more than a certain part of its requests to the owner of one part, neither do all nodes together, however unevenly
+callers are connected. Nodes that see different shares may divide a subject differently. They then ask different owners
+about some of its questions, which costs cache hits and nothing else.
+
+``placement.py`` divides busy tenants by the same rule, with a second instance.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+
+from ringward.cluster.invoker.routing.recent_counts import WINDOW, RecentCounts
+
+LARGEST_PART = 1 / 8
+"""The most that one part of a subject may add to a node's load, relative to the node's fair share of all requests.
+
+Smaller parts balance better, larger ones share more sub-checks. It is no setting, since the size of the cluster and how
+busy its subjects are have been taken into account already.
+"""
+EVERYWHERE = 1 << 16
+"""So many parts that each node owns its share of them."""
+_MERGED_BELOW = 2 / 3  # of the largest part: a subject near the bound is not divided and merged again and again
+
+
+class SubjectSpread:
+    """Counts requests by subject. Subjects are given as routing keys. window: how many requests are remembered."""
+
+    def __init__(self, window: int = WINDOW, largest_part: float = LARGEST_PART) -> None:
+        self._window = window
+        self._largest_part = largest_part
+        self._counts = RecentCounts[Hashable](window)
+        self._parts: dict[Hashable, int] = {}  # of the subjects that are divided
+
+    def __len__(self) -> int:
+        """How many subjects are divided."""
+        return len(self._parts)
+
+    def count(self, subject: Hashable, fair_share: float) -> int:
+        """Count a request about a subject, and return into how many parts its questions are divided from now on.
+
+        fair_share: the part of all requests, 0 to 1, that the subject's first owner should get.
+        """
+        share = self._counts.count(subject) / self._window
+        before, largest = self._parts.get(subject, 1), self._largest_part * fair_share
+        if before == 1 and share <= largest:  # as for nearly all
+            return 1
+        if (parts := _parts_of(share, largest, before)) != before:
+            self._divide(subject, parts)
+        return self.parts(subject, fair_share)
+
+    def parts(self, subject: Hashable, fair_share: float) -> int:
+        """Into how many parts the questions about a subject are divided now: a power of two."""
+        parts = self._parts.get(subject, 1)
+        is_for_most_nodes = parts > 1 and 2 * parts * fair_share > 1
+        return EVERYWHERE if is_for_most_nodes else parts
+
+    def _divide(self, subject: Hashable, parts: int) -> None:
+        """Remember the parts, and forget subjects that nobody asks about any more."""
+        self._parts[subject] = parts
+        self._parts = {one: many for one, many in self._parts.items() if many > 1 and self._counts.recent(one)}
+
+
+def _parts_of(share: float, largest: float, parts: int) -> int:
+    """The number of parts, a power of two, that keeps each part of a share below the largest; near what it was."""
+    while share > largest * parts:
+        parts *= 2
+    while parts > 1 and share < largest * _MERGED_BELOW * parts / 2:
+        parts //= 2
+    return parts

@@ -1,0 +1,1 @@
+"""Chooses the database, snapshot and schema version at which a request is answered."""

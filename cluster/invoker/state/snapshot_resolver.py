@@ -1,0 +1,228 @@
+"""Does the reads that ``state.py`` asks for, and runs work at the chosen state."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, TypeVar
+
+from ringward.cluster.invoker.state.head_tracker import HeadReading, HeadTracker, TenantHead
+from ringward.cluster.invoker.state.state import (
+    OF_ROWS,
+    BatchHead,
+    Known,
+    Missing,
+    Offer,
+    State,
+    StateRequest,
+    choose_state,
+    head_for_batch,
+    is_overtaken_by_outage,
+    no_schema,
+    offer_for,
+    replica_age_s,
+    retry_of,
+    skips_writer,
+)
+from ringward.engine.plan import Plan
+from ringward.engine.schema_catalog import SchemaCatalog
+from ringward.model.current_call import EXACT, StalenessBound, is_writer_lost, set_writer_lost
+from ringward.model.errors import AuthzError, Unavailable
+from ringward.model.snapshot import decode_snap_token
+from ringward.storage.base import Head
+
+T = TypeVar("T")
+
+
+class ResolvedRequest:
+    """A state, with what this node has in memory for it.
+
+    tenant: None if only the store can answer. step: of the tenant's invalidation log, whose data the snapshot shows;
+    None if it is older or has a time. scope: of its cache keys, if computed. owns_keys: its decisions may hold entity
+    keys that no index shares, which then count as memory of the cache. max_steps: see ``CheckRun.start``.
+    has_read: its evaluation has waited for facts, so its decisions are costly.
+    """
+
+    __slots__ = ("has_read", "max_steps", "owns_keys", "plan", "scope", "snapshot", "state", "step", "tenant")
+
+    def __init__(self, state: State, plan: Plan, tenant: TenantHead | None = None) -> None:
+        self.state, self.plan, self.scope, self.owns_keys, self.has_read = state, plan, "", False, False
+        self.snapshot = snapshot = state.snapshot
+        self.tenant = tenant = tenant if state.database else None
+        self.step = tenant.log.step if tenant and not snapshot.time and snapshot.covers(tenant.changed_at) else None
+        self.max_steps: int | None = None
+
+
+Work = Callable[[ResolvedRequest], Awaitable[T]]
+RowWork = Callable[[State, TenantHead | None], Awaitable[T]]
+First = ResolvedRequest | None  # the result of ``resolve_now``, for the first attempt
+
+
+@dataclass(slots=True, eq=False)
+class SnapshotResolver:
+    """Resolves snap tokens and schema versions. is_in_memory: whether a tenant is loaded completely.
+
+    before_gap: see ``Indexes``. has_peers: other nodes can answer, so no batch waits for a lost writer.
+    requests: how many needed a head. reused, reused_in_outage: how many of these accepted an older one.
+    """
+
+    heads: HeadTracker
+    catalog: SchemaCatalog
+    is_in_memory: Callable[[TenantHead], object]
+    before_gap: Callable[[TenantHead], HeadReading | None] = lambda _: None
+    advances_tokens: bool = False
+    has_peers: bool = False
+    requests: int = 0
+    reused: int = 0
+    reused_in_outage: int = 0
+
+    async def refresh(self, names: Collection[str], bound: StalenessBound) -> None:
+        """Read the head once for the calls of a batch, unless they accept a known one. Raises as the head read."""
+        heads = self.heads
+        tenant = None if bound == EXACT else heads.known(*names)  # such a batch is of one tenant
+        if tenant is not None:
+            tenant.serves_stale = True
+        needed = head_for_batch(bound, tenant, heads.now(), has_peers=self.has_peers)
+        if needed is BatchHead.FRESH:
+            await heads.read([*names])
+        elif needed is not BatchHead.KNOWN:
+            await heads.read_unless_lost([*names], accepts_stale=needed is BatchHead.FRESH_OR_KNOWN)
+
+    def resolve_now(self, wanted: StateRequest, arrived: float | None) -> ResolvedRequest | None:
+        """The resolved request, if that needs no read. arrived: as for ``run``. Raises as ``choose_state``."""
+        if (tenant := self.heads.known(wanted.tenant)) is None:
+            return None
+        known = self._known(wanted, tenant, arrived is not None and tenant.reading.read_at > arrived)
+        state = choose_state(wanted, known, advances_tokens=self.advances_tokens)
+        if isinstance(state, State) and (plan := self.catalog.peek(wanted.tenant, state.schema_version, tenant.log)):
+            self._count(wanted, state, tenant)
+            return ResolvedRequest(state, plan, tenant)
+        return None
+
+    async def resolve(self, wanted: StateRequest) -> ResolvedRequest:
+        """The resolved request. Raises as ``choose_state`` and the store."""
+        return await self._with_plan(wanted, *await self._choose(wanted, None))
+
+    async def answer(self, wanted: StateRequest, work: Work[T], arrived: float | None = None, first: First = None) -> T:
+        """As ``run``, for work that needs the schema."""
+
+        async def with_plan(state: State, tenant: TenantHead | None) -> T:
+            return await work(first if first and state is first.state else await self._with_plan(wanted, state, tenant))
+
+        return await self.run(wanted, with_plan, arrived=arrived, first=first)
+
+    async def run(self, wanted: StateRequest, work: RowWork[T], arrived: float | None = None, first: First = None) -> T:
+        """The result of work at the request's state. arrived: a head read after this time is fresh; None if none is.
+
+        The work must change nothing. It runs again as ``retry_of`` says, and if the writer is lost meanwhile.
+        """
+        heads, outage, state = self.heads, self.heads.outage, None
+        if arrived is None and wanted.is_decided:
+            # The state was accepted from memory. Before the store is read at it, a head read must show that the store
+            # has not become another database, in which the same snapshot would mean other rows.
+            arrived = heads.now()
+            await heads.read_unless_lost([wanted.tenant])
+            first = first if first and first.state.database == heads.database else None
+        can_lose_writer = wanted.outlasts_writer
+        if first and is_overtaken_by_outage(wanted, first.state, is_writer_lost=outage.is_lost):
+            first = arrived = None
+
+        async def attempt() -> T:
+            nonlocal arrived, first, state
+            since, resolved, arrived, first, state = arrived, first, None, None, None
+            state, tenant = (resolved.state, resolved.tenant) if resolved else await self._choose(wanted, since)
+            set_writer_lost(state.is_writer_lost)
+            return await work(state, tenant)
+
+        while True:
+            try:
+                return await (outage.done_despite(attempt) if can_lose_writer else attempt())
+            except AuthzError as error:
+                if (again := retry_of(wanted, state, error, is_writer_lost=is_writer_lost())) is None:
+                    raise
+                wanted = again
+
+    def offer(self, wanted: StateRequest, state: State | None) -> Offer | None:
+        """See ``offer_for``."""
+        return offer_for(
+            wanted, state, self.heads, is_in_memory=self.is_in_memory, advances_tokens=self.advances_tokens
+        )
+
+    async def plan(self, name: str, schema_version: str) -> Plan:
+        """The plan of the version, or of the latest at the time of the call."""
+        if not schema_version:
+            return await self.plan_for_write(name, "")
+        tenant = self.heads.known(name)
+        return await self.catalog.plan(name, schema_version, tenant.log if tenant else None)
+
+    async def plan_for_write(self, name: str, schema_version: str) -> Plan:
+        """As ``plan``, but never of a version that was deleted with its tenant, by whichever node."""
+        self.requests += 1
+        (tenant,) = await self.heads.read([name])
+        return await self.catalog.plan(name, schema_version or latest_version(name, tenant), tenant.log)
+
+    async def _choose(self, wanted: StateRequest, arrived: float | None) -> tuple[State, TenantHead | None]:
+        heads, name = self.heads, wanted.tenant
+        tenant, outcomes = heads.known(name), dict[str, Any]()
+        is_fresh = tenant is not None and arrived is not None and tenant.reading.read_at > arrived
+        while True:
+            known = replace(self._known(wanted, tenant, is_fresh), **outcomes)
+            match choose_state(wanted, known, advances_tokens=self.advances_tokens):
+                case State() as state:
+                    self._count(wanted, state, tenant)
+                    return state, tenant
+                case Missing.TIMES:
+                    set_writer_lost(skips_writer(wanted, known))
+                    outcomes["has_times"] = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
+                case Missing.TRANSITION if tenant:
+                    tenant, outcomes["has_waited"] = await heads.after_transition(tenant), True
+                case Missing.ALL_TRANSITIONS if tenant:
+                    tenant = await heads.without_due(tenant)
+                case missing:
+                    briefly = partial(heads.read_unless_lost, accepts_stale=wanted.bound.outage_s > 0)
+                    try:
+                        read = await (heads.read if missing is Missing.HEAD else briefly)([name])
+                    except Unavailable as error:
+                        read, outcomes["head_error"] = (), error
+                    tenant, is_fresh = read[0] if read else heads.known(name), bool(read)
+
+    def _known(self, wanted: StateRequest, tenant: TenantHead | None, is_fresh: bool) -> Known:
+        heads = self.heads
+        if is_fresh and wanted.terms is None:
+            return Known(heads.database, tenant, is_fresh)
+        is_lost = heads.outage.is_lost
+        age_s = tenant and replica_age_s(wanted, tenant, is_writer_lost=is_lost, is_in_memory=self.is_in_memory)
+        earlier = self._earlier_reading(wanted, tenant, age_s) if tenant and age_s else None
+        return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, earlier)
+
+    def _earlier_reading(self, wanted: StateRequest, tenant: TenantHead, age_s: float) -> HeadReading | None:
+        """The reading to answer at, up to this age, since memory does not have the data of the tenant's head."""
+        # Without the writer a gap cannot be read, but memory still has the state before it.
+        reading = self.before_gap(tenant) if self.heads.outage.is_lost and wanted.use not in OF_ROWS else None
+        if reading is not None and tenant.accepts(reading, age_s, self.heads.now()):
+            return reading
+        return self.heads.shown_by_replica(tenant, age_s)
+
+    async def _with_plan(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> ResolvedRequest:
+        plan = await self.catalog.plan(wanted.tenant, state.schema_version, tenant.log if tenant else None)
+        return ResolvedRequest(state, plan, tenant)
+
+    def _count(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> None:
+        if tenant is None or (state.database is None and state.age_s is None):
+            return
+        self.requests += 1
+        tenant.used_at = tenant.reading.read_at
+        if wanted.bound != EXACT:
+            tenant.serves_stale, tenant.used_at = True, self.heads.now()
+            if state.age_s is not None:
+                is_usual = 0 < wanted.bound.usual_s >= state.age_s
+                self.reused += is_usual
+                self.reused_in_outage += not is_usual
+
+
+def latest_version(tenant: str, head: Head | TenantHead) -> str:
+    """The tenant's latest schema version. Raises NotFound (SCHEMA_NOT_FOUND) if it never wrote one."""
+    if not head.schema_version:
+        raise no_schema(tenant)
+    return head.schema_version

@@ -1,0 +1,1 @@
+"""Serves checks in batches that share one read of the head."""

@@ -1,0 +1,224 @@
+"""Gathers checks into batches that share one read of the head.
+
+    gRPC, REST ──▸ gather ──▸ read the head once ──▸ run each call
+
+A batch holds the exact calls of all tenants and transports. While it runs, later calls gather in the next one. So the
+head is always read after the calls of its batch have arrived, and each answer shows every write that was acknowledged
+before its call.
+
+A batch runs for a few milliseconds. The calls that are left, and later ones of their flows, go into a backlog for each
+flow, where tenants take turns. So a tenant with few calls never waits behind another's many.
+
+Calls that accept an older head are batched by bound and tenant: a tenant whose known head is recent enough must not
+wait for another tenant's read, which hangs in an outage. The invoker still combines their reads.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from contextvars import Context, copy_context
+from math import inf
+from time import perf_counter
+from typing import Generic, Protocol, TypeVar
+
+import structlog
+
+from ringward.api.headers import staleness_bound
+from ringward.api.limits.overload import NOTED_WAIT_S, FlowKey, flow_key
+from ringward.model import turns
+from ringward.model.current_call import EXACT, StalenessBound, current_call, time_left_s
+from ringward.model.turns import as_check, give_way, note_checks
+from ringward.telemetry.spans import Span, current_span, set_span
+
+log = structlog.get_logger(__name__)
+
+T = TypeVar("T")
+
+_Lane = tuple[StalenessBound, str]
+"""A bound and a tenant, whose batches run one after the other."""
+
+_EXACT_LANE = (EXACT, "")
+
+
+class HeadRefresher(Protocol):
+    """Reads the head for a batch; see ``Invoker``."""
+
+    def now(self) -> float:
+        """The time by the clock of head reads."""
+
+    async def refresh(self, tenants: Collection[str], bound: StalenessBound, /) -> None:
+        """Read the head, unless the bound accepts a known one."""
+
+
+class BatchEntry(Protocol):
+    """One or more calls that wait for the head. flow: None for calls that cost too little to go into a backlog."""
+
+    @property
+    def flow(self) -> FlowKey | None: ...  # noqa: D102
+
+    def run(self, arrived: float) -> None:
+        """Continue after the head read, even if it failed. arrived: a time between the call's arrival and the read."""
+
+
+class Batch:
+    """Calls that wait for the same head read.
+
+    entries: in order of arrival, each with its tenants. span: of a traced entry, whose trace shows the read.
+    """
+
+    __slots__ = ("_arrived", "_reader", "entries", "read_until_s", "span")
+
+    def __init__(self) -> None:
+        self.entries: dict[BatchEntry, Sequence[str]] = {}
+        self.span: Span | None = None
+        self.read_until_s = self._arrived = inf
+        self._reader: asyncio.Task[None] | None = None
+
+    def note_wait(self, since_s: float) -> None:
+        """Count for the current call that it has waited in this batch until now. since_s: by ``perf_counter``."""
+        now_s = perf_counter()
+        if now_s - since_s >= NOTED_WAIT_S and (call := current_call()) is not None:
+            head_s = max(0.0, min(now_s, self.read_until_s) - since_s)
+            call.add_wait("head", head_s)
+            call.add_wait("queue", now_s - since_s - head_s)
+
+    def discard(self, entry: BatchEntry) -> None:
+        """Remove an entry that may still wait. Removing the last one cancels the head read."""
+        if self.entries.pop(entry, None) is not None and not self.entries and self._reader is not None:
+            self._reader.cancel()
+
+    def run(self, entry: BatchEntry) -> None:
+        """Run an entry after ``read_head``, unless it was discarded."""
+        if self.entries.pop(entry, None) is not None:
+            try:
+                entry.run(self._arrived)
+            except Exception:  # a bug must not leave the other entries waiting
+                log.exception("a call failed in its batch")
+
+    async def read_head(self, heads: HeadRefresher, bound: StalenessBound) -> None:
+        """Errors are ignored: each call then meets the error itself, or falls back to an older head."""
+        self._arrived, self._reader = heads.now(), asyncio.current_task()
+        set_span(self.span)
+        try:
+            with suppress(Exception):
+                await heads.refresh(set().union(*self.entries.values()), bound)
+        except asyncio.CancelledError:
+            if self._reader is None or self._reader.cancelling():  # otherwise only a shared read was cancelled
+                raise
+        finally:
+            self._reader, self.read_until_s = None, perf_counter()
+            set_span(None)
+
+
+class CheckBatches:
+    """The batches of a node. The task of a batch or a backlog ends with its last entry."""
+
+    def __init__(self, heads: HeadRefresher) -> None:
+        self._heads = heads
+        self._gathering: dict[_Lane, Batch] = {}
+        self._running: dict[_Lane, asyncio.Task[None]] = {}
+        self._backlogs: dict[FlowKey, tuple[deque[tuple[Batch, BatchEntry]], asyncio.Task[None]]] = {}
+
+    def join(self, entry: BatchEntry, tenants: tuple[str] | list[str], bound: StalenessBound) -> Batch:
+        """Add an entry to the next batch of its lane. tenants: exactly one, unless the bound is exact."""
+        lane = _EXACT_LANE if bound == EXACT else (bound, tenants[0])
+        batch = self._gathering.get(lane)
+        if batch is None:
+            batch = self._gathering[lane] = Batch()
+            note_checks()
+            if lane not in self._running:
+                self._start(lane)
+        batch.entries[entry] = tenants
+        if batch.span is None:
+            batch.span = current_span()
+        return batch
+
+    async def run(self, tenant: str, work: Callable[[float], T]) -> T:
+        """Do work in a batch, for a call that has a task. work: takes ``arrived``, see ``BatchEntry``."""
+        entry, since_s = _WaitingTask(flow_key(tenant, "", time_left_s()), work), perf_counter()
+        batch = self.join(entry, (tenant,), staleness_bound())
+        try:
+            return await entry.result
+        finally:
+            batch.discard(entry)
+            batch.note_wait(since_s)
+
+    def backlog_s(self, entry: BatchEntry) -> float:
+        """How long the first call in the backlog of an entry's flow has waited; 0 if there is none."""
+        if self._backlogs and (flow := entry.flow) and flow in self._backlogs:
+            for batch, _ in self._backlogs[flow][0]:
+                return perf_counter() - batch.read_until_s
+        return 0.0
+
+    def _start(self, lane: _Lane) -> None:
+        self._running[lane] = asyncio.get_running_loop().create_task(self._run(lane), context=Context())
+
+    async def _run(self, lane: _Lane) -> None:
+        try:
+            if (batch := self._gathering.pop(lane)).entries:
+                await batch.read_head(self._heads, bound=lane[0])
+                await self._run_entries(batch)
+        finally:
+            del self._running[lane]
+            if lane in self._gathering:
+                self._start(lane)
+
+    async def _run_entries(self, batch: Batch) -> None:
+        backlogs, deferred, working = self._backlogs, set[BatchEntry](), None
+        yield_at_s, until_s = batch.read_until_s + turns.CHECK_SLICE_S, batch.read_until_s + turns.BATCH_S
+        while entries := [each for each in batch.entries if each not in deferred]:  # a group may add its single calls
+            for entry in entries:
+                if (now_s := perf_counter()) > yield_at_s:
+                    await asyncio.sleep(0)
+                    yield_at_s = perf_counter() + turns.CHECK_SLICE_S
+                if (backlogs or now_s > until_s) and (flow := entry.flow) and (flow in backlogs or now_s > until_s):
+                    deferred.add(entry)
+                    working = self._defer(batch, entry, flow)
+                else:
+                    batch.run(entry)
+        if working is not None and (left_s := until_s - perf_counter()) > 0:
+            await asyncio.wait([working], timeout=left_s)  # more head reads would only take time from the backlog
+
+    def _defer(self, batch: Batch, entry: BatchEntry, flow: FlowKey) -> asyncio.Task[None]:
+        if flow not in self._backlogs:
+            self._backlogs[flow] = deque(), asyncio.create_task(self._run_backlog(flow))
+        waiting, task = self._backlogs[flow]
+        waiting.append((batch, entry))
+        return task
+
+    async def _run_backlog(self, flow: FlowKey) -> None:
+        waiting, _ = self._backlogs[flow]
+        try:
+            while waiting:
+                with as_check(flow[0]):
+                    await give_way()
+                until_s = perf_counter() + turns.CHECK_SLICE_S
+                while waiting:
+                    Batch.run(*waiting.popleft())
+                    if perf_counter() > until_s:
+                        break
+        finally:
+            del self._backlogs[flow]
+
+
+class _WaitingTask(Generic[T]):
+    """A ``BatchEntry`` that works in the context of a task, and then wakes it."""
+
+    def __init__(self, flow: FlowKey, work: Callable[[float], T]) -> None:
+        self.flow = flow
+        self.result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._context = copy_context()
+        self._work = work
+
+    def run(self, arrived: float) -> None:
+        result = self.result
+        if not result.done():
+            try:
+                result.set_result(self._context.run(self._work, arrived))
+            except Exception as error:
+                result.set_exception(error)
+                result.exception()  # marks it as retrieved: the task may be cancelled before it wakes
+                del self.result, result  # the error refers to this frame

@@ -1,0 +1,221 @@
+"""Handles Check, BulkCheck and Decide: submits a request, logs the decisions and encodes the response."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import lru_cache, partial
+from time import perf_counter
+from typing import Any, ClassVar, Protocol
+
+from google.protobuf.message import Message
+
+from ringward.api.checks.batches import CheckBatches
+from ringward.api.errors import explanation_of, reason_of, shorten, status_of
+from ringward.api.headers import note_reason, note_state, staleness_bound
+from ringward.api.observation.observation import CallHead
+from ringward.cluster.invoker.results import Checked, CheckResults, Pending, completed
+from ringward.cluster.invoker.state.state import PeerTerms
+from ringward.convert import RESULTS
+from ringward.model.caller import Caller
+from ringward.model.check import CheckRequest, Verdict
+from ringward.model.current_call import StalenessBound, set_wants_reasons
+from ringward.model.errors import AuthzError
+from ringward.proto.base.v1.service_pb2 import (
+    PermissionBulkCheckResponse,
+    PermissionCheckResponse,
+    PermissionCheckResponseMetadata,
+)
+from ringward.proto.ringward.v1.checks_pb2 import DecideResponse, ItemError, ItemResult
+from ringward.telemetry.call_metrics import BulkCounts
+
+_ALLOWED, _DENIED = Verdict.ALLOWED, Verdict.DENIED  # members of an enum are slow to look up
+_VERDICTS = {each: DecideResponse(results=[ItemResult(can=can)]).SerializeToString() for each, can in RESULTS.items()}
+
+
+class CheckPipeline(Protocol):
+    """The part of ``Invoker`` that answers checks."""
+
+    def submit(
+        self, request: CheckRequest, arrived: float | None, bound: StalenessBound, terms: PeerTerms | None
+    ) -> Checked:
+        """Answer at once, unless that takes I/O. Raises AuthzError."""
+
+    def revision(self, tenant: str, arrived: float) -> object | None:
+        """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
+
+    def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
+        """Count requests whose responses were sent again."""
+
+
+class CheckRecorder(Protocol):
+    """Writes checks to the decision log. began_s: when the call began, by ``perf_counter``."""
+
+    def has_room_for(self, checks: int) -> bool:
+        """True if this many checks can be recorded without waiting."""
+
+    async def record(
+        self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
+    ) -> None:
+        """Record a request of the current call. Raises Unavailable if a durable log cannot commit it."""
+
+    def try_record(self, method: str, request: CheckRequest, results: CheckResults, began_s: float) -> bool:
+        """Record without waiting; False, and nothing is recorded, if it might have to wait."""
+
+    def record_cached(
+        self, request: CheckRequest, results: CheckResults, *, call: CallHead, caller: Caller, began_s: float
+    ) -> bool:
+        """Like ``try_record``, for a Check whose response is sent again."""
+
+
+class CheckHandler:
+    """The handler of Check. form: see ``services.takes``. recorder: of the decision log.
+
+    bulks: where the items of bulk calls are counted, if calls are measured.
+    A call that has a task awaits the handler like any other. A ``BatchedCall`` takes the same steps without one.
+    """
+
+    method: ClassVar[str] = "Check"
+    response_type: ClassVar[type[Message]] = PermissionCheckResponse
+    is_replayable: ClassVar[bool] = True
+
+    def __init__(
+        self,
+        form: Callable[[Any], CheckRequest],
+        *,
+        batches: CheckBatches,
+        pipeline: CheckPipeline,
+        recorder: CheckRecorder | None = None,
+        bulks: BulkCounts | None = None,
+    ) -> None:
+        self.form = form
+        self.batches = batches
+        self.pipeline = pipeline
+        self.recorder = recorder
+        self._bulks = bulks
+
+    async def __call__(self, request: CheckRequest) -> Message:
+        """Wait in a batch, then answer. Raises AuthzError."""
+        return self.response_type.FromString(self.encode(await self.results(request, perf_counter())))
+
+    async def results(self, request: CheckRequest, began_s: float, arrived: float | None = None) -> CheckResults:
+        """``submit`` and ``recorded`` for a call that has a task. began_s: by ``perf_counter``.
+
+        arrived: given if the call has waited in a batch already.
+        """
+        if self.recorder is not None:
+            set_wants_reasons(True)  # the batch works in a copy of this context
+        submit = partial(self.submit, request, bound=staleness_bound())
+        outcome = await self.batches.run(request.tenant, submit) if arrived is None else submit(arrived)
+        results = await completed(self.recorded(request, outcome, began_s))
+        note_state(results.state)
+        return results
+
+    def submit(
+        self, request: CheckRequest, arrived: float | None, bound: StalenessBound, terms: PeerTerms | None = None
+    ) -> Checked:
+        """As ``CheckPipeline.submit``. With a decision log, an error is pending until it is ``recorded``."""
+        if self.recorder is None:
+            return self.pipeline.submit(request, arrived, bound, terms)
+        set_wants_reasons(True)
+        try:
+            return self.pipeline.submit(request, arrived, bound, terms)
+        except AuthzError as error:
+            return Pending(partial(_raise, [error]))
+
+    def recorded(self, request: CheckRequest, outcome: Checked, began_s: float) -> Checked:
+        """The results once they are in the decision log, if there is one."""
+        if self.recorder is None or (
+            isinstance(outcome, CheckResults) and self.recorder.try_record(self.method, request, outcome, began_s)
+        ):
+            return outcome
+        return Pending(partial(self._record_later, request, outcome, began_s))
+
+    def is_forwarded_as_it_is(self, request: CheckRequest) -> bool:
+        """Whether a request travels to its owner as a message of this RPC; several questions go as a BulkCheck."""
+        return (len(request.questions) > 1) is isinstance(self, BulkCheckHandler)
+
+    def encode(self, results: CheckResults) -> bytes:
+        """The serialized response. Raises the error that kept the question from being decided."""
+        (answer,) = results.answers
+        if results.reasons:
+            note_reason(results.reasons[0])
+        return _encoded(answer.verdict() is _ALLOWED, answer.check_count)
+
+    def count_items(self, results: CheckResults) -> None:
+        """Count the items of a bulk call, whose status is OK even if some of them failed."""
+        if (bulks := self._bulks) is None:
+            return
+        bulks.calls += 1
+        bulks.items += len(results.answers)
+        for answer in results.answers:
+            if isinstance(answer.outcome, AuthzError):
+                bulks.failures[status_of(answer.outcome).grpc.name] += 1
+
+    async def _record_later(self, request: CheckRequest, outcome: Checked, began_s: float) -> CheckResults:
+        """Wait for the results and for the decision log."""
+        assert self.recorder is not None
+        try:
+            results = await completed(outcome)
+        except AuthzError as error:
+            await self.recorder.record(self.method, request, error, began_s)
+            raise
+        await self.recorder.record(self.method, request, results, began_s)
+        return results
+
+
+class BulkCheckHandler(CheckHandler):
+    """The handler of BulkCheck: up to a hundred questions at one snapshot, answered in order."""
+
+    method = "BulkCheck"
+    response_type: ClassVar[type[Message]] = PermissionBulkCheckResponse
+    is_replayable = False
+
+    def encode(self, results: CheckResults) -> bytes:
+        """The serialized response.
+
+        It has no room for an item's error, so an item that cannot be decided is DENIED with a count of 1. What fails
+        all items (storage, an unknown schema) fails the call.
+        """
+        self.count_items(results)
+        items = []
+        for answer in results.answers:
+            is_allowed = answer.outcome is _ALLOWED
+            items.append(
+                _encoded_item(is_allowed, answer.check_count if is_allowed or answer.outcome is _DENIED else 1)
+            )
+        return b"".join(items)  # protobuf appends the repeated fields of concatenated messages
+
+
+class DecideHandler(BulkCheckHandler):
+    """The handler of Checks.Decide, which takes the request of BulkCheck, and is logged as that."""
+
+    response_type = DecideResponse
+
+    def encode(self, results: CheckResults) -> bytes:
+        """The serialized response, with the error of each item that cannot be decided."""
+        self.count_items(results)
+        outcomes = (answer.outcome for answer in results.answers)
+        return b"".join(_encoded_error(each) if isinstance(each, AuthzError) else _VERDICTS[each] for each in outcomes)
+
+
+def _encoded_error(error: AuthzError) -> bytes:
+    code = status_of(error).grpc.value[0]
+    item = ItemError(code=code, reason=reason_of(error), explanation=shorten(explanation_of(error)))
+    return DecideResponse(results=[ItemResult(error=item)]).SerializeToString()
+
+
+async def _raise(errors: list[AuthzError]) -> CheckResults:
+    raise errors.pop()  # no frame of its traceback may refer to the error
+
+
+@lru_cache(1_000)
+def _encoded(is_allowed: bool, check_count: int) -> bytes:
+    metadata = PermissionCheckResponseMetadata(check_count=check_count)
+    can = RESULTS[_ALLOWED if is_allowed else _DENIED]
+    return PermissionCheckResponse(can=can, metadata=metadata).SerializeToString()
+
+
+@lru_cache(1_000)
+def _encoded_item(is_allowed: bool, check_count: int) -> bytes:
+    item = PermissionCheckResponse.FromString(_encoded(is_allowed, check_count))
+    return PermissionBulkCheckResponse(results=[item]).SerializeToString()

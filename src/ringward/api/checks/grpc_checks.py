@@ -1,0 +1,229 @@
+"""Brings the checks of the native gRPC transport into batches, and replays the responses to repeated requests.
+
+A response that came from the cache is remembered by the bytes of its request, with the tenant's revision
+(``native/src/known.rs``). Later calls with such bytes arrive as one group, which waits in a batch like any call. If the
+revision is the same after the head read, the transport sends the responses again and Python does nothing for each call.
+Otherwise the group is split into ordinary calls.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextvars import Context
+from time import perf_counter
+from typing import TYPE_CHECKING
+
+from grpc import StatusCode
+
+from ringward.api.auth.roles import authorize
+from ringward.api.checks.batched_call import CheckRoute, ClientCheck
+from ringward.api.errors import details_of, fail_call
+from ringward.api.headers import MAX_STALENESS, REASON, asks_for_reason, staleness_bound_of
+from ringward.api.limits.admission import flow_of, tenant_in
+from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED
+from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
+from ringward.api.observation.observation import CallRecord
+from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, ParsedRequest
+from ringward.cluster.invoker.results import CheckResults
+from ringward.model.caller import Caller
+from ringward.model.check import CheckRequest
+from ringward.model.current_call import EXACT, CurrentCall, StalenessBound, note_origin, set_call
+from ringward.model.errors import InvalidRequest, PermissionDenied
+from ringward.transport.calls import Metadata
+from ringward.transport.native_calls import NativeCall
+
+if TYPE_CHECKING:
+    from ringward import _native as native
+    from ringward.transport.native import NativeTransport
+
+_GROUP_HEADERS = ("authorization", MAX_STALENESS, REASON)  # equal for all calls of a group
+
+
+class GrpcChecks:
+    """The ``BatchHandler`` of one RPC. read: parses and validates a request."""
+
+    def __init__(self, route: CheckRoute, read: Callable[[bytes], ParsedRequest], transport: NativeTransport) -> None:
+        self.route = route
+        self.read = read
+        self.transport = transport
+        self.answers = None
+        self._refused: list[native.Call] = []
+        self._group_headers = (*_GROUP_HEADERS, *route.records.tell_apart)
+        if route.handler.is_replayable and route.records.may_begin_together:
+            self.answers = transport.known_answers(self._group_headers, REMEMBERED)
+
+    def handle(self, call: native.Call, message: bytes) -> None:
+        """See ``BatchHandler``."""
+        route = self.route
+        if len(message) > SMALL_REQUEST_BYTES or (caller := route.admission.known_caller(call)) is None:
+            self.transport.start(call, message)
+            return
+        tenant = ""
+        if route.admission.overload.is_busy:
+            tenant, _, _ = flow = flow_of(route.rpc, caller, tenant_in(message), call.time_left_s())
+            if route.is_overloaded(flow, caller):
+                if not self._refused:
+                    asyncio.get_running_loop().call_soon(self._send_refusals)
+                self._refused.append(call)
+                return
+        _GrpcCheck(self, call, message).begin(route, call, caller, tenant, call.waited_s())
+
+    def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
+        """See ``BatchHandler``. Calls with equal headers form one group, whatever their tenants."""
+        groups: dict[tuple[str | None, ...], list[native.KnownCalls]] = {}
+        for calls in arrived:
+            groups.setdefault(tuple(map(calls.header, self._group_headers)), []).append(calls)
+        for parts in groups.values():
+            self._begin_group(parts)
+
+    def _send_refusals(self) -> None:
+        """Together, so that the transport's thread wakes once."""
+        code, details = StatusCode.RESOURCE_EXHAUSTED.value[0], details_of(OVERLOADED)
+        while self._refused:
+            self._refused.pop().fail(code, OVERLOADED.text, details, OVERLOADED.retry_after_ms)
+
+    def _begin_group(self, parts: Sequence[native.KnownCalls]) -> None:
+        admission, calls, count = self.route.admission, parts[0], sum(map(len, parts))
+        try:
+            bound = staleness_bound_of(calls, admission.staleness)
+        except InvalidRequest:
+            bound = None  # raised again for each call
+        if (
+            bound is not None
+            and not asks_for_reason(calls)
+            and (caller := admission.known_caller(calls))
+            and self._is_authorized(caller, parts)
+            and not self.route.records.must_see_each(calls, count)
+            and admission.admit_all(count)
+        ):
+            for group in [parts] if bound == EXACT else [[part] for part in parts]:
+                self.transport.groups.add(_RepeatedChecks(self, group, bound=bound, caller=caller))
+            return
+        for part in parts:
+            for call, message in part.take():
+                self.handle(call, message)
+
+    def _is_authorized(self, caller: Caller, parts: Sequence[native.KnownCalls]) -> bool:
+        """Responses are remembered by request alone, so the caller of a replay is checked like any other."""
+        try:
+            authorize(caller, self.route.rpc)
+            for calls in parts:
+                caller.require_tenant(calls.tenant)
+        except PermissionDenied:
+            return False
+        return True
+
+
+class _GrpcCheck(ClientCheck):
+    """A ``TasklessCall`` of the transport."""
+
+    __slots__ = ("_checks", "_message", "native")
+
+    def __init__(self, checks: GrpcChecks, call: native.Call, message: bytes) -> None:
+        self._checks = checks
+        self._message = message
+        self.native = call
+        checks.transport.taskless[call.id] = self
+
+    def _read(self) -> CheckRequest:
+        request: CheckRequest = self._checks.read(self._message).argument
+        return request
+
+    def _time_left_s(self) -> float | None:
+        return self.native.time_left_s()
+
+    def _received_message(self) -> bytes:
+        return self._message
+
+    def _send(self, response: bytes, headers: Metadata) -> None:
+        if headers:
+            NativeCall(self.native, None).reply(response, headers)
+        else:
+            self._checks.transport.reply_soon(self.native, response)
+
+    def _send_error(self, error: Exception, record: CallRecord) -> None:
+        fail_call(self._route.rpc, NativeCall(self.native, None), record, error)
+
+    def _release(self) -> None:
+        self._checks.transport.taskless.pop(self.native.id, None)
+
+    def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
+        answers, handler, request = self._checks.answers, self._route.handler, self._request
+        if answers is None or len(self._message) > MOST_BYTES_REMEMBERED:
+            return
+        if (revision := handler.pipeline.revision(request.tenant, arrived)) is not None:
+            mark = request if handler.recorder is None else (request, results)
+            answers.put(self._message, response, request.tenant, revision, mark)
+
+
+class _RepeatedChecks:
+    """Admitted calls with remembered responses; a ``BatchEntry`` and a ``CallGroup``. parts: one for each tenant."""
+
+    __slots__ = ("_batch", "_caller", "_checks", "_record", "parts")
+
+    flow = None
+
+    def __init__(
+        self, checks: GrpcChecks, parts: Sequence[native.KnownCalls], *, bound: StalenessBound, caller: Caller
+    ) -> None:
+        self._caller = caller
+        self._checks = checks
+        self.parts = parts
+        self._record = checks.route.records.begin_together(sum(map(len, parts)))
+        self._batch = checks.route.handler.batches.join(self, [calls.tenant for calls in parts], bound)
+        if len(self._batch.entries) == 1:
+            asyncio.get_running_loop().call_soon(self._hold_others)
+
+    def run(self, arrived: float) -> None:
+        """See ``BatchEntry``."""
+        try:
+            self._replay(arrived)
+        finally:
+            self.split()
+            self._checks.transport.release_known()
+
+    def split(self) -> None:
+        """See ``CallGroup``."""
+        checks = self._checks
+        for calls in self.parts:
+            for call, message in calls.take():
+                check = _GrpcCheck(checks, call, message)
+                check.begin_from_group(checks.route, call, caller=self._caller, group=self._record, batch=self._batch)
+        self._batch.discard(self)
+        checks.transport.groups.discard(self)
+
+    def _hold_others(self) -> None:
+        """During the head read later repeated calls could only wait, so they need not wake the event loop."""
+        if waiting := sum(map(len, self.parts)):
+            self._checks.transport.hold_known(waiting)
+
+    def _replay(self, arrived: float) -> None:
+        route = self._checks.route
+        pipeline, recorder = route.handler.pipeline, route.handler.recorder
+        # All revisions first: the first reply wakes the transport's thread, which should find the others too.
+        revisions = [pipeline.revision(calls.tenant, arrived) for calls in self.parts]
+        requests = []
+        for calls, revision in zip(self.parts, revisions, strict=True):  # no response is remembered for None
+            if recorder is None:
+                requests += calls.reply(revision)
+            elif recorder.has_room_for(len(calls)):
+                for (request, results), call in calls.reply_to_each(revision):
+                    recorder.record_cached(
+                        request, results, call=call, caller=self._caller, began_s=self._record.began_s
+                    )
+                    requests.append(request)
+        if requests:
+            route.admission.calls.give_back(len(requests))
+            if perf_counter() - self._record.began_s < NOTED_WAIT_S:
+                self._record.answered(len(requests))
+            else:
+                Context().run(self._end_late, requests)
+            pipeline.count_replayed(requests)
+
+    def _end_late(self, requests: Sequence[CheckRequest]) -> None:
+        """The first of the calls stands for all in the log of slow calls."""
+        set_call(CurrentCall(None, None))
+        note_origin(requests[0].tenant, self._caller.name)
+        self._batch.note_wait(self._record.began_s)
+        self._record.answered(len(requests))

@@ -1,0 +1,1 @@
+"""Admits calls, and bounds their rate, time and memory."""

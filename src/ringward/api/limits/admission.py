@@ -1,0 +1,305 @@
+"""Admits calls: authentication, roles and limits, applied on every transport before the request is read.
+
+The order is: authentication, the caller's role, overload (``overload.py``), the node's rate limit, the cluster's rate
+limit if there is one, and the limit of concurrent calls. So refused callers use up no limit, and their requests are
+neither parsed nor validated. ``api/services.py`` refuses a tenant that the caller may not use, after parsing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Callable
+from math import inf
+from types import TracebackType
+from typing import NamedTuple
+
+from google.protobuf.message import DecodeError
+from google.protobuf.wrappers_pb2 import StringValue
+
+from ringward.api.auth.authenticator import Authenticator, NoAuthentication
+from ringward.api.auth.roles import REQUIREMENTS, authorize
+from ringward.api.limits.cluster_limit import ClusterLimit
+from ringward.api.limits.overload import OVERLOADED, Flow, FlowKey, OverloadControl, flow_key
+from ringward.api.limits.request_memory import RequestBudget
+from ringward.api.observation.observation import CallHead
+from ringward.api.settings import LimitSettings
+from ringward.model.caller import Caller, Role, set_caller
+from ringward.model.current_call import EXACT, StalenessBound, note_queue_wait
+from ringward.model.errors import LimitExceeded, Unauthenticated
+from ringward.proto.served import SERVICE_FILES
+
+PLACE_RETRY_S = 1.0
+_ONE = 1 - 1e-6  # whoever waits as long as told must not fail by what floats round off
+_MAX_TENANT_CHARACTERS = 128
+_SHED_RPCS = frozenset(
+    {"/base.v1.Permission/Expand", *(rpc for rpc, needs in REQUIREMENTS.items() if needs.role is Role.CHECK)}
+)
+"""Checks and lookups. Overload refuses no other call, so that revocations get through."""
+
+
+class CallOrigin(NamedTuple):
+    """What a transport knows of a call before it reads the request.
+
+    rpc: the full name of the RPC, of reflection too. authorization: the header or metadata of that name, if given.
+    tenant: not validated yet. left_s: until the deadline. waited_s: since it arrived in the transport.
+    """
+
+    rpc: str
+    authorization: str | None = None
+    tenant: str = ""
+    left_s: float | None = None
+    waited_s: float = 0.0
+
+
+def tenant_in(message: bytes) -> str:
+    """The first field of a serialized request, which is the tenant if it has one; empty if that is no text."""
+    try:
+        return StringValue.FromString(message).value
+    except DecodeError:
+        return ""
+
+
+def flow_of(rpc: str, caller: Caller, tenant: str, left_s: float | None) -> FlowKey:
+    """The flow of a call. One that will be refused for its tenant does not count against that tenant."""
+    is_usable = len(tenant) <= _MAX_TENANT_CHARACTERS and (caller.tenants.is_all or tenant in caller.tenants)
+    return flow_key(tenant if is_usable else "", rpc, left_s)
+
+
+class AdmissionControl:
+    """Authenticates and limits calls, except those of health: a load balancer has no key, and must reach a busy node.
+
+    staleness: how old answers may be for calls that do not say it. unauthenticated: how many calls were refused for a
+    missing or invalid token.
+    """
+
+    def __init__(
+        self,
+        authenticator: Authenticator | None = None,
+        limits: LimitSettings | None = None,
+        cluster_limit: ClusterLimit | None = None,
+        staleness: StalenessBound = EXACT,
+    ) -> None:
+        limits = limits or LimitSettings()
+        self.authenticator = authenticator or NoAuthentication()
+        self._anonymous = self.authenticator.known(None)
+        self.overload = OverloadControl()
+        self.bucket = TokenBucket(limits.calls_per_s)
+        self.cluster_limit = cluster_limit
+        self.staleness = staleness
+        self.calls = ConcurrencyLimit(limits.calls_at_once, "calls")
+        self.streams = ConcurrencyLimit(limits.streams_at_once, "streams")
+        self.memory = RequestBudget(limits.request_bytes)
+        self.unauthenticated = 0
+        self._streaming = _streaming_rpcs()
+
+    def __repr__(self) -> str:
+        return f"<AdmissionControl {self.authenticator} {self.bucket} {self.calls} {self.streams}>"
+
+    def admitted(self, call: CallOrigin) -> Admission:
+        """A context that holds the call's place while it lasts. Entering it raises the AuthzError that turns it away:
+
+        Unauthenticated, PermissionDenied, LimitExceeded, or Unavailable if it cannot be known now who the caller is.
+        """
+        return Admission(call, self, self.places_of(call.rpc))
+
+    def places_of(self, rpc: str) -> ConcurrencyLimit:
+        """Where calls of an RPC have their places."""
+        return self.streams if rpc in self._streaming else self.calls
+
+    def admit(self, rpc: str, caller: Caller, tenant: str = "") -> None:
+        """Admit a check of a ``known_caller`` that ``overload`` accepts; its place in ``calls`` must be given back.
+
+        Raises PermissionDenied or LimitExceeded.
+        """
+        authorize(caller, rpc)
+        if self.bucket.per_s > 0:
+            self.bucket.take(rpc, tenant)
+        self.calls.take(rpc, tenant)
+
+    def admit_all(self, calls: int) -> bool:
+        """Apply the limits to several authorized calls; False, and none is admitted, if there is no room for all."""
+        if not self.calls.take_all(calls):
+            return False
+        if self.bucket.take_all(calls):
+            return True
+        self.calls.give_back(calls)
+        return False
+
+    def known_caller(self, call: CallHead) -> Caller | None:
+        """The caller, if admission needs no waiting: its token is known to be valid, and all limits are local."""
+        if self.cluster_limit is not None:
+            return None
+        return self._anonymous or self.authenticator.known(call.header("authorization"))
+
+
+class Admission:
+    """The admission of one call, as a context."""
+
+    __slots__ = ("_began_s", "_call", "_control", "_deadline_s", "_flow", "_places")
+
+    def __init__(self, call: CallOrigin, control: AdmissionControl, places: ConcurrencyLimit) -> None:
+        self._call = call
+        self._control = control
+        self._places = places
+
+    async def __aenter__(self) -> None:
+        control, (rpc, authorization, tenant, left_s, waited_s) = self._control, self._call
+        now_s = time.perf_counter()
+        self._began_s, self._deadline_s = now_s - waited_s, inf if left_s is None else now_s + left_s
+        try:
+            caller = await control.authenticator.authenticate(authorization)
+        except Unauthenticated:
+            control.unauthenticated += 1
+            raise
+        authorize(caller, rpc)
+        set_caller(caller)
+        note_queue_wait(waited_s)
+        flow = flow_of(rpc, caller, tenant, left_s)
+        if rpc in _SHED_RPCS and control.overload.refuses(flow):
+            raise OVERLOADED.error
+        control.bucket.take(rpc, flow[0])
+        if control.cluster_limit is not None:
+            await self._take_of_cluster(control.cluster_limit)
+        self._places.take(rpc, flow[0])
+        self._flow: Flow | None = control.overload.enter(flow, self._began_s) if rpc in _SHED_RPCS else None
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        self._places.give_back()
+        if self._flow is not None:
+            is_given_up = isinstance(error, asyncio.CancelledError)
+            self._control.overload.leave(self._flow, self._began_s, 0.0 if is_given_up else self._deadline_s)
+
+    async def _take_of_cluster(self, limit: ClusterLimit) -> None:
+        """What the cluster turns away has not come, as far as this node's own limit goes."""
+        try:
+            await limit.take(self._call.rpc)
+        except BaseException:
+            self._control.bucket.give_back()
+            raise
+
+
+def _streaming_rpcs() -> frozenset[str]:
+    """What holds its place for long: the contract's streams. Reflection is asked in passing and counts as a call."""
+    return frozenset(
+        f"/{service.full_name}/{method.name}"
+        for file in SERVICE_FILES
+        for service in file.services_by_name.values()
+        for method in service.methods
+        if method.server_streaming
+    )
+
+
+class _Contenders:
+    """Counts the calls that have recently found a limit used up, by RPC and tenant.
+
+    Those with few such calls may exceed the limit by a tenth. So a flood shuts out neither writes nor other tenants.
+    """
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._counts: Counter[tuple[str, str]] = Counter()
+        self._most = 0
+        self._halved_at_s = clock()
+
+    def allowance(self, rpc: str, tenant: str, limit: int) -> int:
+        """Count a call, and return by how much it may exceed the limit."""
+        if seconds := int(self._clock() - self._halved_at_s):
+            self._counts = +Counter({key: count >> seconds for key, count in self._counts.items()})
+            self._most >>= seconds
+            self._halved_at_s += seconds
+        count = self._counts[rpc, tenant] = self._counts[rpc, tenant] + 1
+        self._most = max(self._most, count)
+        return limit // 10 if 2 * count < self._most else 0
+
+
+class TokenBucket:
+    """``per_s`` tokens, refilled at ``per_s`` a second; each call takes one.
+
+    refused: how many calls found none.
+    """
+
+    def __init__(self, per_s: int, clock: Callable[[], float] = time.monotonic) -> None:
+        self.per_s = per_s
+        self.refused = 0
+        self._clock = clock
+        self._tokens = float(per_s)
+        self._counted_at_s = clock()
+        self._contenders = _Contenders(clock)
+
+    def __repr__(self) -> str:
+        return f"<TokenBucket {self._tokens:.0f} of {self.per_s}>"
+
+    def take(self, rpc: str, tenant: str = "") -> None:
+        """Take a token. Raises LimitExceeded, saying when the next one is there, if there is none."""
+        if self.per_s <= 0:
+            return
+        tokens = self._refill()
+        if tokens < _ONE and tokens + self._contenders.allowance(rpc, tenant, self.per_s) < _ONE:
+            self.refused += 1
+            text = f"{rpc} is rejected: this node accepts {self.per_s} calls per second, please retry later"
+            raise LimitExceeded(text, retry_after_s=(1 - tokens) / self.per_s)
+        self._tokens = tokens - 1
+
+    def take_all(self, tokens: int) -> bool:
+        """Take so many tokens; False, and none is taken, if there are fewer."""
+        if self.per_s <= 0:
+            return True
+        if self._refill() < tokens:
+            return False
+        self._tokens -= tokens
+        return True
+
+    def give_back(self) -> None:
+        """Give back a token taken before, for a call that was turned away elsewhere."""
+        self._tokens = min(self.per_s, self._tokens + 1)
+
+    def _refill(self) -> float:
+        """Add what has flowed in since the last time; how many tokens there are now."""
+        now_s = self._clock()
+        self._tokens = min(self.per_s, self._tokens + (now_s - self._counted_at_s) * self.per_s)
+        self._counted_at_s = now_s
+        return self._tokens
+
+
+class ConcurrencyLimit:
+    """Room for ``most`` calls at once; who takes a place gives it back. refused: how many calls found none."""
+
+    def __init__(self, most: int, what: str) -> None:
+        self.most = most
+        self.refused = 0
+        self._what = what
+        self._taken = 0
+        self._contenders = _Contenders()
+
+    def __repr__(self) -> str:
+        return f"<ConcurrencyLimit {self._taken} of {self.most} {self._what}>"
+
+    @property
+    def taken(self) -> int:
+        """How many are in use now."""
+        return self._taken
+
+    def take(self, rpc: str, tenant: str = "") -> None:
+        """Take a place. Raises LimitExceeded at once if all are in use."""
+        if 0 < self.most <= self._taken and self._taken - self.most >= self._contenders.allowance(
+            rpc, tenant, self.most
+        ):
+            self.refused += 1
+            text = f"{rpc} is rejected: this node has {self.most} {self._what} in progress, please retry later"
+            raise LimitExceeded(text, retry_after_s=PLACE_RETRY_S)
+        self._taken += 1
+
+    def take_all(self, places: int) -> bool:
+        """Take so many places; False, and none is taken, if there are fewer."""
+        if 0 < self.most < self._taken + places:
+            return False
+        self._taken += places
+        return True
+
+    def give_back(self, places: int = 1) -> None:
+        """Give back places taken before."""
+        self._taken -= places

@@ -1,0 +1,1 @@
+"""Reports each call to the metrics, the log and traces."""

@@ -1,0 +1,211 @@
+"""``ringward cluster``: shows the state of a cluster, and removes nodes from it. Any node can be asked."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+
+from ringward.cli.addresses import url_fault
+from ringward.cli.admin_commands.cluster_report import (
+    members_json,
+    members_table,
+    owners_json,
+    owners_table,
+    refusals_table,
+    silences_table,
+    status_json,
+    status_tables,
+    zones_json,
+    zones_table,
+)
+from ringward.cli.node_commands.output import format_options
+from ringward.cli.node_commands.target import describe_variables, read_variables
+from ringward.cli.node_commands.transport_variables import warn_of_unused_tls
+from ringward.cli.serve_commands.setting_options import setting_option
+from ringward.cli.terminal import TextTable, give_up, say, say_json, warn
+from ringward.cluster.invoker.results import NoAnswer
+from ringward.cluster.peers.admin import RemoteClusterAdmin
+from ringward.config.loading import InvalidConfiguration, cluster_access, load_configuration
+from ringward.config.settings_table import SETTINGS_BY_KEY
+from ringward.model.check import Question
+from ringward.model.errors import AuthzError, InvalidRequest
+from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.node.cluster_access import ClusterAccess, cluster_admin_of
+
+_T = TypeVar("_T")
+
+_EPILOG = """\b
+Examples:
+  ringward cluster members
+  ringward cluster status --address 10.0.0.1:5000 -c /etc/ringward/config.yaml
+  ringward cluster owner t1 document:plan view user:ann
+  ringward cluster drain 10.0.0.2:5000
+
+One node is asked, by its peer port; it asks the others. The cluster's key and certificates come from where a node has
+them: flags, RINGWARD_… variables, its configuration file."""
+
+
+_PEER_PORT = int(SETTINGS_BY_KEY["distributed.port"].default)
+_SETTINGS = (
+    "distributed.cluster_key",
+    "authn.enabled",
+    "authn.method",
+    "authn.preshared.keys",
+    "distributed.tls.enabled",
+    "distributed.tls.cert",
+    "distributed.tls.key",
+    "distributed.tls.client_ca",
+    "server.name_override",
+)
+
+
+class ClusterCommand(click.Command):
+    """A command with ``--address``, ``--output``, ``--config``, and the settings that a connection to a node needs.
+
+    Its callback receives ``output``, and the rest as the argument of ``access_of``. changes: True if it changes the
+    cluster.
+    """
+
+    def __init__(self, *args: Any, changes: bool = False, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._changes = changes
+        self.params += [
+            click.Option(["--address"], default="", metavar="HOST:PORT", help="Peer port of any node; else localhost."),
+            click.Option(
+                ["-c", "--config"],
+                type=click.Path(path_type=Path),
+                metavar="FILE",
+                help="Configuration file (YAML) of a node; without it ./config/config.yaml, if there is one.",
+            ),
+            *(setting_option(SETTINGS_BY_KEY[key]) for key in _SETTINGS),
+        ]
+        format_options(["table", "json"], "For people or for programs.")(self)
+
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the command. Variables name a gRPC port, from which the peer port cannot be told."""
+        if fault := url_fault(ctx.params["address"], port="peer", default=_PEER_PORT):
+            give_up(fault)
+        variables = {} if ctx.params["address"] else read_variables()
+        if names := [name for name in ("address", "context") if name in variables]:
+            conflict = f"{describe_variables(names)}, but this command calls the peer port on localhost"
+            advice = "choose a node with --address HOST:PEER_PORT"
+            if self._changes:
+                give_up(f"{conflict}. Nothing was changed; {advice}")
+            warn(f"{conflict}; {advice}")
+        return super().invoke(ctx)
+
+
+def access_of(given: dict[str, Any]) -> ClusterAccess:
+    """The node to ask and its credentials. Prints all problems and ends the process if there are any."""
+    flags = {key: given[key.replace(".", "__")] for key in _SETTINGS}
+    configuration = load_configuration(flags=flags, file=given["config"], environment=os.environ)
+    try:
+        access = cluster_access(configuration, given["address"])
+    except InvalidConfiguration as error:
+        give_up(*error.problems)
+    if access.tls is None:
+        warn_of_unused_tls("this command calls the peer port, which the settings distributed.tls.* encrypt")
+    return access
+
+
+@click.group(epilog=_EPILOG, short_help="Inspect a cluster, and drain nodes.")
+def cluster() -> None:
+    """Look at a cluster, and take nodes out of it; any of its nodes is asked."""
+
+
+@cluster.command(cls=ClusterCommand, short_help="List the members and their shares of the ring.")
+def members(output: str, **given: Any) -> None:
+    """Show who is in the ring, with which share of the keys, and who is missing or kept out, and why.
+
+    Exit code: 0 on success, 1 on error.
+    """
+    found = _asked(given, lambda node: node.describe(with_others=True))
+    if output == "json":
+        say_json(members_json(found))
+        return
+    _print(members_table(found), refusals_table(found), silences_table(found))
+
+
+@cluster.command(cls=ClusterCommand, short_help="List the zones and their shares of the ring.")
+def zones(output: str, **given: Any) -> None:
+    """Show how many nodes are in each zone, and which share of the keys they have together.
+
+    Exit code: 0 on success, 1 on error.
+    """
+    found = _asked(given, lambda node: node.describe(with_others=False))
+    say_json(zones_json(found)) if output == "json" else zones_table(found).print()
+
+
+@cluster.command(cls=ClusterCommand, short_help="Show the owner of a check.")
+@click.argument("tenant")
+@click.argument("entity")
+@click.argument("permission")
+@click.argument("subject")
+@click.option("--schema-version", default="", metavar="VERSION", help="Without it, the tenant's latest.")
+def owner(
+    output: str, tenant: str, entity: str, permission: str, subject: str, schema_version: str, **given: Any
+) -> None:
+    """Show which node owns a question, such as `t1 document:plan view user:ann`, and keeps the answer.
+
+    Exit code: 0 on success, 1 on error.
+    """
+    try:
+        question = Question(EntityRef.parse(entity), permission, SubjectRef.parse(subject))
+    except InvalidRequest as error:
+        raise click.UsageError(str(error)) from error
+    ownership = _asked(given, lambda node: node.owners(tenant, schema_version, question))
+    say_json(owners_json(ownership)) if output == "json" else owners_table(ownership).print()
+
+
+@cluster.command(cls=ClusterCommand, short_help="Show cache and forwarding counts of each node.")
+def status(output: str, **given: Any) -> None:
+    """Show for each node what it has cached, how often that helps, and how it stands with its peers.
+
+    Tenants that do not fit in a node's index are listed with their held and missing entity types. The last
+    table has each node's calls, errors, CPU and memory in the last minute; the other counts are since its start.
+
+    Exit code: 0 on success, 1 on error.
+    """
+    found = _asked(given, lambda node: node.describe(with_others=True, tenants=("*",)))
+    if output == "json":
+        say_json(status_json(found))
+        return
+    _print(*status_tables(found))
+
+
+@cluster.command(cls=ClusterCommand, changes=True, short_help="Have a node leave the cluster and stop.")
+@click.argument("member")
+def drain(output: str, member: str, **given: Any) -> None:
+    """Have the node at MEMBER, as `members` shows it, leave: it turns not ready, hands its keys over, and stops.
+
+    Exit code: 0 on success, 1 on error.
+    """
+    _asked(given, lambda node: node.drain(member))
+    say_json({"draining": member}) if output == "json" else say(f"{member} leaves the cluster and stops")
+
+
+def _print(*tables: TextTable) -> None:
+    """Print the first table, and those of the others that have rows."""
+    for number, table in enumerate(tables):
+        if not number:
+            table.print()
+        elif table.rows:
+            say()
+            table.print()
+
+
+def _asked(given: dict[str, Any], ask: Callable[[RemoteClusterAdmin], Awaitable[_T]]) -> _T:
+    """The answer of a node. Prints the error and ends the process if there is none."""
+
+    async def run() -> _T:
+        return await ask(cluster_admin_of(access_of(given)))
+
+    try:
+        return asyncio.run(run())
+    except (AuthzError, NoAnswer) as error:
+        give_up(str(error))

@@ -1,0 +1,341 @@
+"""``ringward bench``: measures how fast Ringward is on this machine, and compares it with other systems and builds.
+
+``bench/`` needs packages that a node does not, so it is imported only when a benchmark runs.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NoReturn
+
+import click
+from click.core import ParameterSource
+
+from ringward.cli.addresses import refuse_urls
+from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.terminal import give_up, require_unix
+from ringward.node_access.connection import NodeClient
+from ringward.text.limits import read_limited
+from ringward.version import install_command
+
+_EPILOG = """\b
+Examples:
+  ringward bench                                          all workloads, in about 40 minutes
+  ringward bench --list                                   show workloads and systems
+  ringward bench -w cached -w 'nesting depth=*' --runs 5
+  ringward bench --openfga ~/go/bin/openfga --check       with OpenFGA, and compare with the built-in targets
+  ringward bench -s ringward-postgres-away -w sessions --baseline ../before/.venv/bin/ringward
+  ringward bench -s ringward-postgres -w '* schema=*'     all request shapes, on three schemas
+  ringward bench --scale-out                              three and six nodes, with and without a ring
+  ringward bench --overload --check                       up to three times the capacity, with deadlines
+  ringward bench --company --check                        folders shared with 20 000 people, and lists in pages
+  ringward bench --writes --permify ~/go/bin/permify      writes to a distant database with a standby
+  ringward bench --large --keep /var/tmp/large            one tenant of 5 and 50 million relationships
+  ringward bench --jobs --check                           checks beside imports, exports and large deletes
+  ringward bench compare before/ after/
+  ringward bench load --address node1:3478 --rate 2000    load a running cluster
+
+Exit code: 0 if everything was measured (and, with --check, every target is met), 1 if not, 130 after Ctrl-C. An
+interrupted run has a report of what was measured."""
+
+_LOAD_EPILOG = """\b
+Examples:
+  ringward bench load --address node1:3478
+  ringward bench load --context staging --node node2:3478 --node node3:3478 --callers 32
+  ringward bench load -w mixed --rate 500 --duration 600
+
+Exit code: 0 if all requests were answered and no answer was wrong, 1 if not, 130 after Ctrl-C."""
+
+_RUN = "run"
+_DEFAULT_RATE = 1_000.0
+_LEAST_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
+_COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1.0, "warm_up": 0.2, "generators": 1}
+_LARGE_DEFAULTS = {"systems": ("ringward-postgres",), "tuples": (100_000, 5_000_000, 50_000_000), "runs": 5}
+_JOBS_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "tuples": (1_100_000,)}
+_WRITES_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "generators": 1}
+
+
+class _RunByDefault(click.Group):
+    """A group whose command is ``run`` if none is given, or ``load`` if the arguments name a cluster."""
+
+    def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
+        """Add the name of the command if it is missing."""
+        if not args or (args[0].startswith("-") and args[0] not in context.help_option_names):
+            names_cluster = any(word.partition("=")[0] in ("--address", "--context") for word in args)
+            args = ["load" if names_cluster else _RUN, *args]
+        return super().parse_args(context, args)
+
+
+@click.group(cls=_RunByDefault, no_args_is_help=False, epilog=_EPILOG, short_help="Measure how fast it is.")
+def bench() -> None:
+    """Measure how fast Ringward is on this machine, alone or compared with other systems.
+
+    Systems are started, loaded with the same data, and get the same requests in turns. Without a command, `bench run`
+    is run.
+    """
+
+
+@bench.command(_RUN, short_help="Measure, and write a report.")
+@click.option(
+    "-w",
+    "--workload",
+    "workloads",
+    multiple=True,
+    metavar="PATTERN",
+    help="Only workloads whose name, or name with sizes, fits.",
+)
+@click.option("-s", "--system", "systems", multiple=True, metavar="NAME", help="Only these systems, in this order.")
+@click.option(
+    "--tuples", type=click.IntRange(100), multiple=True, metavar="N", help="Size of the data; default 100000."
+)
+@click.option(
+    "--depth", "depths", type=click.IntRange(1, 30), multiple=True, metavar="N", help="Levels of nested folders."
+)
+@click.option("--members", type=click.IntRange(1), multiple=True, metavar="N", help="Members of wide groups.")
+@click.option(
+    "--width", "widths", type=click.IntRange(1), multiple=True, metavar="N", help="Groups that a folder is shared with."
+)
+@click.option(
+    "--nodes", type=click.IntRange(1, 16), multiple=True, metavar="N", help="Sizes of ringward-cluster; default 1 2 3."
+)
+@click.option("--scale-out", is_flag=True, help="Compare one node with 3 and 6, with and without a ring.")
+@click.option(
+    "--overload", is_flag=True, help="Offer multiples of the capacity to one node and 3; by default one run of 12 s."
+)
+@click.option(
+    "--company",
+    is_flag=True,
+    help="Compare wide groups with one team, and small pages with a large one; by default 7 runs of 1 s.",
+)
+@click.option(
+    "--writes", is_flag=True, help="Measure writes of one node and 3 to a distant database with a synchronous standby."
+)
+@click.option("--large", is_flag=True, help="Measure one tenant with UUIDs; by default 0.1, 5 and 50 million tuples.")
+@click.option(
+    "--jobs", is_flag=True, help="Measure checks of one node and 3 beside large jobs; by default 1.1 million tuples."
+)
+@click.option(
+    "--keep",
+    type=click.Path(file_okay=False, path_type=Path),
+    metavar="FOLDER",
+    help="Keep the databases of --large here, and reuse them.",
+)
+@click.option(
+    "--cpu-limit",
+    type=click.FloatRange(0, 1_024),
+    default=0.0,
+    metavar="CORES",
+    help="For each server, by cgroups; 0 for none. Default 0.2 with --scale-out and --overload, else none.",
+)
+@click.option(
+    "--baseline",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    metavar="PROGRAM",
+    help="Another build of ringward to compare with: bin/ringward of its environment.",
+)
+@click.option(
+    "--database-delay",
+    type=click.FloatRange(0, min_open=True),
+    default=1.0,
+    show_default=True,
+    metavar="MS",
+    help="Delay of each round trip to the database of systems named …-away, or of all with --writes.",
+)
+@click.option("--openfga", default="", metavar="WHERE", help="OpenFGA: its program, or host:port of a running server.")
+@click.option("--spicedb", default="", metavar="WHERE", help="SpiceDB, likewise.")
+@click.option("--spicedb-key", default="", metavar="KEY", help="Preshared key of a running SpiceDB.")
+@click.option("--permify", default="", metavar="WHERE", help="Permify, likewise.")
+@click.option(
+    "--transport", default="", metavar="NAME", help="gRPC transport of Ringward: see `ringward serve --help`."
+)
+@click.option("--serve-option", "serve_options", multiple=True, metavar="OPTION", help="Option of `ringward serve`.")
+@click.option(
+    "--runs", type=click.IntRange(1), default=3, show_default=True, help="Samples of each workload and system."
+)
+@click.option(
+    "--duration", type=click.FloatRange(0.1), default=3.0, show_default=True, metavar="S", help="Length of a sample."
+)
+@click.option(
+    "--min-requests",
+    type=click.IntRange(0),
+    default=0,
+    metavar="N",
+    help="Extend each sample of a closed loop until it has N requests. A p99 needs 1000.",
+)
+@click.option(
+    "--warm-up", type=click.FloatRange(0), default=1.0, show_default=True, metavar="S", help="Load before each sample."
+)
+@click.option(
+    "--rate",
+    type=click.FloatRange(0, min_open=True),
+    metavar="PER_S",
+    help="Send all workloads at this rate (open loop).",
+)
+@click.option("--callers", type=click.IntRange(1), metavar="N", help="Concurrent callers of closed loops.")
+@click.option(
+    "--arrivals", type=click.Choice(("poisson", "constant")), default="poisson", help="Arrivals of open loops."
+)
+@click.option(
+    "--generators", type=click.IntRange(1), default=2, show_default=True, help="Processes that generate load."
+)
+@click.option("--peaks/--no-peaks", default=True, help="Measure peak rates with h2load.")
+@click.option(
+    "--targets",
+    type=click.Path(dir_okay=False, path_type=Path),
+    metavar="FILE",
+    help="Targets to use instead of the built-in ones.",
+)
+@click.option("--check", is_flag=True, help="Fail if a target is missed or not measured.")
+@click.option("--list", "is_list", is_flag=True, help="Show what would be measured, and exit.")
+@click.option(
+    "-o",
+    "--output",
+    type=click.Path(file_okay=False, path_type=Path),
+    default=Path("bench-results"),
+    show_default=True,
+    metavar="FOLDER",
+    help="For results.json, report.md, report.html and overview.svg.",
+)
+def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **given: Any) -> None:
+    """Measure workloads on systems, and write results.json, report.md and report.html.
+
+    By default Ringward is measured over a file and over PostgreSQL, with each peer whose program or address is given.
+
+    Exit code: 0 if everything was measured and, with --check, every target is met; 1 if not.
+    """
+    if given["overload"] and (given["scale_out"] or given["rate"]):
+        raise click.UsageError("--overload excludes --scale-out and --rate")
+    if given["company"] and (given["overload"] or given["scale_out"]):
+        raise click.UsageError("--company excludes --overload and --scale-out")
+    if given["writes"] and (given["company"] or given["overload"] or given["scale_out"]):
+        raise click.UsageError("--writes excludes --company, --overload and --scale-out")
+    others = ("writes", "company", "overload", "scale_out", "cpu_limit")
+    if given["large"] and any(given[name] for name in others):
+        raise click.UsageError("--large excludes --writes, --company, --overload, --scale-out and --cpu-limit")
+    if given["jobs"] and any(given[name] for name in ("large", *others)):
+        raise click.UsageError("--jobs excludes --large, --writes, --company, --overload, --scale-out and --cpu-limit")
+    if given["keep"] and not given["large"]:
+        raise click.UsageError("--keep needs --large")
+    if given["cpu_limit"] and not given["cpu_limit"] >= _LEAST_CPU_LIMIT:
+        raise click.UsageError(f"--cpu-limit must be 0 or at least {_LEAST_CPU_LIMIT}, got {given['cpu_limit']}")
+    try:
+        from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
+        from ringward.bench.report import overload, scale_out  # noqa: PLC0415 - see above
+        from ringward.cli.bench_commands.bench_run import run_bench  # noqa: PLC0415 - see above
+    except ModuleNotFoundError as error:
+        _give_up_without(error)
+    benchmarks: dict[str, Mapping[str, Any]] = {
+        "scale_out": scale_out.DEFAULTS,
+        "overload": overload.DEFAULTS,
+        "company": _COMPANY_DEFAULTS,
+        "writes": _WRITES_DEFAULTS,
+        "large": _LARGE_DEFAULTS,
+        "jobs": _JOBS_DEFAULTS,
+    }
+    defaults = next((each for name, each in benchmarks.items() if given[name]), {})
+    source_of = click.get_current_context().get_parameter_source
+    given |= {name: value for name, value in defaults.items() if source_of(name) is ParameterSource.DEFAULT}
+    options = BenchOptions(**{name: value for name, value in given.items() if value != ()})
+    code = run_bench(options, output=output, targets_file=targets, is_check=check, is_list=is_list)
+    raise click.exceptions.Exit(code)
+
+
+@bench.command(short_help="Measure the outbox and list pages of an application.")
+@click.option("--rows", type=click.IntRange(4_000), default=200_000, metavar="N", help="Documents; default 200000.")
+@click.option(
+    "--baseline",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    metavar="PROGRAM",
+    help="Another build of ringward, whose lookups and writes are compared with.",
+)
+def application(*, rows: int, baseline: Path | None) -> None:
+    """Measure the first load, the outbox and list pages of a SQLAlchemy application.
+
+    It starts PostgreSQL and a node, and takes about three minutes.
+
+    Exit code: 0 if every target is met, 1 if not.
+    """
+    try:
+        from ringward.cli.bench_commands.bench_run import run_application  # noqa: PLC0415 - see above
+    except ModuleNotFoundError as error:
+        _give_up_without(error)
+    raise click.exceptions.Exit(run_application(rows=rows, baseline=baseline))
+
+
+@bench.command(
+    cls=ClientCommand, takes_tenant=False, changes=True, epilog=_LOAD_EPILOG, short_help="Load a running cluster."
+)
+@click.option(
+    "-w",
+    "--workload",
+    "workloads",
+    type=click.Choice(("cached", "never-seen", "mixed")),
+    multiple=True,
+    help="Repeated checks, new checks, or both with 1 % of writes; default all three in turn.",
+)
+@click.option("--rate", type=click.FloatRange(1, 1e6), metavar="PER_S", help="Requests a second; default 1000.")
+@click.option("--callers", type=click.IntRange(1), metavar="N", help="In place of a rate: N concurrent callers.")
+@click.option("--duration", type=click.FloatRange(0.1, 3600), default=10, metavar="S", help="Of each; default 10.")
+@click.option("--warm-up", type=click.FloatRange(0, 3600), default=2, metavar="S", help="Before each; default 2.")
+@click.option("--tuples", type=click.IntRange(1_000), default=100_000, metavar="N", help="Data size; default 100000.")
+@click.option("--generators", type=click.IntRange(1), default=1, metavar="N", help="Processes that send; default 1.")
+@click.option("--node", "more_addresses", multiple=True, metavar="HOST:PORT", help="Another node to share the load.")
+@click.option("--tenant", "tenant_id", default="", metavar="ID", help="A new tenant; default bench-RANDOM.")
+@click.option(
+    "-o", "--output", type=click.Path(file_okay=False, path_type=Path), metavar="FOLDER", help="For a report."
+)
+def load(
+    node: NodeClient, *, more_addresses: tuple[str, ...], tenant_id: str, tuples: int, output: Path | None, **given: Any
+) -> None:
+    """Load a running cluster over gRPC, verify its answers, and print throughput and latency.
+
+    The data goes into a new tenant, which is deleted at the end, also after Ctrl-C. Other tenants are not touched.
+    """
+    if given["rate"] and given["callers"]:
+        raise click.UsageError("--rate and --callers exclude each other")
+    refuse_urls(*more_addresses)
+    try:
+        from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
+        from ringward.bench.systems.running_cluster import RunningCluster  # noqa: PLC0415 - see above
+        from ringward.cli.bench_commands.bench_run import load_cluster  # noqa: PLC0415 - see above
+    except ModuleNotFoundError as error:
+        _give_up_without(error)
+    given["rate"] = None if given["callers"] else given["rate"] or _DEFAULT_RATE
+    cluster = RunningCluster(node, tenant_id or f"bench-{secrets.token_hex(6)}", more_addresses)
+    raise click.exceptions.Exit(load_cluster(BenchOptions(tuples=(tuples,), runs=1, **given), cluster, output=output))
+
+
+@bench.command(short_help="Show what changed between two runs.")
+@click.argument("before", type=click.Path(exists=True, path_type=Path))
+@click.argument("after", type=click.Path(exists=True, path_type=Path))
+def compare(before: Path, after: Path) -> None:
+    """Show as Markdown which figures changed between two runs by more than noise.
+
+    BEFORE and AFTER are folders written by `bench`, or files results.json.
+
+    Exit code: 0 whether or not figures changed, 1 if a file cannot be read.
+    """
+    try:
+        from ringward.bench.report.compare import compare_runs  # noqa: PLC0415 - see above
+        from ringward.bench.results import InvalidResults, from_json  # noqa: PLC0415 - see above
+    except ModuleNotFoundError as error:
+        _give_up_without(error)
+    problems: list[str] = []
+    runs = []
+    for path in (before, after):
+        file = path / "results.json" if path.is_dir() else path
+        try:
+            runs.append(from_json(read_limited(file).decode()))
+        except (InvalidResults, OSError, UnicodeDecodeError) as error:
+            problems.append(f"{file}: {error}")
+    if problems:
+        give_up(*problems)
+    click.echo(compare_runs(*runs))
+
+
+def _give_up_without(error: ModuleNotFoundError) -> NoReturn:
+    if error.name in {"fcntl", "pwd", "resource", "uvloop"}:
+        require_unix("running a benchmark")
+    give_up(f"benchmarks need {error.name}, which is not installed: {install_command('bench')}")

@@ -1,0 +1,266 @@
+"""Runs a benchmark from the command line, with a progress bar, and writes its report."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import shlex
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
+
+from ringward.bench.cache_memory import MEASURE, bytes_per_answer
+from ringward.bench.cpu_limit import CpuLimitUnavailable, try_cpu_limit
+from ringward.bench.key_cost import KEY_COST, scoped_key_cost_us
+from ringward.bench.machine import machine, machine_state
+from ringward.bench.options import BenchOptions
+from ringward.bench.report.figures import FIGURES, medians_of
+from ringward.bench.report.overload import overload_table
+from ringward.bench.report.scale_out import scale_out_tables
+from ringward.bench.report.shares import share_tables
+from ringward.bench.report.targets import TARGETS, TargetResult, compare_with_targets, read_targets
+from ringward.bench.results import BenchRun
+from ringward.bench.runner import Runner, schedule_of
+from ringward.bench.suites import application
+from ringward.bench.suites.beside_jobs import JobsRunner
+from ringward.bench.suites.large_tenant import LargeTenantRunner
+from ringward.bench.systems.choice import choose_systems
+from ringward.bench.systems.running_cluster import RunningCluster
+from ringward.bench.systems.system import BenchSystem, NotStarted
+from ringward.bench.workloads.catalogue import choose_workloads, cluster_workloads
+from ringward.bench.workloads.workload import Workload
+from ringward.cli.exit_codes import INTERRUPTED
+from ringward.cli.running import ToldToStop, broken_off_by, run_until_signal
+from ringward.cli.terminal import TextTable, console, give_up, is_watched, say
+from ringward.local.postgres_server import PostgresMissing
+
+_SECRETS = ("--token", "--spicedb-key")
+
+
+def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None, is_check: bool, is_list: bool) -> int:
+    """Measure, write the report and return the exit code. is_check: compare with the targets. is_list: only list."""
+    if options.cpu_limit and not is_list:
+        options = _with_possible_limit(options)
+    try:
+        targets = read_targets(targets_file or TARGETS).of_benchmark(options.benchmark)
+        large = _large_runner(options)
+        workloads, systems = () if large else choose_workloads(options), choose_systems(options)
+    except (OSError, ValueError) as error:
+        give_up(str(error))
+    if is_list:
+        _print_list(workloads, systems, options)
+        return 0
+    results = _new_run(options)
+    problems: list[str] = []
+    try:
+        is_complete = _measure(
+            options, workloads, systems, results, problems, is_check=is_check and bool(targets.measure)
+        )
+    finally:
+        compared = compare_with_targets(results, targets)
+        if results.rows or (large and results.measures):  # an empty report must not replace an older one
+            _write_report(results, compared, output)
+    for table in share_tables(results, targets):
+        say(f"\n{table.title}")
+        TextTable(table.columns, table.rows, numbers=frozenset(range(2, len(table.columns) - 1))).print()
+    for table in filter(None, (*scale_out_tables(results.rows), overload_table(results.rows))):
+        say(f"\n{table.title}")
+        TextTable(table.columns, table.rows, numbers=frozenset(range(2, len(table.columns)))).print()
+    if is_check:
+        for result in compared:
+            if not result.is_failure:
+                say(str(result))
+        problems += [str(result) for result in compared if result.is_failure]
+    return _exit_code(problems, is_complete=is_complete)
+
+
+def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path | None) -> int:
+    """Load a running cluster, print the figures and return the exit code. output: the folder for a report."""
+    results, problems = _new_run(options), cluster.problems
+    say(f"loading {cluster.node.address} in the temporary tenant {cluster.tenant}")
+    workloads = cluster_workloads(options.tuples[0], options.workloads)
+    is_complete = _measure(options, workloads, [cluster], results, problems, is_check=False)
+    names = ("per_s", "p50_ms", "p90_ms", "p99_ms", "p99_9_ms", "max_ms")
+    measured = [(row.workload, figures) for row in results.rows if (figures := medians_of(row))]
+    if rows := [(workload, *(FIGURES[name].text(figures[name]) for name in names)) for workload, figures in measured]:
+        say("")
+        TextTable(("workload", *(FIGURES[name].title for name in names)), rows, numbers=frozenset(range(1, 7))).print()
+    for row in results.rows:
+        failures: Counter[str] = Counter()
+        for sample in row.samples:
+            failures += Counter({**sample.errors, "not sent": sample.dropped})
+        if counts := ", ".join(f"{count} {status}" for status, count in failures.items()):
+            problems.append(f"{row.workload}: requests failed: {counts}")
+    if output is not None and results.rows:
+        _write_report(results, (), output)
+    return _exit_code(problems, is_complete=is_complete)
+
+
+def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | None:
+    """The runner of a benchmark that has a large tenant, and measures instead of rows."""
+    return LargeTenantRunner(options) if options.large else JobsRunner(options) if options.jobs else None
+
+
+def _with_possible_limit(options: BenchOptions) -> BenchOptions:
+    """The options, without their CPU limit and with a warning if the system does not allow it."""
+    try:
+        try_cpu_limit(options.cpu_limit)
+    except CpuLimitUnavailable as error:
+        warning = (
+            f"warning: measuring without a CPU limit, so targets that need one can't be met: {error}. "
+            "Run in a cgroup that you may write to, such as with `systemd-run --user --scope -p Delegate=yes`."
+        )
+        say(warning, style="yellow", is_error=True)
+        return replace(options, cpu_limit=0.0)
+    return options
+
+
+def _new_run(options: BenchOptions) -> BenchRun:
+    words = ["ringward"]
+    for word in sys.argv[1:]:  # reports are passed around, so keys are masked
+        name, equals, _ = word.partition("=")
+        words.append("****" if words[-1] in _SECRETS else f"{name}=****" if equals and name in _SECRETS else word)
+    conditions = {
+        "system": machine_state(),
+        "samples": f"{options.runs} of {options.duration:g} s each, after {options.warm_up:g} s of warm-up",
+        "load generators": f"{options.generators} on this machine",
+    }
+    if options.cpu_limit or options.scale_out or options.overload:
+        conditions["CPU limit"] = f"{options.cpu_limit:g} cores for each server" if options.cpu_limit else "none"
+    if options.large or options.jobs:
+        conditions |= {"samples": str(options.runs), "load generators": "1 on this machine"}
+    began = datetime.now(UTC).isoformat(timespec="seconds")
+    return BenchRun(machine(), began, shlex.join(words), conditions=conditions)
+
+
+def run_application(*, rows: int, baseline: Path | None) -> int:
+    """Print the figures of ``bench/suites/application.py``, and return the exit code."""
+    problems: list[str] = []
+    is_complete = False
+
+    async def measure(stop: asyncio.Event) -> None:
+        nonlocal is_complete
+        figures = application.measure(Path(folder), rows=rows, baseline=baseline)
+        with suppress(ToldToStop):
+            async with broken_off_by(stop), aclosing(figures):
+                async for figure in figures:
+                    target = (
+                        f"at least {figure.at_least:g}"
+                        if figure.at_least
+                        else figure.at_most and f"at most {figure.at_most:g}"
+                    )
+                    say(
+                        f"{figure.name:<44}{figure.value:>10.{3 if figure.value < 10 else 0}f}  {target or ''}".rstrip()
+                    )
+                    if not figure.is_met:
+                        problems.append(f"missed: {figure.name.strip()}")
+            is_complete = True
+
+    with tempfile.TemporaryDirectory(prefix="ringward-bench-") as folder:
+        try:
+            run_until_signal(measure, loop_factory=asyncio.new_event_loop)
+        except (NotStarted, PostgresMissing) as error:
+            give_up(str(error))
+    return _exit_code(problems, is_complete=is_complete)
+
+
+def _exit_code(problems: Sequence[str], *, is_complete: bool) -> int:
+    """Print the problems, and return the exit code."""
+    for problem in problems:
+        say(f"error: {problem}", style="red", is_error=True)
+    if not is_complete:
+        return INTERRUPTED
+    return 1 if problems else 0
+
+
+def _measure(
+    options: BenchOptions,
+    workloads: Sequence[Workload],
+    systems: Sequence[BenchSystem],
+    results: BenchRun,
+    problems: list[str],
+    *,
+    is_check: bool,
+) -> bool:
+    """Fill in results and problems until all is measured, or a signal interrupts it: then the result is False."""
+    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
+    is_stopped = False
+
+    async def measure(stop: asyncio.Event) -> None:
+        nonlocal is_stopped
+        try:
+            async with broken_off_by(stop):
+                if large := _large_runner(options):
+                    await large.run(results, problems, ProgressBar(progress), Path(folder))
+                    return
+                if is_check:  # two targets are measured in this process
+                    results.measures[f"ringward: {MEASURE}"] = await bytes_per_answer()
+                    results.measures[f"ringward: {KEY_COST}"] = scoped_key_cost_us()
+                await Runner(options, results, problems, ProgressBar(progress), Path(folder)).run(workloads, systems)
+        except ToldToStop:
+            is_stopped = True
+
+    with (
+        Progress(*columns, console=console(), disable=not is_watched(), transient=True) as progress,
+        tempfile.TemporaryDirectory(prefix="ringward-bench-") as folder,
+    ):
+        # On uvloop, gRPC prints a warning for each program that is started.
+        run_until_signal(measure, loop_factory=asyncio.new_event_loop)
+    return not is_stopped
+
+
+def _print_list(workloads: Sequence[Workload], systems: Sequence[BenchSystem], options: BenchOptions) -> None:
+    if large := _large_runner(options):
+        say("\n".join(large.listed))
+        return
+    names = ", ".join(" ".join((each.name, *(f"{k}={v}" for k, v in each.parameters.items()))) for each in systems)
+
+    def load(workload: Workload) -> str:
+        if workload.offered:
+            return f"{workload.offered:g} times the capacity, {options.arrivals}"
+        return f"{schedule_of(workload, options)}{' of h2load' if workload.uses_h2load else ''}"
+
+    rows = [(str(workload), load(workload), names) for workload in workloads]
+    TextTable(("WORKLOAD", "LOAD", "SYSTEMS"), rows).print()
+
+
+def _write_report(results: BenchRun, compared: Sequence[TargetResult], folder: Path) -> None:
+    logging.getLogger("matplotlib.font_manager").setLevel(logging.ERROR)  # it warns that its first start takes long
+    from ringward.bench.report.report import write_report  # noqa: PLC0415 - plots would take memory during the run
+
+    try:
+        write_report(results, compared, folder)
+    except OSError as error:
+        give_up(f"the report could not be written: {error}")
+    say(f"\nreport in {folder / 'report.html'}, {folder / 'report.md'} and {folder / 'results.json'}")
+
+
+class ProgressBar:
+    """Implements ``RunProgress`` as a task of a progress bar."""
+
+    def __init__(self, progress: Progress) -> None:
+        self._progress = progress
+        self._task = progress.add_task("", total=None)
+
+    def set_total(self, rows: int) -> None:
+        """Set the length of the bar."""
+        self._progress.update(self._task, total=rows)
+
+    def advance(self) -> None:
+        """Advance the bar by one row."""
+        self._progress.advance(self._task)
+
+    def describe(self, text: str) -> None:
+        """Set the text beside the bar."""
+        self._progress.update(self._task, description=text)
+
+    def print(self, text: str) -> None:
+        """Print a line above the bar."""
+        self._progress.console.print(text)

@@ -1,0 +1,1 @@
+"""The commands that start nodes with sample data."""

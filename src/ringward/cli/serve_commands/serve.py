@@ -1,0 +1,160 @@
+"""``ringward serve``: runs a node until it is stopped."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import AsyncExitStack
+from functools import partial
+from pathlib import Path
+
+import click
+import structlog
+
+from ringward.cli.running import (
+    ToldToStop,
+    broken_off_by,
+    open_many_files,
+    output_without_waiting,
+    run_until_signal,
+)
+from ringward.cli.serve_commands.hangup import on_hangup
+from ringward.cli.serve_commands.setting_options import SettingsCommand, configuration_of
+from ringward.cli.terminal import give_up, require_unix, say, takes_colour
+from ringward.config.loading import Configuration, InvalidConfiguration, node_settings
+from ringward.config.security_checks import open_to_all
+from ringward.node.memory import ShortCollections, memory_trimmed, short_thread_turns
+from ringward.node.node import Node, open_node
+from ringward.node.settings import NodeSettings
+from ringward.schema.rules.cel_library import HAS_CEL, NO_CEL
+from ringward.telemetry.logs import LogLevel, LogTap, configure_logs
+from ringward.telemetry.otel_environment import drop_unusable_variables
+from ringward.version import installed_version
+
+_EPILOG = """\b
+Examples:
+  ringward serve                               data in a file below your home folder
+  ringward serve --database-engine memory      nothing is kept
+  ringward serve -c /etc/ringward/config.yaml --log-output json
+  RINGWARD_GRPC_PORT=4000 ringward serve
+
+Flags win over RINGWARD_… variables, those over the file, and the file over defaults. PERMIFY_… variables and
+configuration files of Permify are understood. `ringward config` shows what counts and why."""
+
+
+@click.command(cls=SettingsCommand, epilog=_EPILOG, short_help="Run a node.")
+def serve(config: Path | None, **given: Sequence[str]) -> None:
+    """Run a node until it is told to stop with Ctrl-C or SIGTERM.
+
+    It then reports not ready, leaves the cluster, finishes calls in progress and stops. A second signal ends it
+    at once. SIGHUP reopens the file of the decision log, and never ends the node.
+    If nobody reads its logs, lines are dropped and counted, and the node keeps serving.
+
+    Exit code: 0 after an orderly stop, also by Ctrl-C or SIGTERM; 1 on error.
+    """
+    require_unix("running a node")
+    configuration = configuration_of(config, given)
+    try:
+        settings = node_settings(configuration)
+    except InvalidConfiguration as error:
+        give_up(*error.problems)
+    drop_unusable_variables(os.environ)
+    is_json = configuration.text("logger.output") == "json"
+    with output_without_waiting():
+        tap = LogTap() if settings.telemetry.logs else None
+        start_logs(LogLevel.parse(configuration.text("logger.level")), is_json=is_json, tap=tap)
+        open_many_files()
+        run_until_signal(partial(_serve, configuration, settings, tap))
+
+
+def start_logs(level: LogLevel, *, is_json: bool, tap: LogTap | None = None) -> None:
+    """Log to the error stream, coloured if it is a terminal that takes colour; and by the tap, if one is given."""
+    configure_logs(level, json=is_json, is_coloured=takes_colour(sys.stderr), tap=tap)
+
+
+def describe_node(node: Node) -> str:
+    """Several lines for a person: what runs, where it listens, where its data is, and a first command to try."""
+    return "\n".join(
+        [
+            f"ringward {installed_version()}",
+            f"  gRPC      {node.grpc_address} ({_protection(node)})",
+            f"  data      {node.storage_place}",
+            f"  HTTP      {describe_rest(node)}",
+            *_operations(node),
+            f"  listens   {describe_interfaces(node.host)}",
+            f"  try       grpcurl {_grpcurl_options(node)} {reachable(node.grpc_address)} list",
+        ]
+    )
+
+
+def describe_interfaces(host: str) -> str:
+    """Where a node listens. The other lines keep addresses to call from this machine, since programs read them."""
+    if host in ("", "0.0.0.0", "::"):  # noqa: S104  (compared, not bound)
+        return "on every interface, so other machines can connect; --server-host 127.0.0.1 prevents that"
+    return f"on {host} only"
+
+
+def describe_rest(node: Node) -> str:
+    """The address of REST, and of its documentation."""
+    return f"{node.rest_url}/v1 (browse {node.rest_url}/docs)" if node.rest_url else "not served"
+
+
+def _operations(node: Node) -> Iterator[str]:
+    if node.console_url:
+        yield f"  console   {node.console_url}"
+    if node.operations_url:
+        yield f"  metrics   {node.operations_url}/metrics (health {node.operations_url}/readyz)"
+    if node.profiler_url:
+        yield f"  profiles  {node.profiler_url}/debug/pprof/"
+
+
+def reachable(address: str) -> str:
+    """An address to call from this machine: that of a node on every interface becomes localhost."""
+    host, _, port = address.rpartition(":")
+    return f"localhost:{port}" if host in ("", "0.0.0.0", "[::]") else address  # noqa: S104  (compared, not bound)
+
+
+def _protection(node: Node) -> str:
+    encryption = "encrypted" if node.is_grpc_encrypted else "no encryption"
+    return f"{encryption}, {'callers show a token' if node.asks_for_tokens else 'no authentication'}"
+
+
+def _grpcurl_options(node: Node) -> str:
+    encryption = "-cacert ca.pem" if node.is_grpc_encrypted else "-plaintext"
+    return f"{encryption} -H 'authorization: Bearer TOKEN'" if node.asks_for_tokens else encryption
+
+
+async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogTap | None, stop: asyncio.Event) -> None:
+    log = structlog.get_logger()
+    for warning in configuration.warnings:
+        log.warning(warning)
+    if not HAS_CEL:
+        log.warning(NO_CEL)
+    async with AsyncExitStack() as stack:
+        try:
+            async with broken_off_by(stop):
+                node = await stack.enter_async_context(open_node(settings, tap))
+        except ToldToStop:
+            log.info("told to stop before the node was started")
+            return
+        if reopen := node.reopen_decision_log:
+            stack.enter_context(on_hangup(partial(asyncio.get_running_loop().call_soon_threadsafe, reopen)))
+        if configuration.text("logger.output") != "json":
+            say(describe_node(node))
+        if openness := open_to_all(configuration.values):
+            log.warning(openness)
+        log.info(
+            "node started",
+            version=installed_version(),
+            grpc=node.grpc_address,
+            data=node.storage_place,
+            http=node.rest_url or "not served",
+            metrics=node.operations_url or "not served",
+            listens=node.host or "every interface",
+        )
+        async with memory_trimmed(), ShortCollections():
+            with short_thread_turns():
+                await node.serve_until(stop)
+    log.info("node stopped")

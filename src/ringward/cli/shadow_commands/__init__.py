@@ -1,0 +1,1 @@
+"""The commands that compare two systems on real calls."""

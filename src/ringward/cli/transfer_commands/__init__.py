@@ -1,0 +1,1 @@
+"""The commands that move data into and out of a node."""

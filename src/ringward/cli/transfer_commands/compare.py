@@ -1,0 +1,204 @@
+"""``ringward compare``: compares what a node holds with an export or with another node."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import click
+
+from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.ignored_options import warn_of_ignored
+from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to, tenant_in_folder
+from ringward.cli.terminal import give_up, say_line, warn
+from ringward.model.errors import InvalidRequest
+from ringward.model.periods import Relationship
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import NodeClient
+from ringward.node_access.data_text import DataItem
+from ringward.storage.base import Tenant
+from ringward.text.text_file import TextFile
+from ringward.transfer.backup.catalog import list_tenant_ids
+from ringward.transfer.backup.export_file import ExportFile, encode_row
+from ringward.transfer.backup.folder import read_folder
+from ringward.transfer.backup.schema_versions import is_same_schema
+from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
+from ringward.transfer.comparing import Comparison, compare
+
+DIFFERENT = 1
+
+_MAX_LINES = 50  # of differences, for each tenant
+
+_NOT_COMPARED = {
+    Gap.REGISTRATION: "its name and creation time, which exports of older releases lack",
+    Gap.BUNDLES: "all its bundles, which one side does not list",
+    Gap.SNAPSHOT: "its rows at one moment, since one side gave no snap token",
+}
+
+_EPILOG = """\b
+Examples:
+  ringward compare acme.jsonl.gz --tenant acme
+  ringward compare backup --address restored:3478       all tenants, with `export backup --all-tenants`
+  ringward compare --source production --all-tenants --address restored:3478
+
+Exit code: 0 all is equal, 1 there are differences, 2 it failed or could not compare everything."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Source:
+    """What the node is compared with. is_complete: whether ``tenants`` is known to lack none."""
+
+    tenants: Collection[str]
+    is_complete: bool
+    read: Callable[[str], TenantState]
+
+
+@click.command("compare", cls=ClientCommand, epilog=_EPILOG, short_help="Compare a node with an export or a node.")
+@click.argument("place", type=DOCUMENT_PATH, metavar="[FILE|FOLDER]", required=False)
+@click.option("--source", "other", metavar="CONTEXT|HOST:PORT", help="A node to compare with, instead of an export.")
+@click.option("--all-tenants", is_flag=True, help="Compare all tenants. A folder without --tenant implies it.")
+def compare_node(node: NodeClient, place: str | None, other: str | None, all_tenants: bool) -> None:
+    """Compare a node's tenants, schema versions, bundles, relationships and attributes with those of its source.
+
+    The source is what `ringward export` wrote, or another node. "missing" marks what only the source has, and "surplus"
+    what only the node has. A relationship that has ended since the export does not count as missing.
+    """
+    if bool(place) == bool(other):
+        raise click.UsageError("give either an export or --source")
+    if all_tenants:
+        warn_of_ignored("tenant", reason="with --all-tenants")
+    try:
+        with ExitStack() as stack:
+            if not place:
+                second = stack.enter_context(connected_to(str(other), tenant="" if all_tenants else node.tenant))
+                listed = list_tenant_ids(second) if all_tenants else ([node.tenant], True)
+                source = _Source(*listed, lambda tenant: read_state(client_for(second, tenant)))
+            elif Path(place).is_dir():
+                all_tenants = all_tenants or tenant_in_folder(node) is None
+                files, is_complete = read_folder(place, only=None if all_tenants else node.tenant)
+                source = _Source(files, is_complete or not all_tenants, lambda tenant: _read_file(files[tenant]))
+            elif all_tenants:
+                raise click.UsageError(f"--all-tenants needs a folder or --source, and {place} is no folder")
+            else:
+                source = _Source([node.tenant], is_complete=True, read=lambda _: _read_file(place))
+            _compare_tenants(node, source, all_tenants=all_tenants)
+    except (InvalidRequest, NotPrintable) as error:
+        give_up(str(error), code=FAILED)
+
+
+def _read_file(place: str) -> TenantState:
+    export = ExportFile(TextFile(place))
+    for warning in export.warnings:
+        warn(warning)
+    return export.state
+
+
+def _compare_tenants(node: NodeClient, source: _Source, *, all_tenants: bool) -> None:
+    """Print the differences. Ends the command with its exit code unless all is equal."""
+    tenants, is_complete = list_tenant_ids(node) if all_tenants else ([], True)
+    unknown = [] if is_complete and source.is_complete else ["cannot tell whether both sides list all their tenants"]
+    surplus = sorted(set(tenants).difference(source.tenants))
+    for tenant in surplus:
+        say_line(f"{tenant}: surplus tenant")
+    is_equal = not surplus
+    for tenant in source.tenants:
+        expected, found = source.read(tenant), read_state(client_for(node, tenant))
+        if expected.is_absent and found.is_absent:
+            unknown.append(f"tenant {tenant!r} exists on neither side")
+            continue
+        gaps = expected.gaps | found.gaps
+        is_equal &= _compare_tenant(expected, found, gaps)
+        unknown += [f"tenant {tenant!r}: cannot compare {text}" for gap, text in _NOT_COMPARED.items() if gap in gaps]
+    if unknown or not is_equal:
+        give_up(*unknown, code=FAILED if is_equal else DIFFERENT)
+
+
+def _compare_tenant(expected: TenantState, found: TenantState, gaps: Collection[Gap]) -> bool:
+    """Print the differences of one tenant; return whether there are none."""
+    if found.is_absent:
+        say_line(f"{found.id}: missing tenant")
+        return False
+    rows = _compare_rows(expected, found)
+    differences = [
+        *_version_differences(expected, found, is_exact=Gap.SCHEMA_LAYOUT not in gaps),
+        *_bundle_differences(expected, found),
+        *(f"missing {_row_text(item)}" for item in rows.missing),
+        *(f"surplus {_row_text(item)}" for item in rows.surplus),
+    ]
+    if expected.id == found.id and Gap.REGISTRATION not in gaps and expected.registration != found.registration:
+        differences.insert(0, f"is {_described(found.registration)}; the source is {_described(expected.registration)}")
+    for difference in differences[:_MAX_LINES]:
+        say_line(f"{found.id}: {difference}")
+    if differences:
+        say_line(f"{found.id}: differences: {'' if rows.is_complete else 'more than '}{len(differences)}")
+    else:
+        counts = f"schema versions: {len(expected.versions)}, rows: {rows.count}"
+        say_line(f"{found.id}: equal ({counts}{'' if Gap.BUNDLES in gaps else f', bundles: {len(expected.bundles)}'})")
+    return not differences
+
+
+def _compare_rows(expected: TenantState, found: TenantState) -> Comparison:
+    """What has ended by this machine's clock is not missing. It can be surplus, since the clock may be ahead."""
+    now = time.time()
+    ended_in_source: set[DataItem] = set()
+    ended_on_node: set[DataItem] = set()
+
+    def not_ended(state: TenantState, ended: set[DataItem]) -> Iterator[DataItem]:
+        for item in state.read_rows():
+            if isinstance(item, Relationship) and item.period.has_ended(now):
+                ended.add(item)
+            else:
+                yield item
+
+    rows = compare(lambda: not_ended(expected, ended_in_source), lambda: not_ended(found, ended_on_node))
+    if gone := len(ended_in_source - ended_on_node):
+        warn(f"{found.id}: not counted as missing: relationships that have ended, and that the node lacks: {gone}")
+    return replace(
+        rows,
+        count=rows.count + len(ended_in_source & ended_on_node),
+        surplus=[*rows.surplus, *sorted(ended_on_node - ended_in_source, key=str)],
+    )
+
+
+def _version_differences(expected: TenantState, found: TenantState, *, is_exact: bool) -> Iterator[str]:
+    wanted = {record.version: record for record in expected.versions}
+    stored = {record.version: record for record in found.versions}
+    yield from _only_in(wanted, stored, "missing schema version")
+    yield from _only_in(stored, wanted, "surplus schema version")
+    shared = [version for version in wanted if version in stored]
+    if shared != [version for version in stored if version in wanted]:
+        yield "schema versions are in another order"
+    for version in shared:
+        first, second = wanted[version], stored[version]
+        if not is_same_schema(first.text, second.text):
+            yield f"schema version {version} has another text"
+        elif is_exact and first.text != second.text:
+            yield f"schema version {version} has the same definitions in another layout"
+        if first.created_at != second.created_at:
+            yield f"schema version {version} has the time {second.created_at}; the source has {first.created_at}"
+
+
+def _bundle_differences(expected: TenantState, found: TenantState) -> Iterator[str]:
+    wanted = {bundle.name: bundle for bundle in expected.bundles}
+    stored = {bundle.name: bundle for bundle in found.bundles}
+    if Gap.BUNDLES not in found.gaps:
+        yield from _only_in(wanted, stored, "missing bundle")
+    if Gap.BUNDLES not in expected.gaps:
+        yield from _only_in(stored, wanted, "surplus bundle")
+    yield from (f"bundle {name} differs" for name, bundle in wanted.items() if stored.get(name, bundle) != bundle)
+
+
+def _only_in(first: Mapping[str, object], second: Mapping[str, object], label: str) -> Iterator[str]:
+    return (f"{label} {name}" for name in first if name not in second)
+
+
+def _row_text(item: DataItem) -> str:
+    return str(item) if isinstance(item, Relationship) else json.dumps(encode_row(item), ensure_ascii=False)
+
+
+def _described(tenant: Tenant | None) -> str:
+    return f"registered as {tenant.name!r} since {tenant.created_at}" if tenant else "not registered"

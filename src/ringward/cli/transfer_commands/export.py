@@ -1,0 +1,148 @@
+"""``ringward export``: a tenant's schemas, relationships, attributes and bundles as one file."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from urllib.parse import quote
+
+import click
+import grpc
+
+from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.ignored_options import warn_of_ignored
+from ringward.cli.node_commands.command import FAILED, ClientCommand
+from ringward.cli.progress import progress_shown
+from ringward.cli.terminal import give_up, warn
+from ringward.model.attributes import Attribute
+from ringward.model.errors import InvalidRequest
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.data_text import DataItem
+from ringward.schema.syntax.printer import shown_text
+from ringward.text.documents import STANDARD_INPUT
+from ringward.text.text_file import Emit, written_text
+from ringward.transfer.backup.catalog import list_tenant_ids
+from ringward.transfer.backup.export_file import ExportRun, write_export
+from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
+
+_TELL_EVERY = 1000
+_VALIDATION_SUFFIXES = (".yaml", ".yml")
+
+_EPILOG = """\b
+Examples:
+  ringward export acme.jsonl.gz --tenant acme
+  ringward export acme.yaml --tenant acme           a validation file, to test a schema with
+  ringward export - --tenant acme | ssh backup 'cat > acme.jsonl'
+  ringward export backup --all-tenants              a file for each, in the folder
+
+`ringward import` reads the files back, into any node, whatever its database; `ringward compare` verifies the result."""
+
+
+@click.command("export", cls=ClientCommand, epilog=_EPILOG, short_help="Export a tenant's schemas and data.")
+@click.argument("place", type=DOCUMENT_PATH, metavar="FILE")
+@click.option(
+    "--bundle",
+    "bundles",
+    multiple=True,
+    metavar="NAME",
+    help="Export only these bundles. Permify cannot list its own, so name them. May be given often.",
+)
+@click.option("--all-tenants", is_flag=True, help="Export all tenants, registered or not; FILE is a folder.")
+def export_file(node: NodeClient, place: str, bundles: Sequence[str], all_tenants: bool) -> None:
+    """Write a tenant's schema versions, bundles, relationships and attributes to a file, the data of one moment.
+
+    A file is JSON lines, compressed if it ends in .gz, or a validation file with the latest schema if it ends in .yaml;
+    `-` is standard output. The last line has counts and a checksum, which an import compares.
+
+    Exit code: 0 on success, 2 on error.
+    """
+    if all_tenants and place == STANDARD_INPUT:
+        raise click.UsageError("--all-tenants writes a folder, not standard output")
+    try:
+        if all_tenants:
+            warn_of_ignored("tenant", reason="with --all-tenants")
+            _export_all(node, Path(place), bundles)
+        else:
+            if place.endswith(_VALIDATION_SUFFIXES):
+                warn_of_ignored("bundles", reason="for a validation file, which holds no bundles")
+            _export(node, place, bundles=bundles, run=None)
+    except OSError as error:
+        give_up(f"cannot write {place}: {(error.strerror or str(error)).lower()}", code=FAILED)
+    except (NotPrintable, InvalidRequest) as error:
+        give_up(f"tenant {node.tenant!r} cannot be exported: {error}", code=FAILED)
+
+
+def _export_all(node: NodeClient, folder: Path, bundles: Sequence[str]) -> None:
+    """Export each tenant. One that fails does not stop the others, but ends the command with FAILED."""
+    tenants, has_unregistered = list_tenant_ids(node)
+    if not has_unregistered:
+        warn(f"{node.address} lists only tenants that were created: export any others with --tenant")
+    if not tenants:
+        warn(f"{node.address} has no tenants: nothing is written")
+    run = ExportRun(datetime.now(UTC).isoformat(timespec="microseconds"), len(tenants), has_unregistered)
+    problems: list[str] = []
+    written: dict[str, Path] = {}
+    for number, tenant in enumerate(tenants):
+        file = folder / f"{quote(tenant, safe='@:+*,')}.jsonl"
+        if (twin := written.get(tenant.lower())) and file.exists() and file.samefile(twin):  # the disk ignores case
+            file = file.with_stem(f"{file.stem}~{number}")
+        try:
+            _export(client_for(node, tenant), str(file), bundles=bundles, run=run)
+            written.setdefault(tenant.lower(), file)
+        except (CallFailed, NotPrintable, InvalidRequest) as error:
+            problems.append(f"tenant {tenant!r} cannot be exported: {error}")
+            if isinstance(error, CallFailed) and error.code is grpc.StatusCode.UNAVAILABLE:
+                give_up(*problems, f"tenants that were not tried: {len(tenants) - number - 1}", code=FAILED)
+    if problems:
+        give_up(*problems, code=FAILED)
+
+
+def _export(node: NodeClient, file: str, *, bundles: Sequence[str], run: ExportRun | None) -> None:
+    state = read_state(node, bundles)
+    if state.is_absent and run is None:
+        raise InvalidRequest("it is not registered and has no schema")
+    if Gap.SNAPSHOT in state.gaps:
+        warn(f"{node.address} gives no snap token for tenant {state.id!r}: the export may not show a single moment")
+    counted = replace(state, read_rows=lambda: _with_progress(state.read_rows()))
+    with written_text(file) as emit:
+        if file.endswith(_VALIDATION_SUFFIXES):
+            _write_yaml(counted, emit)
+            return
+        if Gap.BUNDLES in state.gaps and not bundles:
+            warn(f"{node.address} does not list its bundles: name those to export with --bundle")
+        write_export(counted, emit, run)
+
+
+def _with_progress(rows: Iterator[DataItem]) -> Iterator[DataItem]:
+    count = 0
+    with progress_shown(lambda: count, done="exported") as tell:
+        for count, item in enumerate(rows, 1):
+            yield item
+            if count % _TELL_EVERY == 0:
+                tell()
+
+
+def _write_yaml(state: TenantState, emit: Emit) -> None:
+    """A validation file. Raises InvalidRequest for an attribute that its text form cannot express."""
+    schema = shown_text(state.versions[-1].text).rstrip() if state.versions else ""
+    if schema.replace("\n", "").replace("\t", "").isprintable():
+        emit("schema: |2\n" if schema.lstrip("\n").startswith((" ", "\t")) else "schema: |\n")
+        for line in schema.splitlines():
+            emit(f"  {line}\n" if line else "\n")
+    else:  # YAML refuses control characters, or takes them for line ends, which would end a comment
+        escaped = schema.encode("unicode_escape").decode().replace('"', r"\"")
+        emit(f'schema: "{escaped}\\n"\n')
+    section = ""
+    for item in state.read_rows():
+        heading = "attributes" if isinstance(item, Attribute) else "relationships"
+        if heading != section:
+            section = heading
+            emit(f"\n{section}:\n")
+        text = str(item)
+        if isinstance(item, Attribute) and Attribute.parse(text) != item:
+            raise InvalidRequest(f"{text!r} does not mean the same when it is read; export JSON lines instead")
+        emit(f"  - {json.dumps(text, ensure_ascii=False)}\n")

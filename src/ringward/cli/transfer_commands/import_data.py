@@ -1,0 +1,341 @@
+"""``ringward import``: relationships and attributes from files into a tenant."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import click
+from click.core import ParameterSource
+
+from ringward.api.convert_schema import schema_to_proto
+from ringward.cli.arguments import DOCUMENT_PATH, TextForm
+from ringward.cli.import_report import rejected_path, report_rows, warn_of_ignored_input
+from ringward.cli.node_commands.command import FAILED, ClientCommand, tenant_in_folder
+from ringward.cli.progress import progress_shown
+from ringward.cli.terminal import give_up, say, warn
+from ringward.cli.transfer_commands.memory import collect_garbage_rarely
+from ringward.config.postgres_uri import is_postgres_address
+from ringward.model.attributes import AttributeKind
+from ringward.model.errors import InvalidSchema, LimitExceeded, RulesUnavailable
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.pages import read_schema
+from ringward.node_access.retries import TRANSIENT
+from ringward.node_access.schema_text import print_definition
+from ringward.proto.base.v1 import service_pb2 as pb
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.compiler import compile_schema
+from ringward.schema.faults import likely_cause
+from ringward.text.documents import STANDARD_INPUT, UnusableFile
+from ringward.text.text_file import TextFile
+from ringward.transfer.backup.catalog import read_latest_version, read_versions
+from ringward.transfer.backup.export_file import ExportFile, is_export
+from ringward.transfer.backup.folder import read_folder
+from ringward.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
+from ringward.transfer.backup.state import client_for
+from ringward.transfer.file_source import FileSource
+from ringward.transfer.files.columns import KindOf
+from ringward.transfer.files.reading import ReadOptions, RowFilter
+from ringward.transfer.files.time_columns import parse_date_format, parse_zone
+from ringward.transfer.import_log import ImportLog
+from ringward.transfer.importing import import_rows
+from ringward.transfer.opening import open_source
+from ringward.transfer.orphans import report_orphans
+from ringward.transfer.source import RowRules
+from ringward.transfer.writing import BatchWriter, NoWriter
+
+REJECTED = 1
+
+_FILE_OPTIONS = (
+    "row",
+    "columns",
+    "delimiter",
+    "encoding",
+    "ignore_column",
+    "skip_unmatched",
+    "literal_ids",
+    "start_column",
+    "end_column",
+    "end_inclusive",
+    "time_zone",
+    "date_format",
+    "where",
+    "strict",
+)
+_NEARLY_AN_ADDRESS = re.compile(r"postgres(ql)?:", re.IGNORECASE)  # no message quotes it: it may hold a password
+
+_EPILOG = """\b
+Examples:
+  ringward import relationships.csv --dry-run
+  ringward import documents.csv --row 'document:{id}#owner@user:{owner}' --row 'document:{id}$public|{public}'
+  ringward import staff.csv --where status=active --end-column leaving --date-format %d/%m/%Y --time-zone UTC
+  ringward import seed.json                         bodies of Permify's schema and data writes
+  ringward import acme.jsonl --tenant acme          what `ringward export` wrote
+  ringward import backup                            the folder of `ringward export --all-tenants`
+  ringward import postgres://permify@db/permify --follow
+  psql -c 'COPY shares TO STDOUT' | ringward import - --columns doc,who --row 'document:{doc}#viewer@user:{who}'
+
+Run again after a break, it goes on where it was. Exit code: 0 all is imported, 1 rows were rejected, 2 it failed."""
+
+
+@click.command(
+    "import", cls=ClientCommand, epilog=_EPILOG, writes=True, short_help="Import relationships and attributes."
+)
+@click.argument("place", type=DOCUMENT_PATH, metavar="FILE|postgres://…")
+@click.option("--row", multiple=True, metavar="TEMPLATE", help="What a row means. May be given often.")
+@click.option("--columns", default="", metavar="NAMES", help="The columns, if the file has no header: a,b,c.")
+@click.option("--delimiter", default="", metavar="SIGN", help="Between cells; else found out.")
+@click.option("--encoding", default="", help="Of the file, such as cp1252; else UTF-8 or what its first bytes say.")
+@click.option("--ignore-column", multiple=True, metavar="NAME", help="Leave out this column. May be given often.")
+@click.option(
+    "--where",
+    multiple=True,
+    type=TextForm(RowFilter.parse, "column=value"),
+    help="Import only rows with this value; column!= means not empty. May be given often.",
+)
+@click.option("--strict", is_flag=True, help="Stop at any column that is not mapped, filtered on or ignored.")
+@click.option("--start-column", default="", metavar="NAME", help="The column that says when a relationship starts.")
+@click.option("--end-column", default="", metavar="NAME", help="The column that says when it ends.")
+@click.option(
+    "--end-inclusive", is_flag=True, help="An end that is a date, or 00:00 without a zone, includes that day."
+)
+@click.option(
+    "--date-format",
+    type=TextForm(parse_date_format, "format"),
+    help="Of ambiguous dates, such as %d/%m/%Y; excel or excel-1904 for serial numbers.",
+)
+@click.option(
+    "--time-zone", type=TextForm(parse_zone, "zone"), help="Of times without one: Europe/Berlin, UTC, +01:00."
+)
+@click.option("--skip-unmatched", is_flag=True, help="Skip rows that match no template instead of rejecting them.")
+@click.option("--literal-ids", is_flag=True, help="Store ids such as * and 1.2E+11 instead of rejecting them.")
+@click.option(
+    "--schema",
+    type=click.Choice(["write", "keep", "force"]),
+    help="If the file has another schema than the tenant; force writes it even if stored rows stop counting.",
+)
+@click.option("--rejected", type=click.Path(path_type=Path), metavar="FILE", help="For rejected rows.")
+@click.option("--calls", type=click.IntRange(1, 64), default=4, show_default=True, help="How many at once.")
+@click.option("--from-start", is_flag=True, help="Do not go on where an earlier run was broken off.")
+@click.option("--follow", is_flag=True, help="Keep up with further writes of a Permify, until Ctrl-C; then compare.")
+@click.option("--reconcile", is_flag=True, help="Delete the rows and bundles that Permify does not have.")
+@click.option("--dry-run", is_flag=True, help="Write nothing; tell which rows would be rejected.")
+def import_file(
+    node: NodeClient, place: str, rejected: Path | None, calls: int, from_start: bool, dry_run: bool, **given: Any
+) -> None:
+    """Import relationships and attributes from a file into a tenant, or all that a Permify has from its database.
+
+    FILE is CSV, TSV, JSON, a schema, a validation file, a store of SpiceDB or OpenFGA, or what `ringward export` wrote;
+    `-` is standard input. Rows that cannot be stored go to FILE.rejected.csv, each with its line and the reason. An
+    import only adds: it never shortens or removes a relationship, except one that can have a condition, which it
+    replaces. An export does not replace even those, so restore it into a new tenant.
+
+    From Permify's database come all tenants, or the one that --tenant names, with schemas and bundles.
+    """
+    collect_garbage_rarely()
+    if is_postgres_address(place) or _NEARLY_AN_ADDRESS.match(place):
+        from ringward.cli.transfer_commands.import_permify import MirrorOptions, import_permify  # noqa: PLC0415 - takes long
+
+        if names := [name.replace("_", "-") for name in _FILE_OPTIONS if given[name]]:
+            raise click.UsageError(f"--{names[0]} is for files; the database of a Permify needs none")
+        is_chosen = click.get_current_context().get_parameter_source("tenant") is not ParameterSource.DEFAULT
+        wanted = MirrorOptions(
+            node.tenant if is_chosen else "", given["schema"], rejected, calls, dry_run, given["reconcile"]
+        )
+        import_permify(node, place, wanted, follow=given["follow"], from_start=from_start)
+        return
+    if names := [name for name in ("follow", "reconcile") if given[name]]:
+        raise click.UsageError(f"--{names[0]} is for the database of a Permify")
+    run = _import_folder if Path(place).is_dir() else _import_one
+    run(node, place, rejected=rejected, calls=calls, from_start=from_start, dry_run=dry_run, **given)
+
+
+def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
+    """Restore each tenant of an export folder, or the one that --tenant names. One that fails stops no other."""
+    if given["rejected"]:
+        raise click.UsageError("--rejected is for a single file; in a folder, rejected rows go beside each file")
+    try:
+        folder = read_folder(place, only=tenant_in_folder(node))
+        if not given["dry_run"]:
+            remove_example_tenant(node, folder)
+    except UnusableFile as error:
+        give_up(*error.problems, code=FAILED)
+    codes: dict[str, int] = {}
+    for tenant, file in folder.files.items():
+        say(f"tenant {tenant!r}", is_error=True)
+        try:
+            _import_one(client_for(node, tenant), file, **given)
+        except click.exceptions.Exit as ended:
+            codes[tenant] = ended.exit_code
+        except (CallFailed, RulesUnavailable) as error:
+            if isinstance(error, CallFailed) and error.code in TRANSIENT:
+                raise
+            say(f"error: {error}", style="red", is_error=True)
+            codes[tenant] = FAILED
+    if codes:
+        give_up(f"not completely restored: {', '.join(codes)}", code=max(codes.values()))
+
+
+def _import_one(
+    node: NodeClient, place: str, *, rejected: Path | None, calls: int, from_start: bool, dry_run: bool, **given: Any
+) -> None:
+    options = _read_options(given)
+    target = _Target(node)
+    file = TextFile(place, given["encoding"])
+    warnings: Iterable[str] = ()
+    log = None
+    try:
+        source = _open_checked(file, options, kind_of=target.kind_of, encoding=given["encoding"], tenant=node.tenant)
+        warn_of_ignored_input(source, options, choice=given["schema"], tenant=node.tenant)
+        files = source.files if isinstance(source, FileSource) else [file]
+        warnings = source.warnings
+        rejected = rejected_path(files, rejected)
+        rules: RowRules
+        if isinstance(source, ExportFile):
+            from_start = from_start or not can_resume(node, source.state)
+            rules = versions = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
+            writer, target.schema = BatchWriter(node, versions.version_for), versions.latest
+        else:
+            target.prepare(source, given["schema"], is_dry_run=dry_run)
+            source.use_schema(target.schema, target.versions())
+            rules, writer = RowRules(target.schema), BatchWriter(node)
+        subject = (_where(place), node.address, node.tenant, options, rejected.absolute(), dry_run)
+        log = ImportLog(subject, [_version(each) for each in files], rejected)
+        if from_start or dry_run or any(each.path is None for each in files):
+            log.begin_anew()
+        elif log.resume():
+            say(f"going on behind line {log.progress.position}; --from-start begins anew", is_error=True)
+        done = "would be written" if dry_run else "written"
+        with progress_shown(lambda: log.progress.written, done=done, share=source.share_read) as tell:
+            import_rows(source, rules, NoWriter() if dry_run else writer, log, calls=calls, tell=tell)
+    except UnusableFile as error:
+        if log and log.progress.written and not dry_run:
+            warn("the import stopped midway; the earlier rows that it has written stay")
+        give_up(*error.problems, code=FAILED)
+    finally:
+        for warning in warnings:
+            warn(warning)
+    log.finish()
+    report_rows(log, target.schema, done=done)
+    if log.progress.rejected:
+        raise click.exceptions.Exit(REJECTED)
+    if options.filters and 0 < log.progress.read == log.progress.skipped:
+        give_up("every row was skipped; check the columns and values of --where", code=FAILED)
+
+
+def _open_checked(
+    file: TextFile, options: ReadOptions, *, kind_of: KindOf, encoding: str, tenant: str
+) -> ExportFile | FileSource:
+    """Open a file whose columns all fit the options. Raises UnusableFile."""
+    if is_export(file):
+        if options.filters:
+            raise UnusableFile(f"{file.place} is an export, which has no columns for --where to test")
+        return ExportFile(file)
+    source = open_source(file, options, kind_of, encoding=encoding, tenant=tenant)
+    if errors := source.check_columns():
+        raise UnusableFile(*errors, "nothing was written")
+    return source
+
+
+def _read_options(given: Mapping[str, Any]) -> ReadOptions:
+    delimiter = given["delimiter"].replace("\\t", "\t")
+    if len(delimiter) > 1:
+        raise click.UsageError(f"--delimiter is one character, got {delimiter!r}")
+    return ReadOptions(
+        columns=given["columns"].split(",") if given["columns"] else (),
+        templates=given["row"],
+        delimiter=delimiter,
+        ignored_columns=given["ignore_column"],
+        skip_unmatched=given["skip_unmatched"],
+        literal_ids=given["literal_ids"],
+        start_column=given["start_column"],
+        end_column=given["end_column"],
+        end_inclusive=given["end_inclusive"],
+        time_zone=given["time_zone"],
+        date_format=given["date_format"] or "",
+        filters=given["where"],
+        strict=given["strict"],
+    )
+
+
+class _Target:
+    """The tenant that is written to. schema: its latest, compiled here; None if that cannot be done."""
+
+    def __init__(self, node: NodeClient) -> None:
+        self.schema: CompiledSchema | None = None
+        self._node = node
+
+    def kind_of(self, entity_type: str, attribute: str) -> AttributeKind | None:
+        """The kind of an attribute by the schema."""
+        entity = self.schema.entities.get(entity_type) if self.schema else None
+        return entity.attributes.get(attribute) if entity else None
+
+    def versions(self) -> Iterator[CompiledSchema]:
+        """Yield the tenant's schema versions that compile. They are read when the first is needed."""
+        for text in {record.text for record in read_versions(self._node)}:
+            with suppress(InvalidSchema, LimitExceeded):
+                yield compile_schema(text)
+
+    def prepare(self, source: FileSource, choice: str | None, *, is_dry_run: bool) -> None:
+        """Write the schemas of the source. Ends the command if there is no schema, or a choice to make.
+
+        choice: ``write``, ``force`` or ``keep``, for a source whose schema is not the tenant's. Raises as
+        ``report_orphans``.
+        """
+        stored = read_schema(self._node)
+        try:
+            text = print_definition(stored) if stored.entity_definitions else ""
+        except NotPrintable:
+            text = ""
+        if choice != "keep" and (schemas := source.schemas()):
+            latest = _compiled(schemas[-1])
+            if print_definition(schema_to_proto(latest)) != text:
+                if stored.entity_definitions and choice is None:
+                    give_up("the file has another schema than the tenant: choose --schema write or keep", code=FAILED)
+                if replaced := read_latest_version(self._node):
+                    report_orphans(self._node, _compiled(replaced.text), latest, may_refuse=choice == "write")
+                self._write_schemas([] if is_dry_run else schemas)
+                self.schema = latest
+                say(f"schema: {'would be written' if is_dry_run else 'written'}", is_error=True)
+            else:
+                say("schema: unchanged", is_error=True)
+        if not (self.schema or stored.entity_definitions):
+            causes = [] if source.files[0].head().strip() else [f"{source.files[0].place}: the file is empty"]
+            problem = f"tenant {self._node.tenant!r} has no schema; `ringward schema write` gives it one"
+            give_up(*causes, problem, code=FAILED)
+        if text and self.schema is None:
+            self.schema = _compiled(text)
+
+    def _write_schemas(self, schemas: Sequence[str]) -> None:
+        for schema in schemas:
+            request = pb.SchemaWriteRequest(tenant_id=self._node.tenant, schema=schema)
+            self._node.call("/base.v1.Schema/Write", request, pb.SchemaWriteResponse)
+
+
+def _compiled(text: str) -> CompiledSchema:
+    try:
+        return compile_schema(text, all_errors=True)
+    except InvalidSchema as error:
+        reports = (f"{each.explain(plainly=True)}\n  {likely_cause(each)}".rstrip() for each in error.faults)
+        give_up("\n".join(["the schema does not compile:", *reports]), code=FAILED)
+    except LimitExceeded as error:
+        give_up(f"the schema does not compile: {error}", code=FAILED)
+
+
+def _where(place: str) -> str:
+    return place if place == STANDARD_INPUT else str(Path(place).absolute())
+
+
+def _version(file: TextFile) -> Sequence[int]:
+    """What changes with the content of a file. Raises UnusableFile if there is none."""
+    if file.path is None:
+        return []
+    try:
+        status = file.path.stat()
+    except OSError as error:
+        raise UnusableFile(f"{file.place}: cannot read: {error.strerror}") from error
+    return [status.st_size, status.st_mtime_ns]

@@ -1,0 +1,182 @@
+"""``ringward import postgres://…``: imports from the database of a Permify, and follows it until it is stopped."""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from threading import Event
+from types import FrameType
+
+import click
+
+from ringward.cli.node_commands.command import FAILED
+from ringward.cli.progress import progress_shown
+from ringward.cli.terminal import give_up, say, say_line, warn
+from ringward.node_access.connection import CallFailed, NodeClient
+from ringward.node_access.retries import PAUSES_S, TRANSIENT
+from ringward.text.documents import UnusableFile
+from ringward.transfer.comparing import Comparison
+from ringward.transfer.permify.database import PermifyAway, PermifyDatabase, PermifySnapshot
+from ringward.transfer.permify.mirror import Mirror, MirrorOptions, TenantReport
+
+__all__ = ("MirrorOptions", "import_permify")
+
+DIFFERENT = 1
+"""The exit code if rows were rejected, or if the comparison found differences."""
+
+_ROUND_S, _LONGEST_PAUSE_S = 1.0, 10.0
+_SHARE_OF_TIME = 0.1  # in which rounds may keep Permify's database busy
+_TELL_EVERY_S = 10.0
+_MOST_LISTED = 1000
+
+
+def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, follow: bool, from_start: bool) -> None:
+    """Import all that Permify's database has, and follow its changes if asked to. Ends the command with a code."""
+    if follow and options.is_dry_run:
+        raise click.UsageError("--follow and --dry-run do not go together")
+    if options.reconciles and options.is_dry_run:
+        raise click.UsageError("--reconcile and --dry-run do not go together; an import without both lists differences")
+    try:
+        with closing(PermifyDatabase(address)) as database:
+            database.connect()  # a wrong address fails at once, and what fails later is tried again
+            mirror = Mirror(node, database.place, options, progress=progress_shown)
+            attempts = _Attempts(database)
+            if not options.is_dry_run:
+                attempts.make(lambda snapshot: mirror.resume(snapshot, from_start=from_start))
+            is_resumed = mirror.is_resumed
+            if is_resumed and not from_start:
+                say("going on from the last run; --from-start begins anew", is_error=True)
+            reports = _follow(mirror, attempts) if follow else _finish(mirror, attempts, compares_all=False)
+            if follow or is_resumed or options.reconciles:
+                _tell_changes(mirror)
+    except UnusableFile as error:
+        give_up(*error.problems, code=FAILED)
+    except PermifyAway as error:
+        give_up(str(error), code=FAILED)
+    _conclude(mirror, reports)
+
+
+def _conclude(mirror: Mirror, reports: Sequence[TenantReport]) -> None:
+    """Print the results, and end the command with a code unless all is complete and equal."""
+    for file, count in mirror.rejected.items():
+        say(f"rejected: {count} rows, see {file}", style="yellow", is_error=True)
+    verdicts = [_print_report(report) for report in reports]
+    if others := mirror.other_tenants():
+        warn(f"tenants that Permify does not have are left as they are: {', '.join(others[:_MOST_LISTED])}")
+    if failures := [f"tenant {report.tenant!r}: {report.failure}" for report in reports if report.failure]:
+        give_up(*failures, code=FAILED)
+    if mirror.rejected or not all(verdicts):
+        raise click.exceptions.Exit(DIFFERENT)
+
+
+class _Attempts:
+    """Repeats work on the newest snapshot while the database or the node is away.
+
+    is_patient: for however long that is, instead of for about a minute.
+    """
+
+    def __init__(self, database: PermifyDatabase) -> None:
+        self.is_patient = False
+        self.stopped = Event()
+        self._database = database
+
+    def make(self, work: Callable[[PermifySnapshot], None]) -> None:
+        """Do the work. Raises UnusableFile, PermifyAway and CallFailed."""
+        failures = 0
+        while True:
+            try:
+                with self._database.snapshot() as snapshot:
+                    work(snapshot)
+            except (PermifyAway, CallFailed) as error:
+                if isinstance(error, CallFailed) and error.code not in TRANSIENT:
+                    raise
+                if failures >= len(PAUSES_S) and not self.is_patient:
+                    raise
+                if failures == 0:
+                    say_line(f"{error}; trying again", style="yellow", is_error=True)
+                if self.stopped.wait(PAUSES_S[min(failures, len(PAUSES_S) - 1)]):
+                    raise
+                failures += 1
+            else:
+                return
+
+
+def _follow(mirror: Mirror, attempts: _Attempts) -> Sequence[TenantReport]:
+    """Import, take over changes until a signal comes, then compare."""
+    attempts.make(mirror.update)
+    attempts.is_patient = True
+    with _stopped_by_signal(attempts.stopped):
+        say("following: Ctrl-C ends it with a comparison", is_error=True)
+        told, told_at_s = (0, 0), time.monotonic()
+        pause_s = _ROUND_S
+        while not attempts.stopped.wait(pause_s):
+            begun_s = time.monotonic()
+            attempts.make(mirror.update)
+            now_s = time.monotonic()
+            pause_s = min(max(_ROUND_S, (now_s - begun_s) / _SHARE_OF_TIME), _LONGEST_PAUSE_S)
+            if mirror.changes != told and now_s - told_at_s > _TELL_EVERY_S:
+                told, told_at_s = mirror.changes, now_s
+                _tell_changes(mirror)
+        attempts.is_patient = False
+        attempts.stopped.clear()
+        say("stopping: taking over the last changes, then comparing; Ctrl-C again leaves at once", is_error=True)
+        return _finish(mirror, attempts, compares_all=True)
+
+
+def _finish(mirror: Mirror, attempts: _Attempts, *, compares_all: bool) -> Sequence[TenantReport]:
+    """Update and verify all tenants at one snapshot."""
+    reports: list[TenantReport] = []
+
+    def finish(snapshot: PermifySnapshot) -> None:
+        mirror.update(snapshot)
+        reports[:] = mirror.verify(snapshot, compares_all=compares_all)
+
+    attempts.make(finish)
+    return reports
+
+
+def _print_report(report: TenantReport) -> bool:
+    """Print a tenant's problems and differences; return whether there are none."""
+    for problem in report.problems:
+        say_line(f"{report.tenant}: {problem}", style="yellow", is_error=True)
+    return (report.rows is None or _print_comparison(report.tenant, report.rows)) and not report.problems
+
+
+def _tell_changes(mirror: Mirror) -> None:
+    written, deleted = mirror.changes
+    say(f"changes taken over: {written} written, {deleted} deleted", is_error=True)
+
+
+def _print_comparison(tenant: str, found: Comparison) -> bool:
+    """Print the differences, the first of them one by one; return whether there are none."""
+    if found.is_equal:
+        say_line(f"{tenant}: equal, {found.count} relationships and attributes")
+        return True
+    for title, items in (("only in Permify", found.missing), ("only here", found.surplus)):
+        for item in items[:_MOST_LISTED]:
+            say_line(f"{tenant}: {title}: {item}")
+    more = "" if found.is_complete else " or more"
+    counts = f"{len(found.missing)}{more} only in Permify, {len(found.surplus)}{more} only here"
+    say_line(f"{tenant}: different: {counts}; --reconcile makes it as in Permify", style="yellow", is_error=True)
+    return False
+
+
+@contextmanager
+def _stopped_by_signal(stopped: Event) -> Iterator[None]:
+    """Have the first SIGINT or SIGTERM set the event, and a second one interrupt."""
+
+    def stop(_number: int, _frame: FrameType | None) -> None:
+        if is_told:
+            raise KeyboardInterrupt
+        is_told.append(True)
+        stopped.set()
+
+    is_told: list[bool] = []
+    former = {number: signal.signal(number, stop) for number in (signal.SIGINT, signal.SIGTERM)}
+    try:
+        yield
+    finally:
+        for number, handler in former.items():
+            signal.signal(number, handler)

@@ -1,0 +1,153 @@
+"""``ringward reconcile``: compares a tenant with an application's database, and repairs it on request."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import replace
+from typing import Any
+
+import click
+
+from ringward.cli.arguments import DOCUMENT_PATH
+from ringward.cli.ignored_options import warn_of_ignored
+from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
+from ringward.cli.terminal import give_up, say
+from ringward.cli.transfer_commands.memory import collect_garbage_rarely
+from ringward.model.errors import AuthzError
+from ringward.node_access.cel_text import NotPrintable
+from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
+from ringward.node_access.pages import read_schema
+from ringward.node_access.schema_text import print_definition
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.compiler import compile_schema
+from ringward.sdk.operations import Scope
+from ringward.sdk.rows import StoredRows
+from ringward.text.documents import read_document
+from ringward.text.escapes import one_line, printable
+from ringward.transfer.reconcile.database import ReadFailed, Shards
+from ringward.transfer.reconcile.queries import Query, read_queries
+from ringward.transfer.reconcile.reconciling import (
+    MAX_DELETIONS,
+    ReconcileOptions,
+    Reconciler,
+    ReconcileReport,
+    RepairRefused,
+)
+from ringward.transfer.reconcile.sides import ApplicationSide
+
+DIFFERENT = 1
+
+_EPILOG = """\b
+Examples:
+  ringward reconcile app.db --query 'SELECT id, owner FROM documents' --row 'document:{id}#owner@user:{owner}'
+  ringward reconcile postgres://reader@db/app --queries reconcile.yaml --repair
+
+Exit code: 0 all is equal or repaired, 1 something differs or was refused, 2 it failed."""
+
+
+@click.command(
+    cls=ClientCommand,
+    epilog=_EPILOG,
+    writes=True,
+    changes="repair",
+    short_help="Compare with an application's database.",
+)
+@click.argument("places", nargs=-1, type=DOCUMENT_PATH, metavar="postgres://…|SQLITE_FILE")
+@click.option("--queries", type=DOCUMENT_PATH, metavar="FILE", help="A YAML file of queries and their templates.")
+@click.option("--query", multiple=True, metavar="SQL", help="One SELECT statement, in place of a file.")
+@click.option("--row", multiple=True, metavar="TEMPLATE", help="What a row of --query means. May be given often.")
+@click.option(
+    "--with-shard",
+    multiple=True,
+    type=DOCUMENT_PATH,
+    metavar="DATABASE",
+    help="Add the rows of another database. May be given often.",
+)
+@click.option("--skip-unmatched", is_flag=True, help="Skip rows that match no template instead of refusing them.")
+@click.option("--repair", is_flag=True, help="Make Ringward equal to the rows.")
+@click.option(
+    "--max-deletions",
+    type=click.IntRange(0),
+    default=MAX_DELETIONS,
+    show_default=True,
+    metavar="N",
+    help="Change nothing if the repair would delete more.",
+)
+@click.option("--allow-empty", is_flag=True, help="Delete even if a template matches no row at all.")
+@click.option("--allow-mass-deletion", is_flag=True, help="Delete even much or all of a relation or attribute.")
+@click.option(
+    "--settle",
+    default="5s",
+    callback=read_duration,
+    show_default=True,
+    metavar="DURATION",
+    help="The longest time between the application's commit and its write to Ringward, in either order.",
+)
+def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: Any) -> None:
+    """Compare the relations and attributes that the templates name with the rows of SQL queries.
+
+    Prints what is missing, extra or different in Ringward. The database is only read, and the application may keep
+    running.
+    """
+    if len(places) != 1:  # click would quote a surplus argument, which may hold a password
+        raise click.UsageError(f"expected one database, got {len(places)} arguments; a file of queries is --queries")
+    if not repair:
+        warn_of_ignored("max_deletions", "allow_empty", "allow_mass_deletion", reason="without --repair")
+    options = ReconcileOptions(
+        repair=repair,
+        max_deletions=given["max_deletions"],
+        allow_mass_deletion=given["allow_mass_deletion"],
+        settle_s=given["settle"],
+        reason=node.access.reason or "reconciliation",
+    )
+    stored = StoredRows(Scope(node.address, node.tenant, DEPTH, node.access.timeout_s), node.run, writes_wildcards=True)
+    report = ReconcileReport()
+    collect_garbage_rarely()
+    try:
+        queries = _queries(**given)
+        schema = _schema(node)
+        with closing(Shards([*places, *given["with_shard"]])) as database:
+            reconciler = Reconciler(
+                ApplicationSide(database, queries, schema),
+                stored,
+                options,
+                on_difference=lambda each: None if repair else _print(str(each)),
+                on_problem=lambda message: _print(message, is_error=True),
+            )
+            report = reconciler.report
+            reconciler.run()
+    except (AuthzError, CallFailed, NotPrintable, ReadFailed, RepairRefused, sqlite3.Error) as error:
+        cause = f"the temporary file failed: {error}" if isinstance(error, sqlite3.Error) else str(error)
+        unfinished = ["the repair is incomplete and its last writes are not verified; run it again"]
+        give_up(one_line(cause), *unfinished * report.has_written, code=FAILED)
+    counts = f"{report.missing} missing, {report.extra} extra, {report.differing} differing"
+    say(f"compared {report.compared}, {'repaired' if repair else 'found'} {counts}")
+    if report.refused or report.unsettled:
+        say(f"{report.refused} refused, {report.unsettled} unsettled")
+    if report.refused or report.unsettled or (not repair and (report.missing or report.extra or report.differing)):
+        raise click.exceptions.Exit(DIFFERENT)
+
+
+def _queries(*, queries: str | None, query: Sequence[str], row: Sequence[str], **given: Any) -> list[Query]:
+    if queries and not (query or row):
+        found = read_queries(read_document(queries))
+    elif len(query) == 1 and row and not queries:
+        found = [Query("--query", query[0], row)]
+    else:
+        raise click.UsageError("give either --queries FILE, or one --query with its --row templates")
+    switches: dict[str, Any] = {name: True for name in ("skip_unmatched", "allow_empty") if given[name]}
+    return [replace(each, **switches) for each in found]
+
+
+def _schema(node: NodeClient) -> CompiledSchema:
+    stored = read_schema(node)
+    if not stored.entity_definitions:
+        give_up(f"tenant {node.tenant!r} has no schema; `ringward schema write` gives it one", code=FAILED)
+    return compile_schema(print_definition(stored))
+
+
+def _print(text: str, *, is_error: bool = False) -> None:
+    """As ``say_line``, which is too slow for a million lines."""
+    click.echo(printable(one_line(text)), err=is_error)

@@ -1,0 +1,1 @@
+"""Runs and measures processes on this machine."""

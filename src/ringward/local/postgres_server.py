@@ -1,0 +1,222 @@
+"""Runs a PostgreSQL server in a temporary folder, on a free port of the loopback interface."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import pwd
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from threading import Thread
+
+from ringward.local.ports import free_port
+from ringward.storage.postgres.admin.migrating import Migrations
+from ringward.storage.postgres.admin.readiness import open_connection
+from ringward.storage.postgres.settings import PostgresSettings
+
+PROGRAMS = Path("/usr/lib/postgresql")
+"""The folder in which Debian installs each version."""
+
+SUPERUSER = "postgres"
+"""The user of all connections, who needs no password."""
+
+_QUICK = {
+    "fsync": "off",
+    "synchronous_commit": "off",
+    "full_page_writes": "off",
+    "max_connections": "600",
+    "autovacuum": "off",
+}
+
+
+class PostgresMissing(Exception):
+    """PostgreSQL is not installed. The message says how to install it."""
+
+
+@dataclass(frozen=True)
+class PostgresServer:
+    """A server that may be running or not. It accepts connections without a password.
+
+    host: the address it listens on. through: a command that runs its programs, as root if this process is root's.
+    environment: variables of its programs, each as ``NAME=value``.
+    """
+
+    folder: Path
+    port: int
+    host: str = "127.0.0.1"
+    through: tuple[str, ...] = ()
+    environment: tuple[str, ...] = ()
+
+    def uri(self, database: str = "postgres") -> str:
+        """The address of a database."""
+        return f"postgresql://{SUPERUSER}@{self.host}:{self.port}/{database}"
+
+    @property
+    def version(self) -> str:
+        """Its major version."""
+        return (self.folder / "data" / "PG_VERSION").read_text(encoding="ascii").strip()
+
+    @property
+    def pid(self) -> int:
+        """The process whose children all other processes of the running server are."""
+        return int((self.folder / "data" / "postmaster.pid").read_text(encoding="ascii").split()[0])
+
+    @property
+    def is_running(self) -> bool:
+        """Whether it was started and has neither stopped nor crashed on its own."""
+        return (self.folder / "data" / "postmaster.pid").exists()
+
+    def execute(self, statement: str, database: str = "postgres") -> None:
+        """Run a statement without results."""
+        self.run("psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-d", self.uri(database), "-c", statement)
+
+    def run(self, program: str, *arguments: object) -> None:
+        """Run one of PostgreSQL's programs as the user of the server."""
+        _run(program, *arguments, through=self.through, environment=self.environment)
+
+    def initialize(self, log_at: Path | None = None) -> None:
+        """Create its data directory. log_at: see ``postgres_server``."""
+        data = self.folder / "data"
+        log = ("-X", log_at, "--wal-segsize=1") if log_at else ()
+        _run("initdb", "-D", data, "-U", SUPERUSER, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", *log)
+        with (data / "pg_hba.conf").open("a", encoding="ascii") as rules:
+            rules.write("host all all samenet trust\n")
+        if log_at:
+            self.configure(min_wal_size="2MB", max_wal_size="4MB")
+
+    @contextmanager
+    def running(self, **settings: str) -> Iterator[None]:
+        """Run the server while the context lasts. By default it is fast and not durable."""
+        chosen = {**_QUICK, "listen_addresses": self.host, **settings}
+        self.configure(port=str(self.port), unix_socket_directories="", **chosen)
+        self.start()
+        try:
+            yield
+        finally:
+            self.stop("immediate")
+
+    def start(self) -> None:
+        """Start the server, and wait until it accepts connections."""
+        self.run("pg_ctl", "-D", self.folder / "data", "-l", self.folder / "log", "-w", "-t", "60", "start")
+
+    def stop(self, mode: str = "fast") -> None:
+        """Stop the server; ``immediate`` is like a crash."""
+        self.run("pg_ctl", "-D", self.folder / "data", "-m", mode, "-w", "stop")
+
+    @contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Pause its processes: the kernel still accepts connections, but nothing is answered."""
+        found = subprocess.run(  # noqa: S603 - a fixed command
+            ["pgrep", "-P", str(self.pid)],  # noqa: S607 - wherever it is
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        processes = [self.pid, *map(int, found.stdout.split())]
+        for process in processes:
+            os.kill(process, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            for process in processes:
+                with suppress(ProcessLookupError):
+                    os.kill(process, signal.SIGCONT)
+
+    def configure(self, **settings: str) -> None:
+        """Write settings, which take effect at the next start."""
+        with (self.folder / "data" / "postgresql.conf").open("a", encoding="utf-8") as file:
+            file.writelines(f"{name} = '{value}'\n" for name, value in settings.items())
+
+
+@contextmanager
+def postgres_server(
+    *,
+    host: str = "127.0.0.1",
+    through: tuple[str, ...] = (),
+    environment: tuple[str, ...] = (),
+    log_at: Path | None = None,
+    **settings: str,
+) -> Iterator[PostgresServer]:
+    """Run a new server while the context lasts. By default it is fast and not durable.
+
+    host, through, environment: see PostgresServer. log_at: an empty folder for its write-ahead log, which then has
+    segments of 1 MiB and stays small.
+    """
+    with server_folder() as folder:
+        server = PostgresServer(folder, free_port(), host, through, environment)
+        server.initialize(log_at)
+        with server.running(**settings):
+            yield server
+
+
+@contextmanager
+def server_folder(parent: str = "/tmp") -> Iterator[Path]:  # noqa: S108 - the parent of a new folder
+    """A temporary folder that the user of a server may write to."""
+    folder = Path(tempfile.mkdtemp(prefix="ringward-pg-", dir=parent))
+    try:
+        give_to_plain_user(folder)
+        yield folder
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def migrate(uri: str) -> None:
+    """Create Ringward's tables. It can be called with or without a running event loop."""
+    migrations = Migrations(partial(open_connection, PostgresSettings(uri)))
+    thread = Thread(target=lambda: asyncio.run(migrations.up()))
+    thread.start()
+    thread.join()
+
+
+def plain_user() -> str | None:
+    """The user for programs that refuse to run as root; None if this process is not root's."""
+    return "nobody" if os.geteuid() == 0 else None
+
+
+def give_to_plain_user(folder: Path) -> None:
+    """Let the user of ``plain_user`` write to a folder."""
+    folder.chmod(0o755)
+    if user := plain_user():
+        shutil.chown(folder, user)
+
+
+def _run(program: str, *arguments: object, through: tuple[str, ...] = (), environment: tuple[str, ...] = ()) -> None:
+    """Run one of PostgreSQL's programs as a plain user: initdb and the server refuse root."""
+    command = [*through, *_as_plain_user(), "env", *environment, str(programs_folder() / program), *map(str, arguments)]
+    result = subprocess.run(  # noqa: S603 - a program of PostgreSQL
+        command,
+        capture_output=True,
+        text=True,
+        check=False,
+        cwd="/tmp",  # noqa: S108 - any user can read it
+        start_new_session=True,  # Ctrl-C on the terminal interrupts this process, which then stops the server
+    )
+    if result.returncode != 0:
+        raise RuntimeError(f"{' '.join(command)}: {result.stdout}{result.stderr}")
+
+
+def _as_plain_user() -> tuple[str, ...]:
+    """The start of a command that changes the user. If subprocess did, it would fork, and gRPC crashes the child."""
+    if not (user := plain_user()):
+        return ()
+    return ("setpriv", f"--reuid={user}", f"--regid={pwd.getpwnam(user).pw_gid}", "--clear-groups")
+
+
+def programs_folder() -> Path:
+    """The programs of the newest version installed. Raises PostgresMissing."""
+    found = sorted(PROGRAMS.glob("*/bin/initdb"), key=lambda path: int(path.parts[-3]))
+    if not found and (on_path := shutil.which("initdb")):
+        return Path(on_path).resolve().parent
+    if not found:
+        raise PostgresMissing(
+            "PostgreSQL 13 or newer is needed: make test and make bench install it where they may, else do it by hand:"
+            " apt-get install postgresql pgbouncer"
+        )
+    return found[-1].parent

@@ -1,0 +1,67 @@
+"""Reads the CPU time and the memory of processes from the kernel."""
+
+from __future__ import annotations
+
+import os
+import resource
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+_TICKS_PER_S = os.sysconf("SC_CLK_TCK")
+
+
+def family(pid: int) -> list[int]:
+    """A process and all of its descendants."""
+    found = [pid]
+    for parent in found:
+        with suppress(OSError):  # a process can end while it is listed, and so can each of its threads
+            for task in Path(f"/proc/{parent}/task").iterdir():
+                with suppress(OSError):
+                    found += map(int, (task / "children").read_text().split())
+    return found
+
+
+def cpu_s(pids: Iterable[int]) -> float:
+    """User and system time of the processes and of their children that have ended.
+
+    Their own time is read from their CPU clocks: ``/proc`` counts in ticks of 10 ms, too coarse for short samples.
+    """
+    total_s = 0.0
+    for pid in pids:
+        with suppress(OSError):
+            fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+            clock = ~pid << 3 | 2  # what clock_getcpuclockid(3) returns; Python does not offer it
+            total_s += time.clock_gettime(clock) + sum(map(int, fields[13:15])) / _TICKS_PER_S
+    return total_s
+
+
+def resident_bytes(pids: Iterable[int]) -> int:
+    """Memory that the processes hold now; what they share counts for each."""
+    pages = 0
+    for pid in pids:
+        with suppress(OSError):
+            pages += int(Path(f"/proc/{pid}/statm").read_text().split()[1])
+    return pages * resource.getpagesize()
+
+
+def peak_bytes(pids: Iterable[int]) -> int:
+    """The sum of the highest memory of each process. Shared memory, as PostgreSQL uses it, counts once."""
+    own_kb = shared_kb = 0
+    for pid in pids:
+        with suppress(OSError):
+            lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+            fields = {
+                name: int(value.split()[0])
+                for name, _, value in (line.partition(":") for line in lines)
+                if "kB" in value
+            }
+            own_kb += max(0, fields.get("VmHWM", 0) - fields.get("RssShmem", 0))
+            shared_kb = max(shared_kb, fields.get("RssShmem", 0))
+    return (own_kb + shared_kb) * 1024
+
+
+def reset_peak(pid: int) -> None:
+    """Lower the highest memory of a process to what it holds now."""
+    Path(f"/proc/{pid}/clear_refs").write_text("5")

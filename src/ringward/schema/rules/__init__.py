@@ -1,0 +1,1 @@
+"""Compiles and evaluates CEL rules."""

@@ -1,0 +1,257 @@
+"""Text to syntax tree: the grammar run by lark's LALR parser, its callbacks building our nodes.
+
+LALR keeps its own stack, so deep input costs memory in proportion and never Python frames; how deep a tree may get is
+bounded in tokens.py all the same, since everybody after the parser walks it. Duplicate names are faults of syntax here,
+as in Permify: the builder sees definitions in source order, so faults are found in the order of the text.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import cache
+from importlib.resources import files
+from threading import Lock
+from typing import cast
+
+from lark import Lark, Token, Transformer
+
+from ringward.model.errors import ErrorCode, InvalidSchema
+from ringward.model.turns import give_way_on_thread
+from ringward.schema.compiled import Operator
+from ringward.schema.faults import Faults
+from ringward.schema.source import SchemaText, TextSpan
+from ringward.schema.syntax.ast import (
+    AttributeNode,
+    Binary,
+    EntityNode,
+    Expression,
+    Member,
+    Name,
+    ParameterNode,
+    Path,
+    PermissionNode,
+    RelationNode,
+    RuleCallNode,
+    RuleNode,
+    SchemaNode,
+    SubjectPath,
+    TargetNode,
+)
+from ringward.schema.syntax.recovery import RecoveringParser
+from ringward.schema.tokens import MAX_NESTING, TokenLexer, tokenise, with_extensions
+
+
+def parse_schema(text: str, faults: Faults | None = None) -> SchemaNode:
+    """The syntax tree of a schema text; an empty text has no definitions.
+
+    Raises InvalidSchema for a fault of syntax or a duplicate name, the first in source order, and LimitExceeded for a
+    text longer than source.MAX_SCHEMA_BYTES. faults: collects such faults instead; the tree then lacks what is broken.
+    """
+    source = SchemaText.of(text)
+    return cast("SchemaNode", _parse(source, "start", tokenise(source), faults))
+
+
+def parse_module(text: str, faults: Faults | None = None) -> SchemaNode:
+    """As parse_schema, for one of several files: it may have ``extend entity``, which only composition accepts."""
+    source = SchemaText.of(text)
+    return cast("SchemaNode", _parse(source, "start", with_extensions(tokenise(source)), faults))
+
+
+def parse_member(text: str) -> Member:
+    """The one member a text holds: a relation, an attribute or a permission. Raises as parse_schema does."""
+    source = SchemaText.of(text)
+    if not text.strip(" \t\r\n;"):
+        hint = "a statement begins with relation, attribute or permission"
+        raise source.fault(0, "no valid statement found", code=ErrorCode.SCHEMA_PARSE, hint=hint)
+    return cast("Member", _parse(source, "statement", tokenise(source), None))
+
+
+class _Parser:
+    """Lark with its builder. One text at a time: the builder keeps the names seen so far."""
+
+    def __init__(self) -> None:
+        grammar = files("ringward.schema.syntax").joinpath("grammar.lark").read_text(encoding="utf-8")
+        self._builder = _TreeBuilder()
+        starts = ["start", "statement"]
+        self._lark = Lark(grammar, parser="lalr", lexer=TokenLexer, transformer=self._builder, start=starts)
+
+    def parse(self, source: SchemaText, start: str, tokens: Iterator[Token], faults: Faults) -> object:
+        """What the builder makes of the start symbol."""
+        self._builder.begin(source, faults)
+        try:
+            parser = self._lark.parse_interactive(start=start)
+            return RecoveringParser(parser, source, faults=faults, unread=self._builder.unread).parse(tokens)
+        finally:
+            self._builder.begin(_NOTHING, Faults())
+
+
+def _parse(source: SchemaText, start: str, tokens: Iterator[Token], faults: Faults | None) -> object:
+    _parsing.add(me := object())
+    try:
+        with _LOCK:  # also while the parser is built, or each thread that comes meanwhile would build one
+            return _parser().parse(source, start, _in_turns(tokens), faults or Faults(all_errors=False))
+    finally:
+        _parsing.remove(me)
+
+
+def _in_turns(tokens: Iterator[Token]) -> Iterator[Token]:
+    """Give way to checks, unless another thread waits for the parser: checks may be waiting for that schema."""
+    for token in tokens:
+        if len(_parsing) == 1:
+            give_way_on_thread()
+        yield token
+
+
+@cache
+def _parser() -> _Parser:
+    return _Parser()
+
+
+_LOCK = Lock()
+_parsing: set[object] = set()  # the calls that hold the lock or wait for it
+_NOTHING = SchemaText("", (0,))
+
+
+def _name(token: Token) -> Name:
+    return Name(token.value, _span(token))
+
+
+def _span(token: Token) -> TextSpan:
+    return TextSpan(cast("int", token.start_pos), cast("int", token.end_pos))
+
+
+class _TreeBuilder(Transformer[Token, object]):
+    """The callbacks, one per grammar rule, each given the rule's children in order."""
+
+    def begin(self, source: SchemaText, faults: Faults) -> None:
+        """Forget the names of the text before."""
+        self.unread: set[str] = set()
+        self._source, self._faults = source, faults
+        self._entity = ""
+        self._definitions: dict[str, Name] = {}
+        self._members: dict[str, Name] = {}
+
+    def start(self, children: list[EntityNode | RuleNode | Token]) -> SchemaNode:
+        definitions = tuple(child for child in children if not isinstance(child, Token))
+        return SchemaNode(self._source, definitions, frozenset(self.unread))
+
+    def statement(self, children: list[Member]) -> Member:
+        return children[0]
+
+    def entity(self, children: list[EntityNode | Member | Token]) -> EntityNode:
+        head, members, closing = cast("EntityNode", children[0]), children[1:-1], cast("Token", children[-1])
+        span = TextSpan(head.span.start, _span(closing).end)
+        return replace(head, members=tuple(cast("list[Member]", members)), span=span)
+
+    def entity_head(self, children: list[Token]) -> EntityNode:
+        keyword, name, brace = children
+        if not (is_extension := keyword.value == "extend"):
+            self._definition_head(children)
+        self._entity, self._members = name.value, {}
+        return EntityNode(_name(name), (), _span(keyword), _span(brace).end, is_extension)
+
+    def rule_head(self, children: list[Token]) -> _Head:
+        return self._definition_head(children)
+
+    def relation_head(self, children: list[Token]) -> _Head:
+        return self._member_head(children)
+
+    attribute_head = permission_head = relation_head
+
+    def relation(self, children: list[_Head | TargetNode]) -> RelationNode:
+        (keyword, name), targets = cast("_Head", children[0]), tuple(cast("list[TargetNode]", children[1:]))
+        return RelationNode(name, targets, TextSpan(keyword.start, targets[-1].span.end))
+
+    def target(self, children: list[Token]) -> TargetNode:
+        sign, kind, *relation = children
+        span = TextSpan(_span(sign).start, _span(children[-1]).end)
+        if children[-1].type == "TIMES":
+            return TargetNode(_name(kind), None, span, is_wildcard=True)
+        return TargetNode(_name(kind), _name(relation[0]) if relation else None, span)
+
+    def attribute(self, children: tuple[_Head, Name]) -> AttributeNode:
+        (keyword, name), kind = children
+        return AttributeNode(name, kind, TextSpan(keyword.start, kind.span.end))
+
+    def kind(self, children: list[Token]) -> Name:
+        brackets = "[]" if len(children) > 1 else ""
+        return Name(children[0].value + brackets, TextSpan(_span(children[0]).start, _span(children[-1]).end))
+
+    def permission(self, children: tuple[_Head, Expression]) -> PermissionNode:
+        (keyword, name), expression = children
+        return PermissionNode(name, expression, TextSpan(keyword.start, expression.span.end))
+
+    def operation(self, children: tuple[Expression, Token, Expression]) -> Binary:
+        left, operator, right = children
+        depth = 1 + max(_depth(left), _depth(right))
+        if depth > MAX_NESTING:
+            message = f"expression nests deeper than {MAX_NESTING} levels"
+            hint = "group the operands with parentheses, or split the expression into several permissions"
+            raise self._fault(_span(operator).start, message, hint)
+        return Binary(Operator(operator.value), left, right, TextSpan(left.span.start, right.span.end), depth)
+
+    def group(self, children: tuple[Token, Expression, Token]) -> Expression:
+        opening, expression, closing = children
+        return replace(expression, span=TextSpan(_span(opening).start, _span(closing).end))
+
+    def path(self, children: list[Token]) -> Path:
+        return Path(tuple(map(_name, children)), TextSpan(_span(children[0]).start, _span(children[-1]).end))
+
+    def subject_path(self, children: tuple[Token, Path]) -> SubjectPath:
+        sign, path = children
+        if len(path.names) != 2:
+            hint = "a path to the subject has its type and one member, as in @user.is_admin"
+            summary = "expected two names after `@`"
+            raise self._fault(_span(sign).start, "no prefix parse function for SIGN found", hint, summary)
+        return SubjectPath(path.names[0], path.names[1], TextSpan(_span(sign).start, path.span.end))
+
+    def call(self, children: list[Token | Path]) -> RuleCallNode:
+        rule, _, *arguments, closing = children
+        span = TextSpan(_span(cast("Token", rule)).start, _span(cast("Token", closing)).end)
+        return RuleCallNode(_name(cast("Token", rule)), tuple(cast("list[Path]", arguments)), span)
+
+    def parameter(self, children: tuple[Token, Name]) -> ParameterNode:
+        name, kind = children
+        return ParameterNode(_name(name), kind, TextSpan(_span(name).start, kind.span.end))
+
+    def rule(self, children: list[_Head | ParameterNode | Token]) -> RuleNode:
+        (keyword, name), parameters = cast("_Head", children[0]), cast("list[ParameterNode]", children[2:-3])
+        body, closing = cast("list[Token]", children[-2:])  # before them the parenthesis
+        span = TextSpan(keyword.start, _span(closing).end)
+        return RuleNode(name, tuple(parameters), _stripped(body), span)
+
+    def _definition_head(self, children: list[Token]) -> _Head:
+        return self._head(children, self._definitions, "")
+
+    def _member_head(self, children: list[Token]) -> _Head:
+        return self._head(children, self._members, f"{self._entity}#")
+
+    def _head(self, children: list[Token], declared: dict[str, Name], prefix: str) -> _Head:
+        name = _name(children[1])
+        if (first := declared.setdefault(name.text, name)) is not name:
+            hint = f"{name.text!r} is declared above, in line {self._source.position(first.span.start)[0]}"
+            label = prefix + name.text
+            self.unread.add(label)
+            self._faults.add(
+                self._fault(name.span.start, f"duplication found for {label}", hint, f"`{label}` is defined twice")
+            )
+        return _span(children[0]), name
+
+    def _fault(self, offset: int, message: str, hint: str, summary: str = "") -> InvalidSchema:
+        return self._source.fault(offset, message, code=ErrorCode.SCHEMA_PARSE, hint=hint, summary=summary)
+
+
+_Head = tuple[TextSpan, Name]  # the keyword's span and the name declared
+
+
+def _depth(expression: Expression) -> int:
+    return expression.depth if isinstance(expression, Binary) else 0
+
+
+def _stripped(body: Token) -> Name:
+    """The body without the blanks around it."""
+    text, start = body.value, _span(body).start
+    stripped = text.strip(" \t\n")
+    start += len(text) - len(text.lstrip(" \t\n"))
+    return Name(stripped, TextSpan(start, start + len(stripped)))

@@ -1,0 +1,276 @@
+"""Reads rows from JSON: what ``ringward data`` prints, bodies of REST calls, and objects with any keys."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import lru_cache
+from typing import Any
+
+from ringward.model.attributes import Attribute, AttributeKind, AttributeValue, EntityAttribute
+from ringward.model.errors import InvalidRequest
+from ringward.schema.composition import SchemaFile
+from ringward.text.documents import UnusableFile
+from ringward.text.limits import parse_json
+from ringward.text.not_json import why_not_json
+from ringward.text.text_file import NO_TEXT, TextFile, is_text
+from ringward.transfer.files.columns import column_name, references_in
+from ringward.transfer.files.condition_cells import parse_limited_item
+from ringward.transfer.files.json_bodies import Body, InvalidSchemaBody, RefusedRow, body_of, is_comment_key
+from ringward.transfer.files.json_values import json_texts
+from ringward.transfer.files.reading import FileReader, ReadContext, checked_schema, with_unique_positions
+from ringward.transfer.files.row_mapping import FirstRow, RowMapper, restriction_of
+from ringward.transfer.source import Rejected, Row, RowItem
+
+_MAX_NAME_LENGTH = 200  # of a nested column, which bounds the depth
+_MAX_SHAPES = 1000  # sets of keys whose mappers are cached
+_LATER_VALUE = (
+    "a body has different values for one attribute; the first counts, as in data/write, and the rest are skipped"
+)
+
+
+class JsonFile(FileReader):
+    """The values of a JSON file, as a Source."""
+
+    columns: Sequence[str] = ("json",)
+
+    def __init__(self, file: TextFile, context: ReadContext) -> None:
+        self._file = file
+        self._context = context
+        self._schemas: Sequence[tuple[int, str]] = ()
+
+    def has_schema(self) -> bool:
+        """As FileReader says."""
+        return bool(self._schemas)
+
+    def check_columns(self) -> Sequence[str]:
+        """As FileReader says."""
+        self._context = replace(self._context, is_checked=True)
+        with self._file.reading_ahead():
+            return self._new_mapper().check(json_texts(self._file), self._file.place)
+
+    def schemas(self) -> Sequence[str]:
+        """Return the schemas of the file's bodies. Raises UnusableFile if one does not compile."""
+        files = (SchemaFile(f"{self._file.place}:{line}", text, None) for line, text in self._schemas)
+        return [checked_schema(file, self._context) for file in files]
+
+    def share_read(self) -> float | None:
+        """As Source says."""
+        return self._file.share_read()
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """As Source says."""
+        mapper = self._new_mapper()
+        rows = (row for line, text in json_texts(self._file) for row in mapper.rows(text, line))
+        return with_unique_positions(rows, after)
+
+    def _new_mapper(self) -> JsonMapper:
+        mapper = JsonMapper(self._context)
+        self._schemas = mapper.schemas
+        return mapper
+
+
+class JsonMapper:
+    """Maps JSON values to rows. The keys of an object are its columns.
+
+    schemas: the line and the text of each schema in the bodies that it has seen.
+    """
+
+    def __init__(self, context: ReadContext) -> None:
+        self.schemas: list[tuple[int, str]] = []
+        self._context = context
+        options = context.options
+        named = [*references_in(options.templates), *filter(None, (options.start_column, options.end_column))]
+        named += [each.column for each in options.filters]
+        self._named = list({column_name(name): name for name in named}.values())
+        self._named_columns = set(map(column_name, named))
+        self._whole = {"value", *self._named_columns, *map(column_name, options.ignored_columns)}
+        self._decode = json.JSONDecoder(object_pairs_hook=_unique_keys).decode
+        self._first_row = FirstRow()
+        self._mapper_for = lru_cache(_MAX_SHAPES)(self._new_mapper)
+
+    def rows(self, text: str, line: int) -> Sequence[Row]:
+        """Return the row of a JSON text, or all rows that it lists, as in ``{"tuples": [...]}``."""
+        try:
+            value = parse_json(text, self._decode)
+            body = self._body_of(value, line)
+        except InvalidRequest as error:
+            return [Row(line, [Rejected(str(error))], [text])]
+        except ValueError as error:
+            advice = why_not_json(text) or "each line holds one value"
+            return [Row(line, [Rejected(f"is no JSON: {error}; {advice}")], [text])]
+        if body is None:
+            return [Row(line, self._items(value, line), [text])]
+        for warning in body.warnings:
+            self._context.warnings.add(warning, line)
+        rows = [self.row(each, line) for each in body.rows]
+        return list(self._without_later_values(rows, line)) if body.keeps_first_value else rows
+
+    def row(self, value: object, line: int) -> Row:
+        """Return the row of a decoded value."""
+        if isinstance(value, RefusedRow):
+            return Row(line, [Rejected(value.reason)], [json.dumps(value.body, ensure_ascii=False)])
+        return Row(line, self._items(value, line), [json.dumps(value, ensure_ascii=False)])
+
+    def check(self, texts: Iterable[tuple[int, str]], place: str) -> Sequence[str]:
+        """Return the errors of ``RowMapper.check`` for JSON texts with their lines, one for each column.
+
+        Raises UnusableFile for a body that is for another tenant, or whose schema cannot be read.
+        """
+        errors: dict[str, str] = {}
+        for line, text in texts:
+            for value in self._objects_in(text, place, line):
+                try:
+                    mapper, cells = self._mapper_and_cells(value)
+                except InvalidRequest:
+                    continue  # the import rejects it
+                if found := mapper.check(cells, line):
+                    errors = found | errors
+        return [f"{place}: {error}" for error in errors.values()]
+
+    def _without_later_values(self, rows: Iterable[Row], line: int) -> Iterator[Row]:
+        """Yield the rows without the values that differ from the first one of their attribute."""
+        first_values: dict[EntityAttribute, AttributeValue] = {}
+        for row in rows:
+            kept: list[RowItem] = []
+            for item in row.items:
+                if isinstance(item, Attribute):
+                    if item.key not in first_values:
+                        first_values[item.key] = item.value
+                    elif item.value != first_values[item.key]:
+                        self._context.warnings.add(_LATER_VALUE, line, str(item))
+                        continue
+                kept.append(item)
+            yield row._replace(items=kept)
+
+    def _body_of(self, value: object, line: int) -> Body | None:
+        body = body_of(value, self._named_columns)
+        if body and body.schema is not None:
+            self.schemas.append((line, body.schema))
+        return body
+
+    def _objects_in(self, text: str, place: str, line: int) -> Sequence[Mapping[str, Any]]:
+        """Return the object of a JSON text, or those that it lists. Raises as ``check``."""
+        try:
+            # The faster decoder takes the last of two equal keys. Such rows are rejected later, but a schema is not.
+            value = parse_json(text, self._decode if '"schema"' in text else json.loads)
+            body = self._body_of(value, line)
+        except InvalidSchemaBody as error:
+            raise UnusableFile(f"{place}:{line}: {error}") from error
+        except (InvalidRequest, ValueError):
+            return ()  # the import rejects it
+        if body is None:
+            return [value] if isinstance(value, dict) else ()
+        if others := [each for each in body.tenants if each != self._context.tenant]:
+            raise UnusableFile(
+                f"{place}:{line}: the body has the tenant_id {others[0]!r}, but the import is into tenant"
+                f" {self._context.tenant!r}; choose that tenant with --tenant, or remove tenant_id"
+            )
+        return [each for each in body.rows if isinstance(each, dict)]
+
+    def _items(self, value: object, line: int) -> Sequence[RowItem]:
+        try:
+            if isinstance(value, str):
+                if self._context.options.filters:
+                    return [Rejected("has no columns for --where to test")]
+                return [parse_limited_item(value) if is_text(value) else Rejected(NO_TEXT)]
+            if not isinstance(value, dict):
+                return [Rejected("expected a text or an object")]
+            if _is_deletion(value):
+                self._context.warnings.add("a deletion is not imported, so what it removes still counts", line)
+            mapper, cells = self._mapper_and_cells(value)
+            return mapper.items(cells, line) if is_text("".join(cells)) else [Rejected(NO_TEXT)]
+        except UnusableFile:
+            raise
+        except InvalidRequest as error:
+            return [Rejected(str(error))]
+
+    def _mapper_and_cells(self, value: Mapping[str, Any]) -> tuple[RowMapper, list[str]]:
+        columns: list[str] = []
+        cells: list[str] = []
+        for key, item in _flatten(value):
+            for column, each in self._unnest(key, item, value) if isinstance(item, dict) else ((key, item),):
+                columns.append(column)
+                cells.append(_cell(each))
+        return self._mapper_for(tuple(columns)), cells + [""] * len(self._named)
+
+    def _unnest(self, key: str, item: Any, row: Mapping[str, Any]) -> list[tuple[str, Any]]:
+        """Return columns such as ``employment_status`` for the keys of an object, with their values.
+
+        An object whose own name has a meaning stays one column, besides those of its keys that the options name.
+        """
+        if not (isinstance(item, dict) and item) or len(key) > _MAX_NAME_LENGTH:
+            return [(key, item)]
+        parts = [pair for part, each in item.items() for pair in self._unnest(f"{key}_{part}", each, row)]
+        new = [pair for pair in parts if pair[0] not in row]
+        if column_name(key) in self._whole or restriction_of(key) or len(new) < len(parts):
+            return [(key, item), *(pair for pair in new if column_name(pair[0]) in self._named_columns)]
+        return parts
+
+    def _new_mapper(self, keys: tuple[str, ...]) -> RowMapper:
+        """Columns that the options name and the object lacks are empty."""
+        present = set(map(column_name, keys))
+        for each in self._context.options.filters:
+            if each.value and column_name(each.column) not in present:
+                self._context.warnings.add(f"an object has no key {each.column!r}, which --where takes as empty")
+        columns = [*keys, *(name for name in self._named if column_name(name) not in present)]
+        mapper = RowMapper(columns, self._context, first_row=self._first_row)
+        self._context.shape.columns |= present
+        self._context.shape.has_times |= mapper.has_times
+        return mapper
+
+
+def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    value = dict(pairs)
+    if len(value) < len(pairs):
+        for key, item in pairs:
+            if value[key] != item and not is_comment_key(key):
+                raise InvalidRequest(f"key {key!r} has two different values")
+    return value
+
+
+def _is_deletion(value: Mapping[str, Any]) -> bool:
+    return "operation" in value and value["operation"] not in ("OPERATION_CREATE", "OPERATION_SCHEDULE")
+
+
+def _flatten(value: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
+    """Yield a column and a value for each key: ``{"entity": {"type": …}}`` has the column ``entity_type``.
+
+    Raises InvalidRequest for a deletion.
+    """
+    if _is_deletion(value):
+        raise InvalidRequest("is a deletion, which cannot be imported; delete it with `ringward data delete`")
+    if "operation" in value:
+        value = {key: item for key, item in value.items() if key not in ("operation", "snap_token")}
+    for key, item in value.items():
+        if not isinstance(item, dict):
+            yield key, item
+        elif key in ("tuple", "attribute", "key") and ("relation" in item or "attribute" in item):
+            yield from _flatten(item)
+        else:
+            yield from _nested_cells(key, item).items()
+
+
+def _nested_cells(key: str, item: Mapping[str, Any]) -> Mapping[str, Any]:
+    if "@type" in item:
+        if unknown := item.keys() - {"@type", "data"}:
+            raise InvalidRequest(f"expected '@type' and 'data' in {key!r}, got {min(unknown)!r}")
+        kind = _kind_of_message(str(item["@type"]))
+        return {"kind": kind.keyword, key: item.get("data", kind.zero)}
+    if ("type" in item and "id" in item) or ("namespace" in item and "object" in item):  # the latter is Keto's
+        return {f"{key}_{part}": each for part, each in item.items()}
+    return {key: item}
+
+
+def _cell(value: Any) -> str:
+    if isinstance(value, str) or type(value) is int:
+        return str(value)
+    return "" if value is None else json.dumps(value, ensure_ascii=False)
+
+
+def _kind_of_message(type_url: str) -> AttributeKind:
+    """The kind of a value by its message, such as ``type.googleapis.com/base.v1.StringArrayValue``."""
+    name = type_url.rpartition(".")[2].removesuffix("Value")
+    scalar = name.removesuffix("Array").lower()
+    return AttributeKind.parse(f"{scalar}[]" if name.endswith("Array") else scalar)

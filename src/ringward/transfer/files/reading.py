@@ -1,0 +1,177 @@
+"""Defines the options, warnings and base class that the readers of all file formats share."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from datetime import tzinfo
+from typing import NamedTuple
+
+from ringward.model.errors import InvalidRequest, InvalidSchema, LimitExceeded
+from ringward.schema.composition import ComposedSchema, SchemaFile
+from ringward.schema.faults import schema_problems
+from ringward.text.documents import UnusableFile
+from ringward.text.text_file import TextFile
+from ringward.transfer.files.columns import KindOf
+from ringward.transfer.source import Row, Source
+
+_MAX_WARNINGS = 100
+
+
+class RowFilter(NamedTuple):
+    """A condition of ``--where``. value: as of ``filter_value``. is_negated: the cell must not be empty."""
+
+    column: str
+    value: str
+    is_negated: bool
+
+    @classmethod
+    def parse(cls, text: str) -> RowFilter:
+        """Read ``status=active`` or ``accepted_at!=``; the value may be quoted. Raises InvalidRequest."""
+        found = re.fullmatch(r"""([^=]+?)\s*(!?)==?\s*(["']?)(.*)\3""", text.strip(), re.DOTALL)
+        if found is None:
+            raise InvalidRequest(f"expected COLUMN=VALUE or COLUMN!=, got {text!r}")
+        value = filter_value(found[4])
+        if found[2] and value:
+            raise InvalidRequest(f"{text!r} would let unforeseen values pass; name the values to import with =")
+        return cls(found[1], value, bool(found[2]))
+
+
+def filter_value(text: str) -> str:
+    """Return a text as ``--where`` compares it: case-folded, and empty for a null."""
+    text = text.strip().casefold()
+    return "" if text in ("null", r"\n") else text
+
+
+@dataclass(frozen=True, slots=True)
+class ReadOptions:
+    """How to read a file; each field is an option of ``ringward import``. Empty values are detected."""
+
+    columns: Sequence[str] = ()
+    templates: Sequence[str] = ()
+    delimiter: str = ""
+    ignored_columns: Sequence[str] = ()
+    skip_unmatched: bool = False
+    literal_ids: bool = False
+    start_column: str = ""
+    end_column: str = ""
+    end_inclusive: bool = False
+    time_zone: tzinfo | None = None
+    date_format: str = ""
+    filters: Sequence[RowFilter] = ()
+    strict: bool = False
+
+
+class InputWarnings:
+    """Collects warnings about the input. Equal messages are counted, and reported once with their first line."""
+
+    def __init__(self) -> None:
+        self._counts: Counter[str] = Counter()
+        self._first: dict[str, str] = {}
+
+    def add(self, message: str, line: int | str = "", example: str = "") -> None:
+        """Record a warning about a row, or without a line about the whole file."""
+        if message not in self._first and len(self._first) >= _MAX_WARNINGS:
+            message = "further warnings are not shown"
+        if message not in self._first:
+            self._first[message] = f"{line}: {example!r}" if example else str(line)
+        self._counts[message] += 1
+
+    @contextmanager
+    def muted(self) -> Iterator[None]:
+        """Discard the warnings of a block that reads ahead, since the import gives them again."""
+        before = self._counts.copy(), self._first.copy()
+        yield
+        self._counts, self._first = before
+
+    def __iter__(self) -> Iterator[str]:
+        """Yield the messages in order of first occurrence."""
+        for message, first in self._first.items():
+            times = f"{self._counts[message]} times, first in " if self._counts[message] > 1 else ""
+            yield f"{message} ({times}line {first})" if first else message
+
+
+@dataclass(slots=True)
+class InputShape:
+    """What the readers have found in an input. columns: of all its rows, as ``column_name`` spells them.
+
+    has_table: it has CSV or TSV. has_times: a column holds a start or an end. is_retry: it is a file of rejected rows.
+    """
+
+    columns: set[str] = field(default_factory=set)
+    has_table: bool = False
+    has_times: bool = False
+    is_retry: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ReadContext:
+    """The state of reading one input. files: the input and the data files that it refers to, as they are opened.
+
+    renamed: the names that the translation of the input's schema has changed. is_checked: ``check_columns`` has
+    seen all rows, so they need not be examined again. tenant: the one that gets the rows, if any.
+    """
+
+    options: ReadOptions
+    kind_of: KindOf
+    warnings: InputWarnings = field(default_factory=InputWarnings)
+    files: list[TextFile] = field(default_factory=list)
+    renamed: dict[str, str] = field(default_factory=dict)
+    is_checked: bool = False
+    shape: InputShape = field(default_factory=InputShape)
+    tenant: str = ""
+
+
+class FileReader(Source):
+    """Defaults for a Source that has rows only. tenant: the one that the file names, if any."""
+
+    columns: Sequence[str] = ("text",)
+    tenant = ""
+    _context: ReadContext
+
+    def check_columns(self) -> Sequence[str]:
+        """Read ahead, and return an error for each unmapped column that stops the import. Raises UnusableFile.
+
+        Without this check, ``rows`` raises UnusableFile when it reaches such a value.
+        """
+        if self._context.options.filters:
+            raise UnusableFile(f"{self._context.files[0].place} has no columns for --where to test")
+        return ()
+
+    def has_schema(self) -> bool:
+        """Whether the file has a schema. Call ``check_columns`` or read the rows first."""
+        return False
+
+    def schemas(self) -> Sequence[str]:
+        """Return the schema texts in the file. Call ``check_columns`` first."""
+        return ()
+
+    def share_read(self) -> float | None:
+        """Return the fraction read so far, if it is known."""
+        return None
+
+
+def checked_schema(file: SchemaFile, context: ReadContext) -> str:
+    """Return the text that a node stores for a schema, and record its warnings. Raises UnusableFile."""
+    try:
+        composed = ComposedSchema([file])
+        compiled = composed.compile()
+    except InvalidSchema as error:
+        raise UnusableFile(*schema_problems(error)) from error
+    except LimitExceeded as error:
+        raise UnusableFile(f"{file.name}: {error}") from error
+    for warning in composed.warnings(compiled):
+        context.warnings.add(str(warning))
+    return composed.text
+
+
+def with_unique_positions(rows: Iterable[Row], after: int) -> Iterator[Row]:
+    """Give increasing positions to rows that may share a line, and yield those after a position."""
+    position = 0
+    for row in rows:
+        position = max(position + 1, row.position)
+        if position > after:
+            yield row if position == row.position else Row(position, row.items, row.cells, row.line or row.position)

@@ -1,0 +1,295 @@
+"""Reads CSV and TSV files as Excel, PostgreSQL and other programs write them."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import chain, islice, product
+from typing import Any
+
+from ringward.model.errors import InvalidRequest
+from ringward.text.documents import UnusableFile
+from ringward.text.not_json import wrapped_json_problem
+from ringward.text.text_file import NO_TEXT, TextFile, is_text
+from ringward.transfer.files.columns import Cells, column_name, references_in
+from ringward.transfer.files.condition_cells import parse_limited_item
+from ringward.transfer.files.json_file import JsonMapper
+from ringward.transfer.files.reading import FileReader, ReadContext
+from ringward.transfer.files.row_mapping import RowMapper
+from ringward.transfer.source import Rejected, Row, RowItem
+
+_DELIMITERS = (",", ";", "\t", "|")
+_NO_DELIMITER = "\x1f"
+_HEAD_LINES = 200
+_MOST_ABOVE = 10  # rows above the header, such as a title
+_REJECTED_HEADINGS = (["line", "reason"], ["reason"])  # what a file of rejected rows has before the original columns
+_PERMIFY_ENDING = ["subject_relation", "attribute", "kind", "value"]  # only rejected rows of a Permify have no line
+_TOTALS = frozenset({"total", "totals", "total:", "subtotal", "grand total", "sum", "summe", "gesamt"})
+
+_NULL = r"\N"  # of PostgreSQL and MySQL
+_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
+_ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "b": "\b", "f": "\f", "v": "\v"}
+
+_COLUMNS_HELP = (
+    "name them entity_type, entity_id, relation, subject_type, subject_id and perhaps subject_relation, "
+    "or say with --row what a row means, such as --row 'document:{id}#owner@user:{owner}'"
+)
+
+_Record = tuple[int, list[str], str]  # the line in which a row ends, its cells, and why it is malformed, if it is
+
+
+@dataclass(frozen=True, slots=True)
+class _Layout:
+    """How a table is read.
+
+    header_line: where its header ends, 0 if it has none. is_escaped: as COPY writes text. first_cell: where the data of
+    a row begins, which in a file of rejected rows is after the line and the reason. mapped_names: those of the columns
+    that templates use, in lower case, by which a second header is recognized.
+    """
+
+    delimiter: str
+    columns: list[str]
+    mapper: RowMapper | JsonMapper
+    header_line: int = 0
+    is_escaped: bool = False
+    first_cell: int = 0
+    mapped_names: frozenset[str] = frozenset()
+
+    def items(self, cells: Cells, line: int) -> Sequence[RowItem]:
+        """The items of a row. A rejected row of a JSON file has its text in one cell."""
+        if isinstance(self.mapper, RowMapper):
+            return self.mapper.items(cells, line)
+        self.mapper.schemas.clear()
+        rows = self.mapper.rows(cells[0], line)
+        if len(rows) == 1 and not self.mapper.schemas:
+            return rows[0].items
+        return [Rejected("expected one relationship or attribute; import a whole body from a JSON file")]
+
+    def is_other_header(self, cells: Cells) -> bool:
+        """Whether a row is a header whose columns, or their order, differ from the first."""
+        if not self.mapped_names:
+            return False
+        for name in self.mapped_names:  # data fails at the first; ``issubset`` would hash every cell
+            if name not in map(str.lower, cells):
+                return False
+        names, first = [*map(column_name, cells)], [*map(column_name, self.columns)]
+        return len({*names} & {*first} - {""}) > 1 and names[: len(first)] != first
+
+    def reader(self, lines: Iterable[str]) -> Any:
+        """The rows of some lines, as ``csv.reader``."""
+        if self.is_escaped or self.delimiter == _NO_DELIMITER:
+            return csv.reader(lines, delimiter=self.delimiter, quoting=csv.QUOTE_NONE, strict=True)
+        return csv.reader(lines, delimiter=self.delimiter, strict=True)
+
+
+class TableFile(FileReader):
+    """The rows of a table, as a Source. Reading raises UnusableFile if the columns are not recognized."""
+
+    def __init__(self, file: TextFile, context: ReadContext) -> None:
+        self._file = file
+        self._context = context
+        self._last_line = "\n"
+
+    def share_read(self) -> float | None:
+        """As Source says."""
+        return self._file.share_read()
+
+    def check_columns(self) -> Sequence[str]:
+        """As FileReader says."""
+        self._context = replace(self._context, is_checked=True)
+        with self._file.reading_ahead(), self._file.opened() as text:
+            layout, lines = self._begin(self._file.lines(text))
+            if layout is None:
+                return ()
+            mapper, place = layout.mapper, self._file.place
+            records = self._records(layout, lines, layout.header_line)
+            rows = ((line, cells) for line, cells, fault in records if not fault)
+            if isinstance(mapper, JsonMapper):
+                return mapper.check(((line, cells[0]) for line, cells in rows), place)
+            if not mapper.unmapped:
+                return ()
+            return [f"{place}: {error}" for line, cells in rows for error in mapper.check(cells, line).values()]
+
+    def rows(self, after: int) -> Iterator[Row]:
+        """As Source says; a position is the number of the line in which a row ends."""
+        with self._file.opened() as text:
+            layout, lines = self._begin(self._file.lines(text))
+            if layout is None:
+                return
+            self.columns = layout.columns
+            for line, cells, fault in self._records(layout, lines, after):
+                yield Row(line, [Rejected(fault)] if fault else layout.items(cells, line), cells)
+
+    def _begin(self, text: Iterator[str]) -> tuple[_Layout | None, Iterator[str]]:
+        """Return the layout, or None for an empty file, and all lines."""
+        blank = 0
+        while (first := next(text, "")) and not first.strip(' \t\r\n,;|"\xa0'):
+            blank += 1
+        if not first:
+            return None, text
+        head = [*["\n"] * blank, first, *islice(text, _HEAD_LINES)]
+        try:
+            layout = self._layout(head)
+        except (InvalidRequest, csv.Error) as error:
+            raise UnusableFile(f"{self._file.place}: {wrapped_json_problem(''.join(head)) or error}") from error
+        self._record_shape(layout)
+        if layout.delimiter == "\t" and any(_NULL in line.rstrip("\r\n").split("\t") for line in head):
+            layout = replace(layout, is_escaped=True)
+        return layout, self._noting_the_last(chain(head, text))
+
+    def _record_shape(self, layout: _Layout) -> None:
+        shape = self._context.shape
+        shape.has_table = True
+        shape.is_retry = layout.first_cell > 0
+        if isinstance(layout.mapper, RowMapper):
+            shape.columns.update(map(column_name, layout.columns))
+            shape.has_times |= layout.mapper.has_times
+
+    def _noting_the_last(self, lines: Iterable[str]) -> Iterator[str]:
+        for line in lines:
+            self._last_line = line
+            yield line
+
+    def _records(self, layout: _Layout, lines: Iterator[str], after: int) -> Iterator[_Record]:
+        reader = layout.reader(lines)
+        begins = 1
+        while True:
+            try:
+                cells = next(reader, None)
+            except csv.Error as error:
+                if "expected after" not in str(error) or reader.line_num > begins:  # the cell has swallowed other rows
+                    message = f"{self._file.place}:{begins}: a quoted cell does not end; is the file whole?"
+                    raise UnusableFile(message) from error
+                if begins > after:
+                    yield begins, [self._last_line.strip()], "a quote within a quoted cell must be doubled"
+                begins += 1
+                continue
+            if cells is None:
+                return
+            line = reader.line_num
+            if line > begins:
+                self._context.warnings.add("a quoted cell spans several lines, which are read as one row", begins)
+            begins = line + 1
+            if line > after and line != layout.header_line and (record := self._record(line, cells, layout)):
+                yield record
+
+    def _record(self, line: int, cells: list[str], layout: _Layout) -> _Record | None:
+        """Return the record for some cells; None for a blank row or a title."""
+        cells = [*map(str.strip, cells)]
+        if not any(cells):
+            return None
+        del cells[: layout.first_cell]
+        text = "".join(cells)
+        if "\\" in text or "'" in text:
+            cells = _unescaped(cells, is_escaped=layout.is_escaped)
+        if line > layout.header_line and layout.is_other_header(cells):
+            raise UnusableFile(f"{self._file.place}:{line}: a second header has other columns; split the file there")
+        width = len(layout.columns)
+        if len(cells) < width:
+            if not self._last_line.endswith(("\n", "\r")):
+                return line, cells, "the file ends within this row; is it whole?"
+            needed = layout.mapper.min_cells if isinstance(layout.mapper, RowMapper) else 0
+            if len(cells) < needed and line > layout.header_line:
+                return line, cells, f"ends before the column {layout.columns[needed - 1]!r}, which may limit access"
+            cells += [""] * (width - len(cells))  # Excel leaves out empty cells at the end
+        if line < layout.header_line:
+            return self._row_above_header(line, cells, layout)
+        self._warn_if_suspect(line, cells, text)
+        if len(cells) > width and any(cells[width:]):
+            fault = f"has more cells than columns ({len(cells)} for {width}); quote cells with {layout.delimiter!r}"
+        elif cells == layout.columns:
+            fault = "repeats the header"
+        else:
+            fault = "" if is_text(text) else NO_TEXT
+        return line, cells, fault
+
+    def _warn_if_suspect(self, line: int, cells: Cells, text: str) -> None:
+        if cells[0].lower() in _TOTALS:
+            self._context.warnings.add("a row looks like a total, not like data", line, cells[0])
+        if "\0" in text:  # a string attribute may have one, but more likely the file is damaged
+            self._context.warnings.add("a row has a NUL character", line, next(cell for cell in cells if "\0" in cell))
+
+    def _row_above_header(self, line: int, cells: list[str], layout: _Layout) -> _Record | None:
+        if any(not isinstance(item, Rejected) for item in layout.items(cells, line)):
+            return line, cells, f"looks like data, but is above the header (line {layout.header_line})"
+        if not cells[0].lower().startswith("sep="):
+            self._context.warnings.add("a row above the header is taken as a title", line, cells[0])
+        return None
+
+    def _layout(self, head: Sequence[str]) -> _Layout:
+        """Detect how the table is written from its first lines. Raises InvalidRequest."""
+        options = self._context.options
+        first = 0
+        delimiters: Sequence[str] = [options.delimiter] if options.delimiter else _DELIMITERS
+        if head[0].lower().startswith("sep=") and len(head[0].strip()) == 5:  # written for Excel
+            first, delimiters, head = 1, [head[0][4]], ["\n", *head[1:]]
+        if layout := self._layout_of_rejected(head):
+            return layout
+        rows = {delimiter: _first_rows(head, delimiter)[:_MOST_ABOVE] for delimiter in delimiters}
+        tops = {delimiter: found[0][1] if found else [] for delimiter, found in rows.items()}
+        if options.columns:
+            delimiter = max(delimiters, key=lambda each: len(tops[each]) == len(options.columns))
+            return self._layout_of(delimiter, options.columns, first)
+        for delimiter in delimiters:
+            for line, cells in rows[delimiter]:
+                with suppress(InvalidRequest):
+                    layout = self._layout_of(delimiter, cells, line)
+                    if options.templates and all(map(str.isdecimal, references_in(options.templates))):
+                        message = "the first row is taken as the header; if it is data, pass --columns"
+                        self._context.warnings.add(message, line, delimiter.join(cells))
+                        return replace(layout, mapped_names=frozenset())
+                    return layout
+        if not options.templates and _is_stored(next(filter(str.strip, head), "").strip()):
+            return self._layout_of(_NO_DELIMITER, ["relationship"], first)
+        delimiter = max(delimiters, key=lambda each: len(tops[each]))
+        return self._layout_of(delimiter, tops[delimiter], first)  # raises, naming what the likeliest header lacks
+
+    def _layout_of(self, delimiter: str, header: Sequence[str], header_line: int) -> _Layout:
+        """Return the layout for a header. Raises InvalidRequest if its columns cannot be mapped."""
+        columns = list(header)
+        while columns and not columns[-1]:
+            columns.pop()
+        mapper = RowMapper(columns, self._context)
+        if not mapper.templates:
+            raise InvalidRequest(f"unrecognized columns {', '.join(columns)[:200]}; {_COLUMNS_HELP}")
+        names = frozenset(columns[place].lower() for template in mapper.templates for place in template.used)
+        return _Layout(delimiter, columns, mapper, header_line, mapped_names=names if header_line else frozenset())
+
+    def _layout_of_rejected(self, head: Sequence[str]) -> _Layout | None:
+        """Return the layout of a file of rejected rows, whatever the format of their source; None for other files."""
+        for delimiter, heading in product(_DELIMITERS, _REJECTED_HEADINGS):
+            line, cells = next(iter(_first_rows(head, delimiter)), (0, []))
+            if cells[: len(heading)] != heading or (heading == ["reason"] and cells[-4:] != _PERMIFY_ENDING):
+                continue
+            columns = cells[len(heading) :]
+            if columns == ["json"]:
+                return _Layout(delimiter, columns, JsonMapper(self._context), line, first_cell=len(heading))
+            with suppress(InvalidRequest):
+                layout = self._layout_of(delimiter, ["relationship"] if columns == ["text"] else columns, line)
+                return replace(layout, first_cell=len(heading))
+        return None
+
+
+def _first_rows(head: Sequence[str], delimiter: str) -> list[tuple[int, list[str]]]:
+    """The rows of the first lines that are not empty, each with the line it ends in."""
+    reader = csv.reader(head, delimiter=delimiter)
+    return [(reader.line_num, [cell.strip() for cell in cells]) for cells in reader if any(map(str.strip, cells))]
+
+
+def _is_stored(text: str) -> bool:
+    try:
+        parse_limited_item(text)
+    except InvalidRequest:
+        return False
+    return True
+
+
+def _unescaped(cells: list[str], *, is_escaped: bool) -> list[str]:
+    """Cells without what programs write for nothing, for control characters, and lest a cell is taken for a formula."""
+    cells = ["" if cell == _NULL else cell for cell in cells]
+    if is_escaped:
+        cells = [_ESCAPE.sub(lambda found: _ESCAPED.get(found[1], found[1]), cell) for cell in cells]
+    return [cell[1:] if cell[:1] == "'" and cell.lstrip("'")[:1] in ("=", "+", "-", "@") else cell for cell in cells]

@@ -1,0 +1,1 @@
+"""Checks, migrates and repairs a database."""

@@ -1,0 +1,266 @@
+"""Applies and reverts the migrations of a database's tables, with Alembic.
+
+All steps of one call run in one transaction, which holds an advisory lock from beginning to end. So if several nodes
+start at once, one migrates, and the others wait and find it done. A step that fails leaves everything as it was before
+the first one. And behind pgbouncer in transaction mode the lock stays with the connection that does the work.
+
+Alembic stores the current version; ``ringward.migrations`` also stores when each step was applied. Between
+calls, Alembic's version leaves out the newest steps if earlier releases can run on them (``COMPATIBLE_STEPS``).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import uuid
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from datetime import datetime
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import asyncpg
+from alembic import command
+from alembic.config import Config
+from alembic.runtime.migration import MigrationContext, MigrationInfo
+from sqlalchemy import Connection, text
+from sqlalchemy.exc import DBAPIError
+from sqlalchemy.ext.asyncio import AsyncConnection, create_async_engine
+from sqlalchemy.pool import NullPool
+
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, StorageFailed, Unavailable
+from ringward.storage.postgres.admin import readiness
+from ringward.storage.postgres.admin.readiness import NEWER_TABLES, ensure_server_supported
+from ringward.storage.postgres.errors import translated
+from ringward.storage.postgres.pool.sessions import MAINTENANCE
+
+Connect = Callable[[], Awaitable[asyncpg.Connection]]
+"""Opens a connection to the server that is written to; raises our errors."""
+
+LATEST = 0
+
+_SCHEDULE_STEP = 5
+
+_LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory locks is shared by the whole database
+
+
+class MigrationStep(NamedTuple):
+    """One step of migration. applied_at is None if the database does not have it."""
+
+    number: int
+    file: str
+    applied_at: datetime | None
+
+
+class Migrations:
+    """The migrations of one database. Alembic keeps its state in module globals: one database at a time per process.
+
+    patience_s: how long to wait for another node that is migrating, and for others' locks on the tables. Longer
+    survives slow steps on large tables, shorter reports sooner that something is in the way.
+    """
+
+    def __init__(self, connect: Connect, *, patience_s: float = 60.0, folder: Path = readiness.STEPS_FOLDER) -> None:
+        self._connect = connect
+        self._patience_s = patience_s
+        self._folder = folder
+        self._files = readiness.step_files(folder)
+
+    async def up(self, target: int = LATEST) -> Sequence[MigrationStep]:
+        """Apply the steps up to a number, 0 meaning all; return those applied now, in order.
+
+        Raises InvalidRequest for an unknown number, StorageFailed if the database is newer than this version or a step
+        fails, Unavailable if the database cannot be reached or another node takes too long.
+        """
+        return await self._run(lambda connection: self._upgrade(connection, target))
+
+    async def down(self, target: int = 0) -> Sequence[MigrationStep]:
+        """Revert the steps above a number, 0 meaning the newest one; return those reverted, newest first.
+
+        What the steps had created is deleted with its data. Raises as ``up`` does.
+        """
+        return await self._run(lambda connection: self._downgrade(connection, target))
+
+    async def reset(self) -> Sequence[MigrationStep]:
+        """Revert all steps, which deletes all data; return those reverted, newest first. Raises as ``up`` does."""
+        return await self._run(self._downgrade_all)
+
+    async def status(self) -> Sequence[MigrationStep]:
+        """Return every step this version knows, in order. Changes nothing, and never waits. Raises as ``up`` does."""
+        async with self._transaction() as connection:
+            return await connection.run_sync(self._steps)
+
+    async def wait(self, most_s: float, *, pause_s: float = 1.0) -> None:
+        """Return once all steps are applied, by any node; changes nothing.
+
+        Raises Unavailable if the database cannot be reached for so long, StorageFailed if steps are missing for so long
+        or, at once, if the database is newer than this version.
+        """
+        end_s = asyncio.get_running_loop().time() + most_s
+        while True:
+            late: AuthzError
+            try:
+                missing = [step for step in await self.status() if step.applied_at is None]
+                if not missing:
+                    return
+                late = StorageFailed(f"migrations are not applied yet, {missing[0].file} the first of {len(missing)}")
+            except Unavailable as error:
+                late = error
+            if asyncio.get_running_loop().time() + pause_s > end_s:
+                raise late
+            await asyncio.sleep(pause_s)
+
+    async def _run(self, work: Callable[[Connection], Sequence[MigrationStep]]) -> Sequence[MigrationStep]:
+        async with self._transaction() as connection:
+            await connection.execute(text(f"SELECT pg_advisory_xact_lock({_LOCK})"))
+            return await connection.run_sync(work)
+
+    @asynccontextmanager
+    async def _transaction(self) -> AsyncIterator[AsyncConnection]:
+        """READ COMMITTED, so that what is read after waiting for the lock is what its last holder left."""
+        engine = create_async_engine(
+            "postgresql+asyncpg://",
+            poolclass=NullPool,
+            isolation_level="READ COMMITTED",
+            connect_args={
+                "async_creator_fn": self._connect,
+                "prepared_statement_cache_size": 0,
+                # pgbouncer shares connections with others' prepared statements: ours must not have their names
+                "prepared_statement_name_func": lambda: f"ringward_{uuid.uuid4().hex}",
+            },
+        )
+        try:
+            async with engine.begin() as connection:
+                for setting in MAINTENANCE.local_settings(lock_timeout=int(self._patience_s * 1000)):
+                    await connection.execute(text(setting))
+                ensure_server_supported(int((await connection.execute(text("SHOW server_version_num"))).scalar_one()))
+                yield connection
+        except DBAPIError as error:
+            raise _ours(error) from error
+        finally:
+            await engine.dispose()
+
+    # --- with SQLAlchemy's own connection, as Alembic wants it ---
+
+    def _upgrade(self, connection: Connection, target: int) -> Sequence[MigrationStep]:
+        before = self._current(connection)
+        goal = target or max(self._files)
+        self._ensure_known(goal)
+        if goal <= before:
+            return ()
+        _ensure_ledger(connection)
+        with _exact_version(connection, before, goal):
+            command.upgrade(self._config(connection), readiness.revision_of(goal))
+        return [step for step in self._steps(connection) if before < step.number <= goal]
+
+    def _downgrade(self, connection: Connection, target: int) -> Sequence[MigrationStep]:
+        before = self._current(connection)
+        if target == 0:
+            return self._downgrade_to(connection, before, max(before - 1, 0))
+        self._ensure_known(target)
+        if target > before:
+            raise InvalidRequest(f"the database is at {before}, so it cannot go down to {target}")
+        return self._downgrade_to(connection, before, target)
+
+    def _downgrade_all(self, connection: Connection) -> Sequence[MigrationStep]:
+        return self._downgrade_to(connection, self._current(connection), 0)
+
+    def _downgrade_to(self, connection: Connection, before: int, goal: int) -> Sequence[MigrationStep]:
+        removed = [step for step in reversed(self._steps(connection)) if goal < step.number <= before]
+        if 0 < goal < _SCHEDULE_STEP <= before:
+            _ensure_no_times(connection)
+        if removed:
+            with _exact_version(connection, before, goal):
+                command.downgrade(self._config(connection), readiness.revision_of(goal) if goal else "base")
+        return removed
+
+    def _steps(self, connection: Connection) -> Sequence[MigrationStep]:
+        current = self._current(connection)
+        times: dict[int, datetime] = {}
+        if current:
+            times = {row.number: row.applied_at for row in connection.execute(text("TABLE ringward.migrations"))}
+        return [MigrationStep(number, file, times.get(number)) for number, file in self._files.items()]
+
+    def _current(self, connection: Connection) -> int:
+        """The number of the newest step applied, 0 for none. Raises StorageFailed if this version does not know it."""
+        context = MigrationContext.configure(connection, opts={"version_table_schema": "ringward"})
+        current = int(context.get_current_revision() or 0)
+        if current and current not in self._files:
+            raise StorageFailed(NEWER_TABLES.format(found=current, known=max(self._files)))
+        return current and readiness.newest_step(current, connection.execute(text(readiness.APPLIED_STEPS)))
+
+    def _ensure_known(self, number: int) -> None:
+        if number not in self._files:
+            raise InvalidRequest(f"there is no migration {number}; they go from 1 to {max(self._files)}")
+
+    def _config(self, connection: Connection) -> Config:
+        config = Config(attributes={"connection": connection, "note": _note})
+        config.set_main_option("script_location", _escaped(readiness.STEPS_FOLDER.parent))
+        config.set_main_option("version_locations", _escaped(self._folder))
+        config.set_main_option("path_separator", "newline")
+        return config
+
+
+@contextmanager
+def _exact_version(connection: Connection, before: int, after: int) -> Iterator[None]:
+    """Show Alembic the newest applied step while it runs; then store the newest step that a node has to know."""
+    update = text("UPDATE ringward.alembic_version SET version_num = :version")
+    required = 0  # a compatible step that nodes have to know since it is in use, as the fence of step 5 demands
+    if before in readiness.COMPATIBLE_STEPS:
+        required = int(connection.execute(text("SELECT version_num FROM ringward.alembic_version")).scalar_one())
+        connection.execute(update, {"version": readiness.revision_of(before)})
+    yield
+    while after in readiness.COMPATIBLE_STEPS and after != required:
+        after -= 1
+        connection.execute(update, {"version": readiness.revision_of(after)})
+
+
+def _ensure_no_times(connection: Connection) -> None:
+    """Raise StorageFailed while relationships have times, which they would lose with the schedule."""
+    connection.execute(text("LOCK TABLE ringward.schedule IN EXCLUSIVE MODE"))
+    statement = "SELECT tenant, count(*) FROM ringward.schedule WHERE due_at IS NOT NULL GROUP BY 1 ORDER BY 1 LIMIT 5"
+    if found := [f"{count} in tenant {tenant!r}" for tenant, count in connection.execute(text(statement))]:
+        raise StorageFailed(
+            f"relationships with times would become permanent or never start: {', '.join(found)}; list them with"
+            " `ringward data read`, and delete them or write them again without times"
+        )
+
+
+def _ensure_ledger(connection: Connection) -> None:
+    """Create the schema unless it exists, since the role may not be allowed to create it, and the table of steps."""
+    if connection.execute(text("SELECT to_regnamespace('ringward') IS NULL")).scalar_one():
+        connection.execute(text("CREATE SCHEMA ringward"))
+    connection.execute(
+        text(
+            "CREATE TABLE IF NOT EXISTS ringward.migrations"
+            " (number integer PRIMARY KEY, applied_at timestamptz NOT NULL DEFAULT clock_timestamp())"
+        )
+    )
+
+
+def _note(*, ctx: MigrationContext, step: MigrationInfo, **_: Any) -> None:
+    """Alembic's callback: a step was applied or taken back."""
+    statement = (
+        "INSERT INTO ringward.migrations (number) VALUES (:number)"
+        " ON CONFLICT (number) DO UPDATE SET applied_at = excluded.applied_at"
+        if step.is_upgrade
+        else "DELETE FROM ringward.migrations WHERE number = :number"
+    )
+    if ctx.connection is None:
+        raise TypeError("steps are applied over a connection")
+    ctx.connection.execute(text(statement), {"number": int(step.up_revision_ids[0])})
+
+
+def _escaped(path: Path) -> str:
+    """A path as Alembic's configuration wants it, which gives a meaning to percent signs."""
+    return str(path).replace("%", "%%")
+
+
+def _ours(error: DBAPIError) -> AuthzError:
+    """Our error for one of SQLAlchemy's, which wraps its adapter's, which wraps the driver's."""
+    cause = error.orig.__cause__ if error.orig else None
+    if isinstance(cause, asyncpg.LockNotAvailableError):
+        return Unavailable("another node is migrating the database, or something else holds its tables, for too long")
+    if isinstance(cause, asyncpg.InsufficientPrivilegeError):
+        return StorageFailed(
+            "the user of the database may not do what a migration needs; it must own the schema ringward"
+        )
+    return translated(cause or error, place="PostgreSQL", code=ErrorCode.DATASTORE)

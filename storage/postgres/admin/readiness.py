@@ -1,0 +1,236 @@
+"""Connects to the database before a node serves, and checks that it can be used.
+
+Checked are the version of the server, the version of the tables, the server's counter of transaction ids, and the
+sequences.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+from urllib.parse import parse_qsl
+
+import structlog
+
+from ringward.model.backoff import Backoff
+from ringward.model.errors import AuthzError, ErrorCode, Misconfigured, StorageFailed, Unavailable
+from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of, translated
+from ringward.storage.postgres.horizon import HORIZON
+from ringward.storage.postgres.pool.connection import PooledConnection
+from ringward.storage.postgres.pool.sessions import MAINTENANCE, Opener
+from ringward.storage.postgres.sequences import Fetch, ensure_sequences
+from ringward.storage.postgres.settings import PostgresSettings, place_of
+
+OLDEST_SERVER = 13
+
+COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9})
+"""The migrations that earlier releases can run on without knowing them.
+
+A node refuses to start if it does not know Alembic's version. So that version stays at the step before these, and only
+``ringward.migrations`` lists them. Old nodes can then restart during an upgrade, and a rollback needs no migration.
+Step 5 raises the version later, with the first write of a timed relationship.
+"""
+
+APPLIED_STEPS = "SELECT number, applied_at FROM ringward.migrations"
+
+NEWER_TABLES = (
+    "the database is at migration {found}, and this version of ringward knows none beyond {known}; run the version that"
+    " brought it there, or go back with that version's `ringward migrate down --target {known}`"
+)
+
+COUNTER = f"""
+    SELECT pg_snapshot_xmax(pg_current_snapshot())::text::numeric AS next_id,
+           GREATEST((SELECT id::text::numeric FROM ringward.transactions ORDER BY id DESC LIMIT 1),
+                    (SELECT id::text::numeric FROM ringward.deletions_of_tenants ORDER BY id DESC LIMIT 1),
+                    (SELECT pg_snapshot_xmax(snapshot)::text::numeric - 1 FROM {HORIZON})) AS newest_id
+"""  # noqa: S608 - a constant
+"""The id the server gives next, and the newest one stored.
+
+Rows whose transaction is no longer listed were collected, so they lie behind the horizon.
+"""
+
+_UNSAFE_SETTINGS = """
+    SELECT current_setting('synchronous_commit') = 'off' AS synchronous_commit,
+           current_setting('session_replication_role') = 'replica' AS session_replication_role,
+           EXISTS (SELECT FROM pg_class WHERE relnamespace = 'ringward'::regnamespace AND row_security_active(oid))
+               AS row_security,
+           (SELECT source IN ('user', 'database user') FROM pg_settings WHERE name = 'search_path') AS search_path
+"""
+_RISKS = {
+    "synchronous_commit": "a crash of the database can lose acknowledged revocations; turn the setting on",
+    "session_replication_role": "changes are missing from the history; set it to origin",
+    "row_security": "policies on Ringward's tables can hide bans; disable them, or give the node's role BYPASSRLS",
+    "search_path": (  # of the role; the configuration warns of one in the address
+        "the role's search_path separates nothing: all nodes on this database share the tables in the schema ringward,"
+        " so each deployment needs a database of its own"
+    ),
+}
+
+
+async def ensure_ready(fetch: Fetch) -> None:
+    """Raise StorageFailed, saying what to do, for a database that would give wrong answers or none."""
+    ((server, encoding),) = await fetch(
+        "SELECT current_setting('server_version_num'), current_setting('server_encoding')"
+    )
+    ensure_server_supported(int(server))
+    if encoding not in ("UTF8", "SQL_ASCII"):  # both keep the bytes of UTF-8, and so their order
+        log.warning("ids beyond ASCII need a database with the encoding UTF8", encoding=encoding)
+    await _ensure_tables(fetch)
+    (unsafe,) = await fetch(_UNSAFE_SETTINGS)
+    for setting, risk in _RISKS.items():
+        if unsafe[setting]:
+            log.warning("a setting of the database is unsafe", setting=setting, reason=risk)
+    await _ensure_counter(fetch)
+    await ensure_sequences(fetch)
+
+
+def ensure_server_supported(version: int) -> None:
+    """Raise StorageFailed for a server too old; version as PostgreSQL numbers it, 150018 for 15.18."""
+    if version < OLDEST_SERVER * 10_000:
+        raise StorageFailed(
+            f"PostgreSQL {version // 10_000} is too old: ringward needs {OLDEST_SERVER} or newer, whose snapshots of"
+            " 64-bit transaction ids it keeps"
+        )
+
+
+def ensure_counter(*, next_id: int, newest_id: int) -> None:
+    """Raise StorageFailed if the server has yet to give the newest transaction id stored.
+
+    Stored rows are invisible then, and appear one by one as the server comes to their ids.
+    """
+    if newest_id >= next_id:
+        raise StorageFailed(
+            f"the server counts transactions from a lower id than the data was written with: the next one is {next_id},"
+            f" and transaction {newest_id} is stored; the database was restored from a dump, or filled by logical"
+            " replication; stop all writes and run `ringward repair datastore`",
+            ErrorCode.DATASTORE,
+        )
+
+
+async def has_current_tables(fetch: Fetch) -> bool:
+    """True if the tables are of this version, so that there is nothing to migrate."""
+    return await _tables(fetch) == max(step_files())
+
+
+async def _tables(fetch: Fetch) -> int:
+    """Return the number of the newest migration applied, 0 for none."""
+    ((found,),) = await fetch("SELECT to_regclass('ringward.alembic_version') IS NOT NULL")
+    versions = await fetch("SELECT version_num FROM ringward.alembic_version") if found else ()
+    return newest_step(int(versions[0][0]), map(tuple, await fetch(APPLIED_STEPS))) if versions else 0
+
+
+def newest_step(required: int, applied: Iterable[Sequence[Any]]) -> int:
+    """Return the newest applied step, given Alembic's version and the rows of ``APPLIED_STEPS``.
+
+    A compatible step does not count if it is older than the step before it: an earlier release has redone that one.
+    """
+    times = {row[0]: row[1] for row in applied}
+    newest = required
+    while (
+        newest + 1 in COMPATIBLE_STEPS and {newest, newest + 1} <= times.keys() and times[newest] <= times[newest + 1]
+    ):
+        newest += 1
+    return newest
+
+
+async def _ensure_tables(fetch: Fetch) -> None:
+    current, known = await _tables(fetch), max(step_files())
+    if current < known:
+        raise StorageFailed(
+            f"the database is at migration {current} of {known}; run `ringward migrate up`, or start with"
+            " database.auto_migrate"
+        )
+    if current > known:
+        raise StorageFailed(NEWER_TABLES.format(found=current, known=known))
+
+
+async def _ensure_counter(fetch: Fetch) -> None:
+    ((next_id, newest_id),) = await fetch(COUNTER)
+    ensure_counter(next_id=int(next_id), newest_id=int(newest_id))
+
+
+STEPS_FOLDER = Path(__file__).parents[1] / "migrations" / "versions"
+
+
+def step_files(folder: Path = STEPS_FOLDER) -> Mapping[int, str]:
+    """Return the file names of the migrations by number, in order: ``0001_tables.py`` is number 1."""
+    return {int(path.name[:4]): path.name for path in sorted(folder.glob("[0-9][0-9][0-9][0-9]_*.py"))}
+
+
+def revision_of(number: int) -> str:
+    """Return Alembic's name of a migration."""
+    return f"{number:04d}"
+
+
+log = structlog.get_logger(__name__)
+
+_BACKOFF = Backoff(0.1, 5.0)
+
+
+async def open_connection(settings: PostgresSettings) -> PooledConnection:
+    """Open a ``MAINTENANCE`` session on the writer, outside the pools; the caller closes it.
+
+    Raises Unavailable if the server cannot be reached now, StorageFailed if it refuses us, Misconfigured if the address
+    has invalid options.
+    """
+    _ensure_files(settings.writer_uri)
+    try:
+        return await Opener(settings.writer_uri, settings, MAINTENANCE).open()
+    except DRIVER_ERRORS as error:
+        raise _with_cause(error, settings) from error
+
+
+def _ensure_files(uri: str) -> None:
+    """Raise Misconfigured for a certificate that cannot be read; the driver reports it like a server that is down."""
+    for name, path in parse_qsl(uri.partition("?")[2]):
+        if name in {"sslrootcert", "sslcert", "sslkey", "sslcrl"}:
+            try:
+                Path(path).open("rb").close()
+            except OSError as error:
+                reason = (error.strerror or "").lower()
+                raise Misconfigured(f"cannot read {path}, {name} in the address of the database: {reason}") from error
+
+
+def _with_cause(error: BaseException, settings: PostgresSettings) -> AuthzError:
+    """Return our error with its cause, which only the operator reads before a node serves."""
+    fault = translated(error, place=place_of(settings.writer_uri), code=ErrorCode.DATASTORE)
+    if isinstance(fault, Unavailable) and not isinstance(error, TimeoutError):
+        return Unavailable(f"{fault} ({cause_of(error)})", fault.code)
+    return fault
+
+
+async def is_migrated(settings: PostgresSettings) -> bool:
+    """Return whether the tables are of this version. Raises as ``open_connection``."""
+    connection = await open_connection(settings)
+    try:
+        return await has_current_tables(connection.fetch)
+    except DRIVER_ERRORS as error:
+        raise translated(error, place=place_of(settings.writer_uri), code=ErrorCode.DATASTORE) from error
+    finally:
+        await connection.close(timeout=settings.connect_timeout_s)
+
+
+async def wait_for_server(
+    settings: PostgresSettings, patience_s: float, pause: Callable[[float], Awaitable[None]] = asyncio.sleep
+) -> None:
+    """Return once the writer accepts a connection. A node that starts together with its database may be ready first.
+
+    Tries again after pauses that double. Raises as ``open_connection``; Unavailable only after ``patience_s``.
+    """
+    waited_s, retries = 0.0, 0
+    while True:
+        try:
+            connection = await open_connection(settings)
+        except Unavailable as error:
+            if waited_s >= patience_s:
+                raise
+            log.warning("waiting for the database", reason=str(error), waited_s=round(waited_s, 1))
+            pause_s = _BACKOFF.pause_s(retries)
+            await pause(pause_s)
+            waited_s += pause_s
+            retries += 1
+        else:
+            await connection.close()
+            return

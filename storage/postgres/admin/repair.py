@@ -1,0 +1,310 @@
+"""Repairs a database whose server counts transactions from a lower id than the data was written with.
+
+This happens after a dump was restored, and after a switch to a server that was filled by logical replication. Rows
+carry the ids of the transactions that created them. Rows whose ids the server has not given yet are invisible.
+
+A gap of up to ``MOST_USED_UP`` ids is closed by using them up, in transactions that do nothing; the data is not
+changed. A wider gap is closed by lowering the stored ids (``lowering.py``). For that the server must have given as many
+ids as the kept row versions take. A new server has not, so some are used up first, at most as many again. Older
+versions are lost: what was replaced or deleted more transactions ago, and the snap tokens from that time.
+
+Logical replication also leaves the sequences behind (``sequences.py``), whatever the counter is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from typing import NamedTuple
+
+import asyncpg
+
+from ringward.model.errors import DeadlineExceeded, ErrorCode, StorageFailed, Unavailable
+from ringward.storage.postgres.admin.lowering import LOWEST, ensure_owner, lock_tables, lower_ids
+from ringward.storage.postgres.admin.readiness import COUNTER, has_current_tables, open_connection
+from ringward.storage.postgres.errors import DRIVER_ERRORS, translated
+from ringward.storage.postgres.horizon import HORIZON, TIMELINE
+from ringward.storage.postgres.pool.connection import PooledConnection
+from ringward.storage.postgres.pool.sessions import MAINTENANCE
+from ringward.storage.postgres.sequences import lagging_sequences, set_sequences
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.truncation import ADD_TRIGGERS, LACKING_TRIGGERS
+
+MARGIN = 1000
+"""How far beyond the newest id the counter is brought; tokens that clients hold may lie a little ahead of it."""
+
+MOST_USED_UP = 10_000_000
+"""How many ids are used up at most, at some 10 µs each. More keeps older snapshots on a new server, but is slower."""
+
+LIMIT_S = 1800.0
+"""How long ids may be used up; another repair goes on from where this one ended."""
+
+_IDS_PER_EPOCH = 2**32
+_UNUSED_S = 10.0  # for which no node may have written
+_PAUSE_S = 0.2
+
+_COUNTER = f"""
+SELECT next_id, newest_id, pg_snapshot_xmin(pg_current_snapshot())::text::numeric AS running_from,
+    (SELECT pg_snapshot_xmin(snapshot)::text::numeric FROM {HORIZON}) AS kept_from
+FROM ({COUNTER}) AS counter
+"""  # noqa: S608 - names are constants
+# Rows that were restored or replicated were inserted by other transactions than those they name. The id of the
+# restoring transaction can itself occur in the dump; unlike a node's, it also inserted the row with the highest id.
+_LAST_WRITE = """
+SELECT extract(epoch FROM clock_timestamp() - max(created_at))::float8 FROM (
+    SELECT id, xmin AS inserted_by, created_at FROM ringward.transactions
+    WHERE id < pg_snapshot_xmax(pg_current_snapshot()) ORDER BY id DESC LIMIT 10000
+) AS newest WHERE inserted_by = id::xid AND NOT EXISTS (
+    SELECT FROM (SELECT id, xmin AS inserted_by FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS highest
+    WHERE highest.inserted_by = newest.inserted_by AND highest.id <> newest.id
+)
+"""
+_IS_OWN = "SELECT xmin = id::xid FROM ringward.transactions ORDER BY id DESC LIMIT 1"
+_REWRITE_HORIZON = "SET LOCAL lock_timeout = '1s'; CLUSTER ringward.horizon USING horizon_pkey"
+
+_FILLING = """
+SELECT subname FROM pg_subscription JOIN pg_database ON subdbid = pg_database.oid
+WHERE subenabled AND datname = current_database()
+    AND EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = 'ringward.transactions'::regclass)
+"""
+
+
+class Counter(NamedTuple):
+    """How the server counts, and what is stored.
+
+    next_id: what the server gives to the next transaction. newest_id: the newest one stored. running_from: all
+    transactions below have ended. kept_from: the horizon sees all below. most_used_up: how many ids may be used up.
+    """
+
+    next_id: int
+    newest_id: int
+    running_from: int
+    kept_from: int
+    most_used_up: int = MOST_USED_UP
+
+    @property
+    def is_behind(self) -> bool:
+        """True if what is stored would come from the future."""
+        return self.newest_id >= self.next_id
+
+    @property
+    def missing(self) -> int:
+        """By how many ids the server is behind where it should be."""
+        return max(0, self.newest_id + MARGIN + 1 - self.next_id)
+
+    @property
+    def is_lowering(self) -> bool:
+        """True if the gap is too wide to use up ids, so that the stored ones are lowered."""
+        return self.missing > self.most_used_up
+
+    @property
+    def goal(self) -> int:
+        """The id the server has to reach by using up ids."""
+        if not self.is_lowering:
+            return self.newest_id + MARGIN + 1
+        return min(self.newest_id - self.kept_from, self.most_used_up) + 2 * MARGIN + LOWEST + 2
+
+    @property
+    def to_use_up(self) -> int:
+        """How many ids are still to be used up."""
+        return max(0, self.goal - self.next_id)
+
+    @property
+    def is_overlapped(self) -> bool:
+        """True while a transaction runs whose id may be among those stored: it would hide the rows of that id."""
+        return self.running_from < self.goal - MARGIN
+
+    @property
+    def epoch_beyond(self) -> int:
+        """The epoch that, given to ``pg_resetwal --epoch``, brings the counter beyond every id stored at once."""
+        return self.newest_id // _IDS_PER_EPOCH + 1
+
+
+class Repair:
+    """The repair of one database, over one connection at a time.
+
+    batch_size: ids used up by one statement; larger saves round trips, smaller reports more often. retries: how often
+    a lost connection is opened again. most_used_up: see ``MOST_USED_UP``.
+    """
+
+    def __init__(
+        self,
+        settings: PostgresSettings,
+        *,
+        batch_size: int = 100_000,
+        retries: int = 3,
+        most_used_up: int = MOST_USED_UP,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._settings = settings
+        self._batch_size = batch_size
+        self._retries = retries
+        self._most_used_up = most_used_up
+        self._clock = clock
+
+    async def examine(self) -> Counter:
+        """Return the state of the counter. Raises StorageFailed, Unavailable."""
+        async with self._connection() as connection:
+            return await self._counter(connection)
+
+    async def run(self, report: Callable[[Counter], None]) -> Counter:
+        """Close the gap; return the state of the counter at the end. report is called with the state after each step.
+
+        A counter that is not behind is left alone. Raises DeadlineExceeded after ``LIMIT_S``, StorageFailed if nodes
+        still write, and Unavailable once the connection was lost too often. In each case another run continues from
+        there.
+        """
+        ends_at = self._clock() + LIMIT_S
+        counter = await self.examine()
+        if not counter.is_behind:
+            return counter
+        retries_left = self._retries
+        while True:
+            try:
+                async with self._connection() as connection:
+                    return await self._close_gap(connection, report, ends_at)
+            except Unavailable:
+                if not retries_left:
+                    raise
+                retries_left -= 1
+
+    async def fix_sequences(self, *, is_dry: bool = False) -> Sequence[str]:
+        """Set the sequences that are behind, unless ``is_dry``; return their tables. Raises as ``examine``."""
+        async with self._connection() as connection:
+            lagging = await lagging_sequences(connection.fetch)
+            if not is_dry:
+                await set_sequences(connection.fetch, lagging)
+        return [sequence.table for sequence in lagging]
+
+    async def lacking_triggers(self) -> Sequence[str]:
+        """Return the tables that lack the trigger for TRUNCATE. Raises as ``examine``."""
+        async with self._connection() as connection:
+            if not await has_current_tables(connection.fetch):  # the migration will add it
+                return []
+            return [name for (name,) in await connection.fetch(LACKING_TRIGGERS)]
+
+    async def add_triggers(self) -> Sequence[str]:
+        """Add that trigger to the user's own tables; return those that still lack it. Raises as ``examine``."""
+        async with self._connection() as connection, connection.transaction(isolation="read_committed"):
+            await connection.execute(";".join([*MAINTENANCE.local_settings(lock_timeout="10s"), ADD_TRIGGERS]))
+        return await self.lacking_triggers()
+
+    async def begin_timeline(self) -> bool:
+        """Give restored rows a new timeline, which they lack if they went into the old tables; False if that fails.
+
+        It takes the owner of the tables, and no running dump. Raises as ``examine``.
+        """
+        async with self._connection() as connection:
+            if await connection.fetchval(_IS_OWN):
+                return True
+            before = await connection.fetchval(f"SELECT {TIMELINE}")
+            with suppress(
+                asyncpg.LockNotAvailableError, asyncpg.InsufficientPrivilegeError, asyncpg.ReadOnlySQLTransactionError
+            ):
+                async with connection.transaction():  # head reads queue behind the lock, so the wait is short
+                    await connection.execute(_REWRITE_HORIZON)
+            return bool(await connection.fetchval(f"SELECT {TIMELINE}") != before)
+
+    async def filling_subscription(self) -> str | None:
+        """Return the name of a subscription that still brings rows. Raises StorageFailed, Unavailable."""
+        async with self._connection() as connection:
+            name: str | None = await connection.fetchval(_FILLING)
+        return name
+
+    async def _close_gap(
+        self, connection: PooledConnection, report: Callable[[Counter], None], ends_at: float
+    ) -> Counter:
+        await _ensure_no_writes(connection)
+        counter = await self._counter(connection)
+        if counter.is_lowering:
+            await _ensure_may_lower(connection)  # fail now, not after minutes
+        while counter.to_use_up or counter.is_overlapped:
+            if self._clock() >= ends_at:
+                raise DeadlineExceeded(_what_is_left(counter))
+            if counter.to_use_up:
+                await _use_up(connection, min(self._batch_size, counter.to_use_up))
+            else:
+                await asyncio.sleep(_PAUSE_S)
+            counter = await self._counter(connection)
+            report(counter)
+        if counter.is_lowering:
+            counter = await self._lower(connection)
+            report(counter)
+        return counter
+
+    async def _lower(self, connection: PooledConnection) -> Counter:
+        async with connection.transaction(isolation="read_committed"):
+            await connection.execute(";".join(MAINTENANCE.local_settings()))
+            await lock_tables(connection)
+            await _ensure_no_writes(connection)
+            await _ensure_may_lower(connection)
+            counter = await self._counter(connection)
+            if not counter.is_lowering:  # another repair was faster
+                return counter
+            await lower_ids(connection, counter.newest_id + MARGIN + 1 - counter.running_from)
+        await _run_outside_transaction(
+            connection, "VACUUM (ANALYZE) ringward.tuples, ringward.attributes, ringward.transactions"
+        )
+        return await self._counter(connection)
+
+    async def _counter(self, connection: PooledConnection) -> Counter:
+        (row,) = await connection.fetch(_COUNTER)
+        next_id, newest_id, running_from, kept_from = map(int, row)
+        return Counter(next_id, newest_id, running_from, kept_from, self._most_used_up)
+
+    @asynccontextmanager
+    async def _connection(self) -> AsyncIterator[PooledConnection]:
+        connection = await open_connection(self._settings)
+        try:
+            yield connection
+        except DRIVER_ERRORS as error:
+            raise translated(error, place="PostgreSQL", code=ErrorCode.DATASTORE) from error
+        finally:
+            connection.terminate()
+
+
+async def _use_up(connection: PooledConnection, ids: int) -> None:
+    """Run ``ids`` transactions by one statement; they write nothing, so none waits for the disk."""
+    await _run_outside_transaction(
+        connection, f"DO $$ BEGIN FOR _ IN 1..{ids} LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$"
+    )
+
+
+async def _run_outside_transaction(connection: PooledConnection, statement: str) -> None:
+    """Run a statement whose work counts even if it ends early: behind a pooler, the role's time limit applies to it."""
+    try:
+        await connection.execute(statement)
+    except (asyncpg.QueryCanceledError, asyncpg.LockNotAvailableError):
+        if connection.is_direct:
+            raise
+
+
+async def _ensure_no_writes(connection: PooledConnection) -> None:
+    ago_s = await connection.fetchval(_LAST_WRITE)
+    if ago_s is not None and ago_s < _UNUSED_S:
+        raise StorageFailed(
+            f"a node wrote to the database {ago_s:.0f} s ago; stop all nodes, and run the repair again after"
+            f" {_UNUSED_S:.0f} s"
+        )
+
+
+async def _ensure_may_lower(connection: PooledConnection) -> None:
+    """Raise StorageFailed if rows with higher ids may still arrive, or if the user is not allowed to lower ids."""
+    await ensure_owner(connection)
+    subscription = await connection.fetchval(_FILLING)
+    if subscription is not None:
+        raise StorageFailed(
+            f"logical replication still fills the database, by the subscription {subscription}; disable it, and run the"
+            " repair again"
+        )
+
+
+def _what_is_left(counter: Counter) -> str:
+    if counter.to_use_up:
+        return f"{counter.to_use_up} transaction ids are still missing; run the repair again to go on"
+    return (
+        f"transaction {counter.running_from}, begun before the repair, still runs; end it, and run the repair again to"
+        " go on"
+    )

@@ -1,0 +1,1 @@
+"""Opens, pools and watches the connections to PostgreSQL."""

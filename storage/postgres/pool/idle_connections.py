@@ -1,0 +1,232 @@
+"""Keeps the idle connections to one address, and hands out the one that was used last.
+
+It replaces the driver's pool, whose acquire and release took 125 µs of CPU where a small read takes 100 µs in total,
+and which does not limit the age of connections. Only opening and closing are asynchronous.
+
+A caller that finds none idle gets the first that is opened or brought back. Attempts to connect run in tasks of their
+own, so a slow one succeeds even if its caller gives up. While the server is full, callers share the open connections.
+
+No settings are changed on a connection, so none have to be reset. That saves a round trip after each use, and lets a
+pooler give each transaction another connection.
+
+After a failover the name of the database leads to the demoted server for some time, and connections opened then would
+stay there. So while connections turn out to be read-only, one a second is replaced by a new one. As soon as a new one
+accepts writes, all older ones are closed. Replacing every one at once would only burden a database that stays
+read-only.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from contextvars import Context
+from dataclasses import replace
+from math import inf, nextafter
+
+from ringward.storage.postgres.errors import DRIVER_ERRORS, is_server_full
+from ringward.storage.postgres.pool.connection import PooledConnection
+from ringward.storage.postgres.pool.sessions import MONITORING, POOLED, Opener, SessionKind
+from ringward.storage.postgres.settings import PostgresSettings
+
+_GOODBYE_S = 1.0
+_ATTEMPTS_APART_S = 1.5  # to connect, after one that hangs or finds the server full
+_RECHECK_S = 0.25  # how often a waiting caller checks whether another attempt is due
+_TRIALS_APART_S = 1.0  # of new connections, while the present ones are read-only
+
+_Waiter = asyncio.Future[PooledConnection | BaseException]
+
+
+class IdleConnections:
+    """Holds idle connections to one address, and opens more. Callers must bring back each one, also if it is closed.
+
+    may_be_standby: read-only connections are as good as others. A timer closes connections that have been idle for
+    long, down to the least number wanted; old ones are closed when they are brought back.
+    """
+
+    def __init__(
+        self, uri: str, settings: PostgresSettings, *, may_be_standby: bool = False, kind: SessionKind = POOLED
+    ) -> None:
+        self.in_use: set[PooledConnection] = set()
+        self._loop = asyncio.get_running_loop()
+        self._uri = uri
+        self._opener = Opener(uri, settings, kind)
+        self._may_be_standby = may_be_standby
+        self._next_trial_at = self._oldest_at = self._full_until = 0.0
+        self._settings = settings
+        self._idle: list[PooledConnection] = []
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_closed = self._is_trying_for_writes = False
+        self._waiters: dict[_Waiter, float] = {}  # since when, in order
+        self._attempts: dict[asyncio.Task[PooledConnection], float] = {}  # the same
+
+    @property
+    def taken(self) -> int:
+        """How many connections are in use, or waited for."""
+        return len(self.in_use) + len(self._waiters)
+
+    @property
+    def idle(self) -> int:
+        """How many connections are idle."""
+        return len(self._idle)
+
+    @property
+    def opened(self) -> int:
+        """How many connections were opened so far."""
+        return self._opener.opened
+
+    def for_monitoring(self) -> IdleConnections:
+        """Return a separate set of ``MONITORING`` sessions at the same address, which are kept only briefly."""
+        settings = replace(self._settings, least_connections=0, most_connections=4, idle_s=5.0)
+        return IdleConnections(self._uri, settings, may_be_standby=True, kind=MONITORING)
+
+    async def take(self) -> PooledConnection:
+        """Return the idle connection that was used last, or else the next that is opened or brought back.
+
+        Raises what the driver raises, and Misconfigured for an address that cannot be read.
+        """
+        while self._idle:
+            connection = self._idle.pop()
+            if connection.is_closed():
+                continue
+            if connection.is_read_only and self._is_time_for_trial():
+                connection.terminate()
+                self._is_trying_for_writes = True
+                break
+            self.in_use.add(connection)
+            return connection
+        return await self._wait()
+
+    def bring_back(self, connection: PooledConnection) -> None:
+        """Take back a connection, which must be in no transaction and run no statement."""
+        self.in_use.discard(connection)
+        now_s = self._loop.time()
+        if connection.is_closed() or now_s >= connection.replace_at or connection.opened_at < self._oldest_at:
+            connection.terminate()
+            self._open_more()
+        else:
+            self._offer(connection, now_s)
+
+    def mark_read_only(self) -> None:
+        """Mark the idle connections as read-only, so that they are replaced."""
+        for connection in self._idle:
+            connection.refuses_writes = True
+
+    def replace_all(self) -> None:
+        """Close the idle connections now, and those in use when they are brought back."""
+        self._oldest_at = nextafter(self._loop.time(), inf)
+        self.drop_idle()
+
+    def drop_idle(self) -> None:
+        """Close the idle connections at once, after one like them was found dead."""
+        while self._idle:
+            self._idle.pop().terminate()
+
+    async def close(self) -> None:
+        """Close the idle connections, and from now on each one that is brought back. Idempotent."""
+        self._is_closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if attempts := list(self._attempts):
+            for attempt in attempts:
+                attempt.cancel()
+            await asyncio.wait(attempts)
+        while self._idle:
+            connection = self._idle.pop()
+            try:
+                with suppress(*DRIVER_ERRORS):  # it may be closed already
+                    await connection.close(timeout=_GOODBYE_S)
+            finally:
+                connection.terminate()
+
+    def _is_time_for_trial(self) -> bool:
+        now_s = self._loop.time()
+        if self._may_be_standby or now_s < self._next_trial_at:
+            return False
+        self._next_trial_at = now_s + _TRIALS_APART_S
+        return True
+
+    async def _wait(self) -> PooledConnection:
+        waiter = _Waiter()
+        self._waiters[waiter] = self._loop.time()
+        try:
+            while not waiter.done():
+                self._open_more()
+                await asyncio.wait([waiter], timeout=_RECHECK_S)
+        except BaseException:
+            self._waiters.pop(waiter, None)
+            if waiter.done() and isinstance(unused := waiter.result(), PooledConnection):
+                self.bring_back(unused)
+            raise
+        if isinstance(outcome := waiter.result(), BaseException):
+            raise outcome
+        return outcome
+
+    def _offer(self, connection: PooledConnection, now_s: float) -> None:
+        """Give a connection to the first waiter, or keep it."""
+        if self._is_closed:
+            connection.terminate()
+        elif self._waiters:
+            self.in_use.add(connection)
+            self._wake(next(iter(self._waiters)), connection)
+        else:
+            connection.idle_since = now_s
+            self._idle.append(connection)
+            if self._timer is None:
+                self._set_timer()
+
+    def _wake(self, waiter: _Waiter, outcome: PooledConnection | BaseException) -> None:
+        del self._waiters[waiter]
+        waiter.set_result(outcome)
+
+    def _open_more(self) -> None:
+        """Have a recent attempt to connect for each waiter, within the limit of connections."""
+        loop = self._loop
+        if self._is_closed:
+            for waiter in list(self._waiters):
+                self._wake(waiter, ConnectionAbortedError("the pool is closed"))
+        if loop.time() < self._full_until and (self.in_use or self._attempts):
+            return
+        recent = sum(loop.time() - began_at < _ATTEMPTS_APART_S for began_at in self._attempts.values())
+        room = self._settings.most_connections - len(self.in_use) - len(self._idle) - len(self._attempts)
+        for _ in range(min(len(self._waiters) - recent, room)):
+            attempt = loop.create_task(self._opener.open(), context=Context())
+            self._attempts[attempt] = loop.time()
+            attempt.add_done_callback(self._end_attempt)
+
+    def _end_attempt(self, attempt: asyncio.Task[PooledConnection]) -> None:
+        began_at = self._attempts.pop(attempt)
+        if attempt.cancelled():
+            return
+        if (error := attempt.exception()) is not None:
+            self._fail_waiters(error, arrived_by=began_at)
+            self._open_more()
+            return
+        connection = attempt.result()
+        if self._is_trying_for_writes and not connection.is_read_only:
+            self._oldest_at = connection.opened_at
+            self.drop_idle()
+        self._is_trying_for_writes = False
+        self._offer(connection, connection.opened_at)
+
+    def _fail_waiters(self, error: BaseException, *, arrived_by: float) -> None:
+        """Pass on the error of an attempt. At a full server, callers wait as they do at a full pool."""
+        if is_server_full(error) and (self.in_use or self._idle or self._attempts):
+            now_s = self._loop.time()
+            self._full_until, arrived_by = now_s + _ATTEMPTS_APART_S, now_s - self._settings.acquire_timeout_s
+        for waiter in [waiter for waiter, since in self._waiters.items() if since <= arrived_by]:
+            self._wake(waiter, error)
+
+    def _set_timer(self) -> None:
+        self._timer = self._loop.call_later(self._settings.idle_s, self._close_unused)
+
+    def _close_unused(self) -> None:
+        """Close the connections that were idle for the whole time, those idle for the longest time first."""
+        unused_since = self._loop.time() - self._settings.idle_s
+        while len(self._idle) + self.taken > self._settings.least_connections and self._idle:
+            if self._idle[0].idle_since > unused_since and not self._idle[0].is_closed():
+                break
+            self._idle.pop(0).terminate()
+        self._timer = None
+        if len(self._idle) + self.taken > self._settings.least_connections and self._idle:
+            self._set_timer()

@@ -1,0 +1,184 @@
+"""Opens every session with PostgreSQL, with the settings that the code relies on.
+
+Settings are sent as start-up options, which override the defaults of server, database and role. A pooler in transaction
+mode refuses or ignores those, and may run each transaction in another session of the server. So transactions set what
+they need with SET LOCAL. A single statement gets such a transaction if the session is found to lack a required setting,
+which costs two more round trips. Nothing stays behind for the pooler's other clients, not even a prepared statement.
+
+A pooler that accepts the options is recognised by the process id that it reports, which is not the server's.
+docs/reference/postgres.md lists the settings that are left to the operator.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import asyncpg
+import structlog
+
+from ringward.model.errors import Misconfigured
+from ringward.storage.postgres.pool.connection import PooledConnection, keepalive_settings
+from ringward.storage.postgres.settings import PostgresSettings, place_of
+
+log = structlog.get_logger(__name__)
+
+SESSION_SETTINGS = {
+    "application_name": "ringward",
+    "enable_bitmapscan": "off",  # chosen only before the tables are analysed, and then each page reads all of a tenant
+    "jit": "off",  # compiling costs more than the longest of our statements takes
+    "max_parallel_workers_per_gather": "0",  # starting workers costs more too
+    "plan_cache_mode": "force_generic_plan",  # our plans do not depend on the values; planning each time costs 1 ms
+}
+
+_FOR_STATEMENTS = {
+    "array_nulls": "on",
+    "default_transaction_isolation": "read committed",  # a standby refuses serializable
+    "extra_float_digits": "1",  # less would round the server's time and start time
+}
+_FOR_TRANSACTIONS = {
+    "client_min_messages": "warning",  # only a warning says that no standby has confirmed a commit
+    "lock_timeout": "0",  # writes queue for their locks, and end stalled holders meanwhile
+}
+_STATEMENTS_KEPT = 256  # prepared per connection: the fixed ones and the forms of filters in use
+_FOREIGN_CONNECT_TIMEOUT_S, _FOREIGN_PROBE_AFTER_S = 10.0, 20
+
+
+class SessionKind(NamedTuple):
+    """The settings of sessions with one purpose.
+
+    required: hold for every statement; values as SHOW returns them. preferred: sent only as start-up options.
+    """
+
+    required: Mapping[str, str]
+    preferred: Mapping[str, str] = SESSION_SETTINGS
+
+    def local_settings(self, **more: object) -> list[str]:
+        """Return the statements with which a transaction sets what it relies on, and further settings."""
+        settings = {**_FOR_TRANSACTIONS, **self.required, **more}
+        settings.pop("default_transaction_isolation", None)  # BEGIN names the level
+        return [f"SET LOCAL {name} = '{value}'" for name, value in settings.items()]
+
+    def begin(self, mode: str = "READ COMMITTED", **more: object) -> str:
+        """Return SQL that begins a transaction with ``local_settings``."""
+        return "; ".join([f"BEGIN ISOLATION LEVEL {mode}", *self.local_settings(**more)])
+
+
+POOLED = SessionKind(_FOR_STATEMENTS)
+"""For the pools. Only these sessions keep statements prepared, and give each ``statement_timeout_s``."""
+
+MAINTENANCE = SessionKind(
+    {**_FOR_STATEMENTS, "statement_timeout": "0", "lock_timeout": "0", "idle_in_transaction_session_timeout": "1min"}
+)
+"""For migrations, repairs, and other work that may take long."""
+
+MONITORING = SessionKind({**_FOR_STATEMENTS, "role": "none"})
+"""For seeing and ending other sessions, which belong to the role that logged in, whatever role they then take."""
+
+
+class Opener:
+    """Opens sessions at one address, and remembers whether a pooler is there. opened: how many were opened."""
+
+    def __init__(self, uri: str, settings: PostgresSettings, kind: SessionKind) -> None:
+        self._uri = uri
+        self._settings = settings
+        self._kind = kind
+        self._silent_s = max(1, round(settings.health_check_period_s))
+        self._sends_options = not settings.is_behind_pooler
+        self._detects_pooler = kind is POOLED and settings.is_behind_pooler is None  # to stop preparing statements
+        self._is_direct = False  # known to be, and the options take effect
+        self.opened = 0
+
+    async def open(self) -> PooledConnection:
+        """Open a session. Raises what the driver raises, and Misconfigured for an address that cannot be read."""
+        sends_options = self._sends_options
+        try:
+            connection = await self._connect(sends_options=sends_options)
+        except asyncpg.PostgresError as error:
+            if not (sends_options and _refuses_options(error)):
+                raise
+            return await self._open_behind_pooler()
+        try:
+            if sends_options and not self._is_direct:
+                is_own_process = f"pg_backend_pid() = {connection.get_server_pid()}"
+                self._is_direct = await self._holds(connection, is_own_process, *self._requirements())
+                if not self._is_direct and self._detects_pooler:
+                    connection.terminate()
+                    return await self._open_behind_pooler()
+            connection.is_direct = sends_options and self._is_direct
+            if not connection.is_direct and not await self._holds(connection, *self._requirements()):
+                connection.begin = self._kind.begin()
+            is_standby = connection.setting("in_hot_standby")  # reported from version 14 on
+            connection.refuses_writes = (
+                is_standby == "on" if is_standby else await self._holds(connection, "pg_is_in_recovery()")
+            )
+            connection.probe(self._silent_s)
+        except BaseException:
+            connection.terminate()
+            raise
+        self.opened += 1
+        lifetime_s = self._settings.lifetime_s + random.uniform(0, self._settings.lifetime_jitter_s)  # noqa: S311 - no secret
+        connection.opened_at = asyncio.get_running_loop().time()
+        connection.replace_at = connection.opened_at + lifetime_s
+        return connection
+
+    async def _connect(self, *, sends_options: bool) -> PooledConnection:
+        kind, settings = self._kind, self._settings
+        options = {**kind.preferred, **kind.required, **(keepalive_settings(self._silent_s) if kind.required else {})}
+        if settings.application_name:
+            options["application_name"] = settings.application_name
+        keeps_statements = kind is POOLED and (sends_options or settings.is_behind_pooler is False)
+        try:
+            return await asyncpg.connect(
+                self._uri,
+                timeout=settings.connect_timeout_s,
+                command_timeout=settings.statement_timeout_s if kind is POOLED else None,
+                statement_cache_size=_STATEMENTS_KEPT if keeps_statements else 0,
+                max_cached_statement_lifetime=0,
+                connection_class=PooledConnection,
+                server_settings=options if sends_options else None,
+            )
+        except OSError:  # a certificate that is not trusted is a ValueError too
+            raise
+        except ValueError as error:  # the driver's reading of the address; its text may quote a part of the password
+            reason = f": {error}" if isinstance(error, asyncpg.exceptions.ClientConfigurationError) else ""
+            raise Misconfigured(f"the address of the database cannot be read{reason}") from error
+
+    async def _open_behind_pooler(self) -> PooledConnection:
+        if self._detects_pooler and self._sends_options:
+            log.warning(
+                "statements are not kept prepared, since a pooler is in front of the database:"
+                " see docs/guides/postgres.md",
+                place=place_of(self._uri),
+            )
+        self._sends_options = False
+        return await self.open()
+
+    def _requirements(self) -> list[str]:
+        return [f"current_setting('{name}') = '{value}'" for name, value in self._kind.required.items()]
+
+    async def _holds(self, connection: PooledConnection, *conditions: str) -> bool:
+        """Return whether all SQL conditions are true, without a prepared statement, which a pooler could mix up."""
+        statement = f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT WHERE {' AND '.join(conditions) or 'true'}"
+        return await connection.execute(statement, timeout=self._settings.statement_timeout_s) == "SELECT 1"
+
+
+async def connect_to_foreign(uri: str, command: str, unreadable: type[Exception]) -> PooledConnection:
+    """Connect a command to another program's database, whose defaults stay in effect.
+
+    Raises ``unreadable`` for a bad address, and DRIVER_ERRORS.
+    """
+    settings = PostgresSettings(
+        uri, connect_timeout_s=_FOREIGN_CONNECT_TIMEOUT_S, health_check_period_s=_FOREIGN_PROBE_AFTER_S
+    )
+    try:
+        return await Opener(uri, settings, SessionKind({}, {"application_name": f"ringward {command}"})).open()
+    except Misconfigured as error:
+        raise unreadable(str(error)) from error
+
+
+def _refuses_options(error: asyncpg.PostgresError) -> bool:
+    """Proxies answer with SQLSTATE 0A000; pgbouncer has one state for nearly everything."""
+    return isinstance(error, asyncpg.FeatureNotSupportedError) or "unsupported startup parameter" in str(error)

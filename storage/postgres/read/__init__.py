@@ -1,0 +1,1 @@
+"""Reads data at snapshots, the head and the change feed."""

@@ -1,0 +1,219 @@
+"""Wakes callers that wait for the next commit of a tenant, on all nodes that share a database.
+
+A waiter first registers and then looks whether the commit is there. It is woken by a commit of its own node, by a
+notification from another node, or by a poll, which looks once a second for all waiters together. The poll finds what
+notifications miss: none arrive through a pooler, or while the connection for them is lost. It also wakes all waiters
+when another server has taken over, which may not know their snapshots.
+
+Notifications are sent after the commit, not as part of it. PostgreSQL lets only one transaction at a time commit with a
+notification, including its wait for the disk, so all writers of all nodes would queue. Sent separately, one statement
+covers all commits made meanwhile. If a node dies between the two, the polls of the other nodes find the commit.
+A notification is a transaction of its own, so a node pauses after each; the first after a quiet time is sent at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from contextvars import Context
+from dataclasses import dataclass
+from functools import lru_cache
+from hashlib import blake2b
+
+import asyncpg
+import structlog
+
+from ringward.model.backoff import Backoff
+from ringward.model.errors import AuthzError, ErrorCode, Unavailable
+from ringward.model.snapshot import Snapshot
+from ringward.storage.postgres.errors import DRIVER_ERRORS, cause_of
+from ringward.storage.postgres.horizon import HORIZON, TIMELINE
+from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.snapshots import snapshot_of, wire_of
+
+log = structlog.get_logger(__name__)
+
+CHANNEL = "ringward_changes"
+
+_NOTIFY = f"SELECT pg_notify('{CHANNEL}', digest) FROM unnest($1::text[]) AS changed (digest)"  # noqa: S608 - a constant
+_HAVE_COME = f"""
+SELECT {TIMELINE} AS timeline, (SELECT snapshot FROM {HORIZON}) AS horizon, EXISTS (
+    SELECT FROM ringward.transactions
+    WHERE tenant = waiting.tenant AND id >= pg_snapshot_xmin(since) AND NOT pg_visible_in_snapshot(id, since)
+) AS has_come
+FROM unnest($1::text[], $2::pg_snapshot[]) WITH ORDINALITY AS waiting (tenant, since, place) ORDER BY place
+"""  # noqa: S608 - names are constants
+_NOTIFY_INTERVAL_S = 0.02
+_POLL_S = 1.0
+_HEARTBEAT_S = 5.0  # on the connection for notifications; the answer may take twice as long
+_LONGEST_PAUSE_S = 30.0
+
+
+@dataclass(eq=False, slots=True)
+class _CommitWaiter:
+    tenant: str
+    since: Snapshot
+    woken: asyncio.Event
+
+
+class PostgresCommitNotifier:
+    """Keeps the waiters of one node. Used from one event loop.
+
+    connect: opens a connection outside the pools, on which notifications arrive. It is opened with the first waiter,
+    and again whenever it is lost. poll_s: the time between two polls.
+    """
+
+    def __init__(
+        self, pool: Pool, *, connect: Callable[[], Awaitable[asyncpg.Connection]], poll_s: float = _POLL_S
+    ) -> None:
+        self._pool = pool
+        self._connect = connect
+        self._poll_s = poll_s
+        self._waiting: dict[str, set[_CommitWaiter]] = {}  # by digest
+        self._timeline = ""  # of the server that was polled last
+        self._unsent: set[str] = set()
+        self._has_unsent = asyncio.Event()
+        self._has_waiters = asyncio.Event()
+        self._work: asyncio.Task[None] | None = None
+        self._is_closed = False
+
+    async def wait(self, tenant: str, since: Snapshot, has_come: Callable[[], Awaitable[bool]]) -> None:
+        """Return once ``has_come`` returns True or a commit after the snapshot is announced; sometimes earlier.
+
+        The snapshot has stored transaction ids. Raises what ``has_come`` raises, Unavailable once closed.
+        """
+        self._ensure_open()
+        with self._entered(tenant, since) as waiter:
+            if not await has_come():
+                await waiter.woken.wait()
+        self._ensure_open()
+
+    def announce(self, tenant: str) -> None:
+        """Notify all nodes of a commit of the tenant, and wake the waiters of this node at once."""
+        digest = _digest_of(tenant)
+        self._wake(digest)
+        self._unsent.add(digest)
+        self._has_unsent.set()
+        self._start()
+
+    async def close(self) -> None:
+        """Wake all waiters, stop the background tasks, and refuse new waiters. Idempotent."""
+        self._is_closed = True
+        for digest in self._waiting:
+            self._wake(digest)
+        if self._work is not None:
+            self._work.cancel()
+            await asyncio.wait([self._work])
+
+    def __repr__(self) -> str:
+        return f"PostgresCommitNotifier({len(self._waiting)} tenants waited for)"
+
+    @contextmanager
+    def _entered(self, tenant: str, since: Snapshot) -> Iterator[_CommitWaiter]:
+        digest = _digest_of(tenant)
+        waiter = _CommitWaiter(tenant, since, asyncio.Event())
+        waiting = self._waiting.setdefault(digest, set())
+        waiting.add(waiter)
+        self._has_waiters.set()
+        self._start()
+        try:
+            yield waiter
+        finally:
+            waiting.discard(waiter)
+            if not waiting:
+                del self._waiting[digest]
+            if not self._waiting:
+                self._has_waiters.clear()
+
+    def _wake(self, digest: str) -> None:
+        for waiter in self._waiting.get(digest, ()):
+            waiter.woken.set()
+
+    def _ensure_open(self) -> None:
+        if self._is_closed:
+            raise Unavailable("the store is closed", ErrorCode.EXECUTION)
+
+    def _start(self) -> None:
+        """Start the background tasks. This object owns them, since a store is opened and closed by calls."""
+        if self._work is None and not self._is_closed:
+            self._work = asyncio.get_running_loop().create_task(
+                self._run(), context=Context()
+            )  # not that of the first caller
+
+    async def _run(self) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._notify_nodes())
+            group.create_task(self._poll())
+            group.create_task(self._listen())
+
+    async def _notify_nodes(self) -> None:
+        while True:
+            await self._has_unsent.wait()
+            self._has_unsent.clear()
+            unsent, self._unsent = self._unsent, set()
+            try:
+                await self._pool.fetch(_NOTIFY, list(unsent))
+            except AuthzError as error:
+                log.warning("other nodes will learn of changes by polling", reason=str(error))
+            await asyncio.sleep(_NOTIFY_INTERVAL_S)
+
+    async def _poll(self) -> None:
+        while True:
+            await self._has_waiters.wait()
+            await asyncio.sleep(self._poll_s)
+            await self._look()
+
+    async def _look(self) -> None:
+        """Wake the waiters whose commit has come, and those behind the horizon, whose next read is rejected."""
+        waiters = [waiter for waiting in self._waiting.values() for waiter in waiting if not waiter.woken.is_set()]
+        if not waiters:
+            return
+        tenants = [waiter.tenant for waiter in waiters]
+        try:
+            rows = await self._pool.fetch(_HAVE_COME, tenants, [wire_of(waiter.since) for waiter in waiters])
+        except AuthzError as error:
+            log.warning("waiting for changes goes on without the database", reason=str(error))
+            return
+        before, self._timeline = self._timeline, rows[0]["timeline"]
+        has_changed = before not in {"", self._timeline}
+        for waiter, (_, horizon, has_come) in zip(waiters, rows, strict=True):
+            if has_changed or has_come or not waiter.since.covers(snapshot_of(horizon)):
+                waiter.woken.set()
+
+    async def _listen(self) -> None:
+        """Keep a connection for notifications open while there are waiters."""
+        failures = 0
+        while True:
+            await self._has_waiters.wait()
+            try:
+                await self._listen_once()
+                failures = 0
+            except (AuthzError, *DRIVER_ERRORS) as error:
+                failures += 1
+                log.warning("no notifications of changes, polling meanwhile", reason=cause_of(error), failures=failures)
+            await asyncio.sleep(Backoff(self._poll_s, _LONGEST_PAUSE_S).pause_s(failures))
+
+    async def _listen_once(self) -> None:
+        """Listen until the connection is lost. Raises TimeoutError if it has gone silent."""
+        lost = asyncio.Event()
+        connection = await self._connect()
+        try:
+            connection.add_termination_listener(lambda _: lost.set())
+            async with asyncio.timeout(2 * _HEARTBEAT_S):
+                await connection.add_listener(CHANNEL, lambda *message: self._wake(str(message[3])))
+            await self._look()  # commits made before the connection listened
+            while not lost.is_set():
+                try:
+                    async with asyncio.timeout(_HEARTBEAT_S):
+                        await lost.wait()
+                except TimeoutError:
+                    await connection.execute("SELECT pg_listening_channels()", timeout=2 * _HEARTBEAT_S)
+        finally:
+            connection.terminate()
+
+
+@lru_cache(1024)
+def _digest_of(tenant: str) -> str:
+    """Return the name of a tenant in notifications, whose length is limited."""
+    return blake2b(tenant.encode(errors="surrogatepass"), digest_size=16).hexdigest()

@@ -1,0 +1,308 @@
+"""Builds the statement that reads a head with the changes before it, and interprets its rows.
+
+One statement has one view of the database, so all its parts show the same moment. The head's *position* holds that view
+(``position.py``). Its *snapshot* is the view cut off behind the newest transaction of the store.
+
+*Changed tenants.* Each transaction that changes data leaves one row with its id and tenant. Positions give the number
+of transactions that ended between them. If as many rows lie between them, these name all changed tenants. Otherwise
+something else ended: usually a notification or the work of another database, but perhaps a schema write, which leaves
+no such row. Then the table of schemas is scanned for rows with a new ``xmin``. If it is too large for that, the
+horizon has moved, or the server has recovered from a crash, any tenant may have changed.
+
+*Changes of a tenant* are the rows that its new transactions created or expired. They are complete unless the horizon
+has passed the earlier snapshot or the tenant was deleted since. Rows are collected only after the new horizon is
+committed, and a deletion is recorded by the transaction that removes the rows, so the statement sees either.
+
+*The next transition* of a tenant is searched from the one that the caller knows, and among the rows of the tenant's new
+transactions. Beside a long transaction the index keeps the entries of applied transitions, which a search from its
+start would read each time.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from itertools import groupby
+from math import inf
+from operator import itemgetter
+from typing import Any
+
+import asyncpg
+
+from ringward.model.errors import ErrorCode, StorageFailed
+from ringward.model.snapshot import Snapshot
+from ringward.storage.postgres.admin.readiness import ensure_counter
+from ringward.storage.postgres.epochs import ORIGIN, with_origin
+from ringward.storage.postgres.horizon import HORIZON, TIMELINE
+from ringward.storage.postgres.position import POSITION, Position
+from ringward.storage.postgres.read.snapshot_query import is_searchable
+from ringward.storage.postgres.snapshots import (
+    LIVE,
+    is_possible,
+    parse_snapshot,
+    raised,
+    raised_versions,
+    text_of,
+    trimmed,
+)
+from ringward.storage.postgres.truncation import FILES
+from ringward.storage.versions import (
+    MAX_CHANGED_ROWS,
+    StoreHead,
+    StoreUpdate,
+    TenantUpdate,
+    Versions,
+    attribute_version_of,
+)
+
+WRITABLE_TIMELINE = f"CASE WHEN current_setting('transaction_read_only') = 'off' THEN {TIMELINE} END"
+"""SQL: the same, but null if the server refuses writes. The setting is always on during recovery."""
+
+CLOCK = "date_part('epoch', clock_timestamp())"
+"""SQL: the Unix time of the server."""
+
+IN_ORDER_OF_TIME = "tenant BETWEEN {0} AND {0} AND due_at {1} ORDER BY tenant, due_at"
+"""SQL, to be formatted with a tenant and a comparison: selects live rows of the schedule.
+
+With ``tenant =`` the order would be that of ``schedule_by_time`` too, and the planner might search all tenants there.
+"""
+
+NEXT_DUE = f"(SELECT due_at FROM ringward.schedule WHERE {IN_ORDER_OF_TIME.format('{0}', '>= {1}')} LIMIT 1)"  # noqa: S608
+"""SQL, to be formatted with a tenant and a time: its first start or end from then on; null if there is none."""
+
+# The limit for the changed rows of all tenants. Beyond it, each with new transactions has a gap.
+_MAX_ROWS_TOGETHER, _MORE_ROWS_PER_TENANT = 3 * MAX_CHANGED_ROWS, 5
+_MAX_TRANSACTIONS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
+_MAX_IDS_BETWEEN = 2**30  # the same; xmin has 32 bits
+_MAX_SCHEMA_BYTES = 2 * 2**20  # of the table without long texts: a few thousand versions
+
+# Each row has six texts, two transaction ids, its kind, and the place of its tenant among those asked for.
+_HEAD, _CHANGED, _TENANT, _TUPLE, _ATTRIBUTE = range(5)
+_kind_and_place = itemgetter(8, 9)
+
+# Ids that were in progress are looked up one by one, so that a transaction of hours does not cause a scan over hours.
+# With "id = late", a plan that is made while the table is small would scan it.
+# The range has an upper end, since without one the planner expects a third of the table.
+# The subquery hides the limit from the planner, which would sort the range if it expected fewer rows than that.
+_UNSEEN = f"""(
+    (
+        SELECT tenant, id FROM ringward.transactions
+        WHERE {{where}} AND id >= pg_snapshot_xmax({{since}}) AND id < '{LIVE}' ORDER BY id LIMIT (SELECT {{limit}})
+    ) UNION ALL
+    SELECT found.* FROM pg_snapshot_xip({{since}}) AS late CROSS JOIN LATERAL (
+        SELECT tenant, id FROM ringward.transactions WHERE {{where}} AND id BETWEEN late AND late ORDER BY id LIMIT 1
+    ) AS found
+) AS unseen"""  # noqa: S608 - names are constants
+_UNSEEN_OF_TENANT = _UNSEEN.format(
+    where="tenant = given.tenant", since="since::pg_snapshot", limit=MAX_CHANGED_ROWS + 1
+)
+
+# Parameters: $1 the previous view, $2 the tenants, $3 the snapshot of each, $4 its next transition then, or 0.
+_BEFORE = "$1::text::pg_snapshot"
+_ENDED = "(SELECT pg_snapshot_xmax({0})::text::bigint - count(*) FROM pg_snapshot_xip({0}))"
+_RECORDED = f"""
+WITH recorded AS MATERIALIZED (
+    SELECT * FROM {_UNSEEN.format(where="true", since=_BEFORE, limit=_MAX_TRANSACTIONS_BETWEEN)}
+)"""  # noqa: S608 - names are constants
+_HEAD_ROW = f"""
+SELECT {WRITABLE_TIMELINE}, {POSITION}, snapshot::text, id_offset::text, {CLOCK}::text, {ORIGIN},
+    recorded.id, {FILES}, {_HEAD}, 0::bigint
+FROM {HORIZON}
+LEFT JOIN (SELECT id, epoch, concurrent FROM ringward.transactions ORDER BY id DESC LIMIT 1) AS recorded ON true
+"""  # noqa: S608 - names are constants
+# A null stands for any tenant.
+_CHANGED_TENANTS = f"""
+SELECT tenant, NULL, NULL, NULL, NULL, NULL, NULL, NULL, {_CHANGED}, 0 FROM unnest(
+    ARRAY(SELECT tenant FROM recorded) || CASE
+        WHEN (SELECT count(*) FROM recorded)
+            = {_ENDED.format("pg_current_snapshot()")} - {_ENDED.format(_BEFORE)}
+            THEN '{{}}'
+        WHEN pg_relation_size('ringward.schemas') > {_MAX_SCHEMA_BYTES} THEN '{{NULL}}'
+        ELSE ARRAY(
+            SELECT tenant FROM ringward.schemas
+            WHERE age(xmin) <= (SELECT age(pg_snapshot_xmax({_BEFORE})::xid)) AND age(xmin) >= 0
+                OR xmin = ANY (ARRAY(SELECT pg_snapshot_xip({_BEFORE})::xid))
+        )
+    END
+) AS tenant
+"""  # noqa: S608 - names are constants
+_ASKED = f"""
+asked AS MATERIALIZED (
+    SELECT place, tenant, since::pg_snapshot AS since, due, ARRAY(SELECT id FROM {_UNSEEN_OF_TENANT}) AS xids
+    FROM unnest($2::text[], $3::text[], $4::bigint[]) WITH ORDINALITY AS given (tenant, since, due, place)
+)
+"""  # noqa: S608 - names are constants
+_NEXT_DUE_SINCE = f"""least({NEXT_DUE.format("asked.tenant", "asked.due")}, (
+    SELECT min(due_at) FROM unnest(xids) AS xid CROSS JOIN LATERAL (
+        SELECT due_at FROM ringward.schedule WHERE created = xid AND created BETWEEN xid AND xid OFFSET 0
+    ) AS found WHERE asked.due > 0
+))"""  # noqa: S608 - names are constants
+_TENANT_ROWS = f"""
+SELECT (SELECT version FROM ringward.schemas WHERE tenant = asked.tenant ORDER BY sequence DESC LIMIT 1),
+    {{transactions}}::text, {{next_due}}::text, NULL, NULL, NULL,
+    (SELECT id FROM ringward.deletions_of_tenants WHERE tenant = asked.tenant ORDER BY id DESC LIMIT 1),
+    (
+        SELECT expired FROM ringward.schedule WHERE tenant = asked.tenant AND expired < '{LIVE}'
+        ORDER BY expired DESC LIMIT 1
+    ), {_TENANT}, place
+FROM {{asked}}
+"""  # noqa: S608 - names are constants
+
+# OFFSET keeps each SELECT one descent into an index. Two conditions with one meaning make the planner expect few rows.
+# With "=" alone it would read a whole table that was loaded by few transactions, with BETWEEN alone all rows of the
+# tenant if the table was empty when it was analysed.
+_ROWS_OF_XID = " UNION ALL ".join(
+    f"""(
+        SELECT entity_type, entity_id, {columns}, created,
+            CASE WHEN {{is_expired}} THEN expired ELSE '0' END, {kind}
+        FROM ringward.{table} WHERE tenant = asked.tenant AND {condition} OFFSET 0
+    )"""  # noqa: S608 - names are constants
+    for kind, table, columns in (
+        (_TUPLE, "tuples", "relation, subject_type, subject_id, subject_relation"),
+        (_ATTRIBUTE, "attributes", "name, kind::text, value, NULL"),
+    )
+    for condition in (
+        "created = xid AND created BETWEEN xid AND xid",
+        (
+            f"expired = xid AND expired BETWEEN xid AND xid AND expired < '{LIVE}'"
+            " AND pg_visible_in_snapshot(created, asked.since)"
+        ),
+    )
+)
+_ROWS_AT_HEAD = _ROWS_OF_XID.format(is_expired=f"expired < '{LIVE}'")
+_CHANGED_ROWS = f"""(
+    SELECT changed.*, place FROM asked CROSS JOIN LATERAL (
+        SELECT found.* FROM unnest(asked.xids) AS xid CROSS JOIN LATERAL ({_ROWS_AT_HEAD}) AS found
+        LIMIT {MAX_CHANGED_ROWS + 1}
+    ) AS changed
+    WHERE cardinality(asked.xids) <= {MAX_CHANGED_ROWS}
+    LIMIT (SELECT {_MAX_ROWS_TOGETHER + 1} + {_MORE_ROWS_PER_TENANT} * cardinality($2::text[]))
+)"""  # noqa: S608 - names are constants
+
+# The server sets up every part of a plan, even one that reads nothing, so parts that are not needed are left out.
+_ONLY_HEAD = f"{_RECORDED} {_HEAD_ROW} UNION ALL {_CHANGED_TENANTS}"
+_WITHOUT_CHANGES = f"{_HEAD_ROW} UNION ALL " + _TENANT_ROWS.format(
+    transactions=0,
+    next_due=NEXT_DUE.format("asked.tenant", "asked.due"),
+    asked="unnest($1::text[], $2::bigint[]) WITH ORDINALITY AS asked (tenant, due, place)",
+)
+_WITH_CHANGES = f"""{_RECORDED}, {_ASKED} {_HEAD_ROW} UNION ALL {_CHANGED_TENANTS} UNION ALL
+{_TENANT_ROWS.format(transactions="cardinality(xids)", next_due=_NEXT_DUE_SINCE, asked="asked")}
+UNION ALL {_CHANGED_ROWS}"""
+
+_ALL_UNSEEN = _UNSEEN.format(where="tenant = asked.tenant", since="asked.since", limit="NULL::bigint")
+ALL_CHANGES = f"""
+SELECT found.* FROM (SELECT $1::text AS tenant, $2::pg_snapshot AS since) AS asked
+CROSS JOIN LATERAL unnest(ARRAY(SELECT id FROM {_ALL_UNSEEN} WHERE pg_visible_in_snapshot(id, $3))) AS xid
+CROSS JOIN LATERAL ({_ROWS_OF_XID.format(is_expired="pg_visible_in_snapshot(expired, $3)")}) AS found
+"""  # noqa: S608 - names are constants
+"""SQL: the changes of the tenant $1 between the snapshots $2 and $3, as rows like those of a head."""
+
+
+def _versions_of(rows: Sequence[Any], id_offset: int) -> Versions:
+    """Return the versions in rows of changes."""
+    tuples = [row[:8] for row in rows if row[8] == _TUPLE]
+    attributes = [attribute_version_of(row[:5] + row[6:8]) for row in rows if row[8] == _ATTRIBUTE]
+    return raised_versions(Versions(tuple(tuples), tuple(attributes)), id_offset)
+
+
+def head_query(
+    previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float], id_offset: int
+) -> tuple[str, Sequence[object]]:
+    """Return the statement and its arguments. A name that can't be stored is sent as null and finds nothing.
+
+    For a tenant in ``due``, the result has the right ``due_at`` only if it has its changes too.
+    """
+    before = previous.position.partition(" ")[0] if previous else None
+    if previous and not tenants:
+        return _ONLY_HEAD, (before,)
+    names = [tenant if is_searchable(tenant) else None for tenant in tenants]
+    sinces = [
+        text_of(raised(since, -id_offset)) if since and is_possible(since) else None for since in tenants.values()
+    ]
+    dues = [int(min(due.get(tenant, 0), LIVE)) for tenant in tenants]
+    if previous or any(sinces):
+        return _WITH_CHANGES, (before, names, sinces, dues)
+    return _WITHOUT_CHANGES, (names, dues)
+
+
+class HeadRows:
+    """The rows of a head query.
+
+    Attributes:
+        timeline: None if the server refuses writes.
+        id_offset: As stored on the server.
+        files: See ``truncation.FILES``.
+    """
+
+    def __init__(self, rows: Sequence[asyncpg.Record]) -> None:
+        self._rows: dict[tuple[int, int], list[Any]] = {}  # the driver types columns as Any
+        for key, group in groupby(rows, _kind_and_place):
+            self._rows.setdefault(key, []).extend(group)
+        if (_HEAD, 0) not in self._rows:
+            raise StorageFailed("the database has lost its horizon; restore it from a backup", ErrorCode.DATASTORE)
+        (self._head,) = self._rows[_HEAD, 0]
+        counts = Counter[int]()
+        for (kind, _), found in self._rows.items():
+            counts[kind] += len(found)
+        max_rows = _MAX_ROWS_TOGETHER + _MORE_ROWS_PER_TENANT * counts[_TENANT]
+        self._is_truncated = counts[_TUPLE] + counts[_ATTRIBUTE] > max_rows
+        self.timeline: str | None = self._head[0]
+        self.id_offset = int(self._head[3])
+        self.files: int = self._head[7]
+
+    def update(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
+        """Return the update for the arguments of the query.
+
+        Raises StorageFailed if the server counts transactions from a lower id than the data has.
+        """
+        timeline, position, horizon, _, time, origin, newest, *_ = self._head
+        changed: Collection[str] | None = None
+        if previous and (previous.timeline, previous.position) == (timeline, position):
+            head, changed = previous, ()
+        else:
+            now = Position.parse(position)
+            ensure_counter(next_id=now.view.xmax, newest_id=newest or 0)
+            snapshot = with_origin(raised(trimmed(now.view, newest or 0), self.id_offset), origin, self.id_offset)
+            head = StoreHead(timeline, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
+            head = head._replace(lineage=f"{timeline.partition(' ')[2]} {self.id_offset}")  # without the start time
+            if previous and previous.timeline == timeline:
+                before = Position.parse(previous.position)
+                has_recovered = before.recovery != now.recovery
+                head = head._replace(losses=previous.losses + (has_recovered and now.is_lossy))
+                if not has_recovered and previous.horizon == head.horizon:
+                    changed = self._changed_tenants(before.view, now.view)
+        if previous and not head.continues(previous):
+            tenants = dict.fromkeys(tenants)
+        updates = {name: self._tenant(place, since, head) for place, (name, since) in enumerate(tenants.items(), 1)}
+        return StoreUpdate(head, changed, updates, float(time))
+
+    def _changed_tenants(self, before: Snapshot, view: Snapshot) -> Collection[str] | None:
+        rows = self._rows.get((_CHANGED, 0), ())
+        if len(rows) >= _MAX_TRANSACTIONS_BETWEEN or view.xmax - before.xmax > _MAX_IDS_BETWEEN:
+            return None
+        changed = {row[0] for row in rows}
+        return None if None in changed else changed
+
+    def _tenant(self, place: int, since: Snapshot | None, head: StoreHead) -> TenantUpdate:
+        ((version, transactions, due_at, _, _, _, deletion, timed_by, _, _),) = self._rows[_TENANT, place]
+        deleted_by = deletion + self.id_offset if deletion else 0
+        if head.horizon.sees(deleted_by):
+            deleted_by = 0
+        rows = [*self._rows.get((_TUPLE, place), ()), *self._rows.get((_ATTRIBUTE, place), ())]
+        has_gap = len(rows) > MAX_CHANGED_ROWS or int(transactions) > (0 if self._is_truncated else MAX_CHANGED_ROWS)
+        is_kept = (
+            since is not None
+            and is_possible(since)
+            and since.sees(deleted_by)
+            and since.covers(head.horizon)
+            and head.snapshot.covers(since)
+        )
+        return TenantUpdate(
+            version or "",
+            deleted_by,
+            _versions_of(rows, self.id_offset) if is_kept and not has_gap else None,
+            due_at=inf if due_at is None else int(due_at),
+            timed_by=timed_by + self.id_offset if timed_by else 0,
+            has_gap=is_kept and has_gap,
+        )

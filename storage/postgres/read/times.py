@@ -1,0 +1,125 @@
+"""Finds the state at a time, and when tuples and attributes were written.
+
+A transaction counts as committed when it was recorded, as it holds all of its locks by then: what it depends on was
+recorded before. The moments of garbage collection (``collection.py``) narrow the search for the transactions around a
+time, and stand in for the times of those that were collected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from ringward.model.attributes import Attribute
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import RelationTuple
+from ringward.storage.base import StoredSince, state_expired
+from ringward.storage.postgres.epochs import with_origins
+from ringward.storage.postgres.horizon import HORIZON
+from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.read.reading import SnapshotReads
+from ringward.storage.postgres.read.snapshot_query import is_searchable
+from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visible
+from ringward.storage.tables import TUPLES
+
+# base: the last moment until the time. newest: the last transaction until the time that it may not see. hidden: those
+# of a lower id that came later, or still run.
+_STATE_AT = f"""
+WITH base AS MATERIALIZED (
+    SELECT (SELECT snapshot FROM ringward.moments WHERE seen_at <= $1 ORDER BY number DESC LIMIT 1) AS snapshot,
+        (SELECT pg_snapshot_xmax(snapshot) FROM ringward.moments WHERE seen_at > $1 ORDER BY number LIMIT 1) AS until
+),
+near AS MATERIALIZED (
+    SELECT id, created_at FROM base CROSS JOIN ringward.transactions
+    WHERE id >= coalesce(pg_snapshot_xmin(base.snapshot), '0') AND id < coalesce(base.until, '{LIVE}')
+),
+newest AS MATERIALIZED (SELECT id FROM near WHERE created_at <= $1 ORDER BY id DESC LIMIT 1)
+SELECT base.snapshot AS base, (SELECT id FROM newest) AS newest, horizon.snapshot AS horizon, id_offset,
+    ARRAY(
+        SELECT id FROM near WHERE created_at > $1 AND id < (SELECT id FROM newest)
+        UNION SELECT pg_snapshot_xip(pg_current_snapshot())
+    ) AS hidden,
+    (SELECT min(seen_at) FROM ringward.moments WHERE snapshot::text = horizon.snapshot::text) AS oldest
+FROM base CROSS JOIN {HORIZON}
+"""  # noqa: S608 - a number
+
+_NOTHING = Snapshot(1, 1)
+"""What the horizon is before the first collection."""
+
+_TIME_OF = """
+SELECT created_at FROM ringward.transactions
+WHERE id < pg_snapshot_xmax({at}) AND pg_visible_in_snapshot(id, {at}) ORDER BY id DESC LIMIT 1
+"""
+
+# Parameters: $2 tenant, then the columns of the facts' keys.
+_SINCE = f"""
+SELECT place, committed.created_at, (
+    SELECT seen_at FROM ringward.moments WHERE pg_visible_in_snapshot(found.created, snapshot) ORDER BY number LIMIT 1
+) AS seen_at
+FROM unnest({{arrays}}) WITH ORDINALITY AS fact ({{columns}}, place)
+CROSS JOIN LATERAL (
+    SELECT created FROM {{table}} WHERE tenant = $2 AND {{key}} AND {visible("{at}")} OFFSET 0
+) AS found
+LEFT JOIN LATERAL (
+    SELECT created_at FROM ringward.transactions WHERE tenant = $2 AND id = found.created OFFSET 0
+) AS committed ON true
+"""  # noqa: S608 - names are constants
+
+
+def _since(table: str, columns: Sequence[str]) -> str:
+    parts = {
+        "table": f"ringward.{table}",
+        "columns": ", ".join(columns),
+        "arrays": ", ".join(f"${place}::text[]" for place in range(3, 3 + len(columns))),
+        "key": " AND ".join(f"{column} = fact.{column}" for column in columns),
+    }
+    statement = _SINCE
+    for part, text in parts.items():
+        statement = statement.replace(f"{{{part}}}", text)
+    return statement
+
+
+_SINCE_OF_TUPLES = _since("tuples", TUPLES.columns)
+_SINCE_OF_ATTRIBUTES = _since("attributes", ("entity_type", "entity_id", "name"))
+
+
+class PostgresTimeReader:
+    """Reads the times of transactions."""
+
+    def __init__(self, writer: Pool, reads: SnapshotReads) -> None:
+        self._writer = writer
+        self._reads = reads
+
+    async def snapshot_at(self, time: datetime) -> Snapshot:
+        """See TimeReader. Raises as ``Pool.fetch``, too."""
+        (row,) = await self._writer.fetch(_STATE_AT, time)
+        horizon = snapshot_of(row["horizon"])
+        base = snapshot_of(row["base"]) if row["base"] else _NOTHING
+        newest = max(base.xmax - 1, row["newest"] or 0)
+        hidden = frozenset(xid for xid in row["hidden"] if xid < newest)
+        found = Snapshot(min(hidden, default=newest + 1), newest + 1, hidden)
+        if not (found.covers(horizon) and (row["base"] or horizon == _NOTHING)):
+            raise state_expired(time, row["oldest"])
+        return (await with_origins(self._writer.fetch, [raised(found, row["id_offset"])], row["id_offset"]))[0]
+
+    async def time_of(self, snapshot: Snapshot) -> datetime | None:
+        """See TimeReader. Raises as ``SnapshotReads.fetch``."""
+        rows = await self._reads.fetch(snapshot, _TIME_OF)
+        return rows[0]["created_at"] if rows else None
+
+    async def stored_since(
+        self, tenant: str, snapshot: Snapshot, facts: Sequence[RelationTuple | Attribute]
+    ) -> Sequence[StoredSince | None]:
+        """See TimeReader. Raises as ``SnapshotReads.fetch``."""
+        found: list[StoredSince | None] = [None] * len(facts)
+        keys = [fact.key if isinstance(fact, Attribute) else fact for fact in facts]
+        for statement, length in ((_SINCE_OF_TUPLES, len(TUPLES.columns)), (_SINCE_OF_ATTRIBUTES, 3)):
+            places = [place for place, key in enumerate(keys) if len(key) == length and is_searchable(*key)]
+            if not places:
+                continue
+            columns = zip(*(keys[place] for place in places), strict=True)
+            for row in await self._reads.fetch(snapshot, statement, tenant, *map(list, columns)):
+                time = row["created_at"] or row["seen_at"]
+                if time is not None:
+                    found[places[row["place"] - 1]] = StoredSince(time, is_at_latest=row["created_at"] is None)
+        return found

@@ -1,0 +1,1 @@
+"""Runs write transactions."""

@@ -1,0 +1,256 @@
+"""Reads and writes schema versions, tenants and bundles.
+
+A schema version has an id that sorts by time, for clients, and a sequence number that decides which is the latest. The
+id can't decide: within one second it sorts by machine, not by time. A lock makes writers of one tenant's versions take
+turns, so the sequence is the order in which they committed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import datetime
+from operator import itemgetter
+
+import asyncpg
+
+from ringward.model.current_call import is_writer_lost
+from ringward.model.errors import Conflict, ErrorCode, NotFound, Unavailable
+from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.xid import new_xids, time_of_xid
+from ringward.storage.base import Bundle, SchemaRecord, Tenant
+from ringward.storage.bundles import decode_bundle, encode_bundle
+from ringward.storage.postgres.pool.pools import Pools
+from ringward.storage.postgres.read.heads import HeadReader
+from ringward.storage.postgres.sequences import sequence_behind
+from ringward.storage.postgres.snapshots import LIVE
+from ringward.storage.postgres.write.locks import locks_on_schemas, locks_on_tenant
+from ringward.storage.postgres.write.writer import PostgresWriter
+from ringward.storage.reads import Page, PageRequest
+from ringward.storage.tokens import bad_token, lower_bound_of, page_of
+
+_LATEST = "SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1"
+_IS_LATEST = """
+SELECT NOT EXISTS (
+    SELECT FROM ringward.schemas WHERE tenant = $1 AND version <> $2
+        AND sequence >= (SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2)
+)
+"""
+_INSERT_SCHEMA = "INSERT INTO ringward.schemas (tenant, version, text, created_at) VALUES ($1, $2, $3, $4)"
+# The second is that of the version's id. The fraction comes from the clock that dates transactions.
+_INSERT_SCHEMA_NOW = """
+INSERT INTO ringward.schemas (tenant, version, text, created_at)
+VALUES ($1, $2, $3, least(greatest(clock_timestamp(), $4), $4 + interval '0.999999 s'))
+"""
+_LATEST_AT = (
+    "SELECT version FROM ringward.schemas WHERE tenant = $1 AND created_at <= $2 ORDER BY sequence DESC LIMIT 1"
+)
+_SCHEMA = (
+    "SELECT version, text, date_trunc('second', created_at) FROM ringward.schemas WHERE tenant = $1 AND version = $2"
+)
+_SEQUENCE = "SELECT sequence FROM ringward.schemas WHERE tenant = $1 AND version = $2"
+_NEWEST_FIRST = """
+SELECT sequence, version, text, date_trunc('second', created_at) FROM ringward.schemas
+WHERE tenant = $1 AND sequence < $2 ORDER BY sequence DESC LIMIT $3
+"""
+
+_INSERT_TENANT = """
+INSERT INTO ringward.tenants (id, name) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING id, name, created_at
+"""
+_TENANTS_FROM = "SELECT id, name, created_at FROM ringward.tenants WHERE id >= $1 ORDER BY id LIMIT $2"
+_TENANT = "SELECT id, name, created_at FROM ringward.tenants WHERE id = $1"
+_UPSERT_TENANT = """
+INSERT INTO ringward.tenants (id, name, created_at) VALUES ($1, $2, $3)
+ON CONFLICT (id) DO UPDATE SET name = excluded.name, created_at = excluded.created_at
+"""
+_TENANT_IDS_FROM = """
+(SELECT id FROM ringward.tenants WHERE id >= $1 ORDER BY id LIMIT $2)
+UNION (SELECT DISTINCT tenant FROM ringward.schemas WHERE tenant >= $1 ORDER BY tenant LIMIT $2)
+UNION (SELECT DISTINCT tenant FROM ringward.bundles WHERE tenant >= $1 ORDER BY tenant LIMIT $2)
+ORDER BY id LIMIT $2
+"""
+_TENANT_TABLES = ("tuples", "attributes", "schedule", "schemas", "bundles")
+
+# In order of name, so that two writers of the same bundles can't deadlock.
+_UPSERT_BUNDLES = """
+INSERT INTO ringward.bundles (tenant, name, payload)
+SELECT $1, name, payload FROM unnest($2::text[], $3::text[]) AS written (name, payload) ORDER BY name COLLATE "C"
+ON CONFLICT (tenant, name) DO UPDATE SET payload = excluded.payload
+"""
+_DELETE_BUNDLE = "DELETE FROM ringward.bundles WHERE tenant = $1 AND name = $2 RETURNING name"
+_BUNDLE = "SELECT payload FROM ringward.bundles WHERE tenant = $1 AND name = $2"
+_BUNDLES_FROM = "SELECT name, payload FROM ringward.bundles WHERE tenant = $1 AND name >= $2 ORDER BY name LIMIT $3"
+
+
+class _CatalogPart:
+    """Reads from the writer, since a replica may lack a change that was acknowledged."""
+
+    def __init__(self, pools: Pools, heads: HeadReader, writer: PostgresWriter) -> None:
+        self._pools = pools
+        self._heads = heads
+        self._writer = writer
+
+
+class PostgresSchemas(_CatalogPart):
+    """Implements ``SchemaStore``. clock: Unix seconds."""
+
+    def __init__(self, pools: Pools, heads: HeadReader, writer: PostgresWriter, clock: Callable[[], float]) -> None:
+        super().__init__(pools, heads, writer)
+        self._versions = new_xids(clock)
+
+    async def write(
+        self, tenant: str, text: str, *, replacing: str | None = None, author: Author = UNKNOWN_AUTHOR
+    ) -> str:
+        """See SchemaStore."""
+        await self._heads.ensure_usable()
+        version = self._versions.next()
+
+        async def work(connection: asyncpg.Connection) -> None:
+            latest = await connection.fetchval(_LATEST, tenant) or ""
+            if replacing is not None and replacing != latest:
+                raise Conflict(f"schema version {replacing!r} is not the latest any more, {latest!r} is")
+            await connection.execute(_INSERT_SCHEMA_NOW, tenant, version, text, time_of_xid(version))
+            await _ensure_latest(connection, tenant, version)
+
+        await self._writer.run(work, locks_on_schemas(tenant), author=author)
+        return version
+
+    async def restore(self, tenant: str, records: Sequence[SchemaRecord], *, author: Author = UNKNOWN_AUTHOR) -> None:
+        """See SchemaStore."""
+
+        async def work(connection: asyncpg.Connection) -> None:
+            for record in records:
+                if row := await connection.fetchrow(_SCHEMA, tenant, record.version):
+                    record.ensure_text(row["text"])
+                else:
+                    await connection.execute(_INSERT_SCHEMA, tenant, record.version, record.text, record.created_at)
+                    await _ensure_latest(connection, tenant, record.version)
+
+        await self._heads.ensure_usable()
+        await self._writer.run(work, locks_on_schemas(tenant), author=author)
+
+    async def read(self, tenant: str, version: str) -> SchemaRecord | None:
+        """See SchemaStore. While the writer is lost the replica is read, which may lack the newest versions."""
+        on_replica = is_writer_lost() and self._pools.reader is not self._pools.writer
+        rows = await (self._pools.reader if on_replica else self._pools.writer).fetch(_SCHEMA, tenant, version)
+        if on_replica and not rows:
+            raise Unavailable(f"schema version {version!r} is not on the replica, and the writer cannot be reached")
+        return SchemaRecord(*rows[0]) if rows else None
+
+    async def read_page(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
+        """See SchemaStore."""
+        behind = await self._sequence_of(tenant, page.token) + 1 if page.token else LIVE
+        rows = await self._pools.writer.fetch(_NEWEST_FIRST, tenant, behind, page.size + 1)
+        return page_of(rows, page.size, make=lambda row: SchemaRecord(*row[1:]), start=itemgetter("version"))
+
+    async def version_at(self, tenant: str, time: datetime) -> str:
+        """See SchemaStore."""
+        rows = await self._pools.writer.fetch(_LATEST_AT, tenant, time)
+        return str(rows[0]["version"]) if rows else ""
+
+    async def _sequence_of(self, tenant: str, token: str) -> int:
+        version = lower_bound_of(token)
+        rows = await self._pools.writer.fetch(_SEQUENCE, tenant, version) if "\0" not in version else ()
+        if not rows:
+            raise bad_token(token)
+        return int(rows[0]["sequence"])
+
+
+class PostgresTenants(_CatalogPart):
+    """Implements ``TenantStore``."""
+
+    async def create(self, tenant_id: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> Tenant:
+        """See TenantStore."""
+
+        async def work(connection: asyncpg.Connection) -> Tenant:
+            row = await connection.fetchrow(_INSERT_TENANT, tenant_id, name)
+            if row is None:
+                raise Conflict(f"tenant {tenant_id!r} exists already", ErrorCode.UNIQUE_CONSTRAINT)
+            return Tenant(*row)
+
+        await self._heads.ensure_usable()
+        return await self._writer.run(work, author=author)
+
+    async def restore(self, tenant: Tenant, *, author: Author = UNKNOWN_AUTHOR) -> None:
+        """See TenantStore."""
+
+        async def work(connection: asyncpg.Connection) -> None:
+            await connection.execute(_UPSERT_TENANT, tenant.id, tenant.name, tenant.created_at)
+
+        await self._heads.ensure_usable()
+        await self._writer.run(work, author=author)
+
+    async def read(self, tenant_id: str) -> Tenant | None:
+        """See TenantStore."""
+        rows = await self._pools.writer.fetch(_TENANT, tenant_id)
+        return Tenant(*rows[0]) if rows else None
+
+    async def read_page(self, page: PageRequest) -> Page[Tenant]:
+        """See TenantStore."""
+        rows = await self._pools.writer.fetch(_TENANTS_FROM, _first_of(page), page.size + 1)
+        return page_of(rows, page.size, make=lambda row: Tenant(*row), start=itemgetter("id"))
+
+    async def read_ids(self, page: PageRequest) -> Page[str]:
+        """See TenantStore."""
+        rows = await self._pools.writer.fetch(_TENANT_IDS_FROM, _first_of(page), page.size + 1)
+        return page_of(rows, page.size, make=itemgetter("id"), start=itemgetter("id"))
+
+    async def delete(self, tenant_id: str, *, author: Author = UNKNOWN_AUTHOR) -> None:
+        """See TenantStore."""
+
+        async def work(connection: asyncpg.Connection) -> None:
+            statuses = {await connection.execute("DELETE FROM ringward.tenants WHERE id = $1", tenant_id)}
+            for table in _TENANT_TABLES:
+                statuses.add(await connection.execute(f"DELETE FROM ringward.{table} WHERE tenant = $1", tenant_id))  # noqa: S608 - names are constants
+            if statuses == {"DELETE 0"}:
+                raise NotFound(f"there is no tenant {tenant_id!r}", ErrorCode.NOT_FOUND)
+            await connection.execute("INSERT INTO ringward.deletions_of_tenants (tenant) VALUES ($1)", tenant_id)
+
+        await self._heads.ensure_usable()
+        await self._writer.commit(tenant_id, locks_on_tenant(tenant_id), work, author=author)
+
+
+class PostgresBundles(_CatalogPart):
+    """Implements ``BundleStore``."""
+
+    async def write(self, tenant: str, bundles: Sequence[Bundle], *, author: Author = UNKNOWN_AUTHOR) -> None:
+        """See BundleStore. The last of several with one name counts."""
+        texts = {bundle.name: encode_bundle(bundle) for bundle in bundles}
+
+        async def work(connection: asyncpg.Connection) -> None:
+            await connection.execute(_UPSERT_BUNDLES, tenant, list(texts), list(texts.values()))
+
+        await self._heads.ensure_usable()
+        await self._writer.run(work, author=author)
+
+    async def read(self, tenant: str, name: str) -> Bundle | None:
+        """See BundleStore."""
+        rows = await self._pools.writer.fetch(_BUNDLE, tenant, name)
+        return decode_bundle(name, rows[0]["payload"]) if rows else None
+
+    async def read_page(self, tenant: str, page: PageRequest) -> Page[Bundle]:
+        """See BundleStore."""
+        rows = await self._pools.writer.fetch(_BUNDLES_FROM, tenant, _first_of(page), page.size + 1)
+        return page_of(rows, page.size, make=lambda row: decode_bundle(*row), start=itemgetter("name"))
+
+    async def delete(self, tenant: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> bool:
+        """See BundleStore."""
+
+        async def work(connection: asyncpg.Connection) -> bool:
+            return await connection.fetchval(_DELETE_BUNDLE, tenant, name) is not None
+
+        await self._heads.ensure_usable()
+        return await self._writer.run(work, author=author)
+
+
+def _first_of(page: PageRequest) -> str:
+    """The name or id that a page begins with."""
+    first = lower_bound_of(page.token) if page.token else ""
+    if "\0" in first:
+        raise bad_token(page.token)
+    return first
+
+
+async def _ensure_latest(connection: asyncpg.Connection, tenant: str, version: str) -> None:
+    """Raise StorageFailed if a new version would be ignored, as a running node may meet after a switch of servers."""
+    if not await connection.fetchval(_IS_LATEST, tenant, version):
+        raise sequence_behind("schemas")

@@ -1,0 +1,113 @@
+"""The rows of the decision log."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+
+import asyncpg
+
+from ringward.model.check import Verdict
+from ringward.model.decision_log import DecisionQuery, RecordPlace, StoredDecision, second_of_id
+from ringward.storage.postgres.pool.pools import Pool
+
+_ADD = """
+INSERT INTO ringward.decisions (id, decided_at, tenant, entity, permission, subject, is_allowed, request_id, record)
+SELECT * FROM unnest($1::text[], $2::timestamptz[], $3::text[], $4::text[], $5::text[], $6::text[], $7::boolean[],
+    $8::text[], $9::json[])
+ON CONFLICT DO NOTHING
+"""
+_FLUSH_COMMIT = (
+    "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'"
+)
+_READ = """
+SELECT decided_at, id, record FROM ringward.decisions
+WHERE {conditions} ORDER BY decided_at {order}, id {order} LIMIT {most}
+"""
+_REMOVE = """
+DELETE FROM ringward.decisions WHERE (tenant, decided_at, id) IN (
+    SELECT tenant, decided_at, id FROM ringward.decisions WHERE decided_at < $1 ORDER BY decided_at LIMIT $2)
+"""
+_ROWS_PER_STEP = 1000
+
+
+class PostgresDecisions:
+    """Reads and writes the table through a pool. Raises as ``Pool.transaction`` and ``Pool.fetch``."""
+
+    def __init__(self, pool: Pool) -> None:
+        self._pool = pool
+
+    async def add(self, records: Sequence[StoredDecision]) -> None:
+        """Add records, but for those that are there. The commit is flushed even if the server's default is not to."""
+        columns = list(zip(*(_row(record) for record in records), strict=True))
+        async with self._pool.transaction(_FLUSH_COMMIT) as connection:
+            await connection.execute(_ADD, *columns)
+
+    async def read(
+        self, query: DecisionQuery, after: RecordPlace | None, most: int
+    ) -> Sequence[tuple[RecordPlace, str]]:
+        """At most so many records that a query wants, in order, from the one after a place on."""
+        return await self._read(query, after, most, "ASC")
+
+    async def read_newest(self, query: DecisionQuery) -> Sequence[tuple[RecordPlace, str]]:
+        """The ``most`` newest records that a query wants, in order."""
+        return (await self._read(query, None, query.most, "DESC"))[::-1]
+
+    async def remove(self, before: datetime) -> int:
+        """Remove the records from before a time; how many there were."""
+        removed = 0
+        while True:
+            async with self._pool.transaction() as connection:
+                status = await connection.execute(_REMOVE, before, _ROWS_PER_STEP)
+            step = int(status.rpartition(" ")[2])
+            removed += step
+            if step < _ROWS_PER_STEP:
+                return removed
+
+    async def _read(
+        self, query: DecisionQuery, after: RecordPlace | None, most: int, order: str
+    ) -> list[tuple[RecordPlace, str]]:
+        conditions, arguments = _conditions(query, after)
+        statement = _READ.format(conditions=" AND ".join(conditions), order=order, most=most)
+        rows: list[asyncpg.Record] = await self._pool.fetch(statement, *arguments)
+        return [((row["decided_at"], row["id"]), row["record"]) for row in rows]
+
+
+def _row(record: StoredDecision) -> tuple[object, ...]:
+    verdict = None if record.verdict is None else record.verdict is Verdict.ALLOWED
+    texts = (record.tenant, record.entity, record.permission, record.subject)
+    return (record.id, record.time, *texts, verdict, record.request_id, record.record)
+
+
+def _conditions(query: DecisionQuery, after: RecordPlace | None) -> tuple[list[str], list[object]]:
+    """Conditions for all that a query gives, and their arguments."""
+    time = second_of_id(query.id) if query.id else None
+    wanted: list[tuple[str, object]] = [
+        ("tenant = {}", query.tenant),
+        ("decided_at >= {}", query.since),
+        ("decided_at <= {}", query.until),
+        ("(decided_at, id) > ({}, {})", after),
+        ("id = {}", query.id),
+        ("decided_at BETWEEN {} AND {}", time and (time, time + timedelta(seconds=1))),
+        ("is_allowed = {}", None if query.verdict is None else query.verdict is Verdict.ALLOWED),
+        ("permission = {}", query.permission),
+        ("request_id = {}", query.request_id),
+        _of_type_or_id("entity", query.entity),
+        _of_type_or_id("subject", query.subject),
+    ]
+    conditions: list[str] = []
+    arguments: list[object] = []
+    if query.only_failed:
+        conditions.append("is_allowed IS NULL")
+    for condition, given in wanted:
+        if given in (None, ""):
+            continue
+        values = given if isinstance(given, tuple) else (given,)
+        conditions.append(condition.format(*(f"${len(arguments) + number}" for number in range(1, len(values) + 1))))
+        arguments.extend(values)
+    return conditions, arguments
+
+
+def _of_type_or_id(column: str, text: str) -> tuple[str, str]:
+    """The condition that an entity or subject is the one named, or of the type named."""
+    return (f"{column} = {{}}", text) if ":" in text or not text else (f"starts_with({column}, {{}})", f"{text}:")

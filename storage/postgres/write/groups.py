@@ -1,0 +1,235 @@
+"""Applies a group of writes in one transaction, with the statements that a single write would take.
+
+Most groups take three round trips:
+
+1. BEGIN, the time limits and the locks of all writes (``locks.py``).
+2. The transaction's row, the authors and the first change (``transaction_record.py``). This needs a snapshot taken
+   after the locks. Each further statement of ``changes.py`` adds a round trip. So do preconditions, and the statements
+   of ``schedule.py`` in a tenant with timed relationships.
+3. COMMIT. A deferred trigger first copies the changes to the history.
+
+The history names the author of each key. So a group first reads the keys that its filters match, and is split if they
+are too many. A write that runs alone deletes by its filters directly, for as long as that takes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from itertools import chain, zip_longest
+
+import asyncpg
+
+from ringward.model.attributes import EntityAttribute
+from ringward.model.errors import FailedPrecondition, LimitExceeded, NotFound, OutcomeUnknown, Unavailable
+from ringward.model.history import SCHEDULE_AUTHOR
+from ringward.model.tuples import RelationTuple
+from ringward.storage.atomic import Deletion, deletions_of
+from ringward.storage.base import AppliedChange, AtomicChange, Changeset, RequiredSchema
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.write.changes import (
+    changeset_statements,
+    deletion_statements,
+    execute_changes,
+    planner_settings,
+)
+from ringward.storage.postgres.write.filters import have_matches, read_matches
+from ringward.storage.postgres.write.history import authors_setting
+from ringward.storage.postgres.write.locks import MOST_STRIPES, locks_on_change, locks_on_tenant
+from ringward.storage.postgres.write.schedule import (
+    FENCE,
+    WITH_TIMES,
+    ensure_none_due,
+    read_due,
+    read_stored,
+    update_schedule,
+)
+from ringward.storage.postgres.write.transaction_record import TransactionRecord, record_transaction
+from ringward.storage.postgres.write.turns import TransactionKind
+from ringward.storage.postgres.write.writer import PostgresWriter
+from ringward.storage.schedule import (
+    TRANSITIONS_PER_COMMIT,
+    NothingDue,
+    TransitionsDue,
+    effective_at,
+    has_periods,
+    transitions_of,
+    with_additions,
+)
+from ringward.storage.write_queue import MAX_GROUP_ROWS, QueuedWrite, QueueLimits, Regroup, WriteGroup, WriteQueue
+
+_NO_CHANGES = Changeset()
+_RECORD_HISTORY_NOW = "SET CONSTRAINTS ALL IMMEDIATE"  # COMMIT has a time limit, and cannot be cancelled
+
+
+class GroupCommitter:
+    """Commits the groups of its ``queue``, and due starts and ends. Raises as ``PostgresWriter.commit``."""
+
+    def __init__(self, writer: PostgresWriter, settings: PostgresSettings) -> None:
+        self._writer = writer
+        limits = QueueLimits(
+            settings.most_waiting, settings.statement_timeout_s, max_running=2, parallel_rows=MOST_STRIPES
+        )
+        if not settings.group_commit:
+            limits = limits._replace(max_group_size=1, max_running=max(1, settings.most_connections // 2))
+        self.queue = WriteQueue(self._commit, limits)
+
+    async def apply_due(self, tenant: str) -> None:
+        """See VersionReader."""
+        applied, authors = TRANSITIONS_PER_COMMIT, authors_setting([(SCHEDULE_AUTHOR, ())])
+
+        async def work(connection: asyncpg.Connection) -> TransactionRecord:
+            nonlocal applied
+            due = await read_due(connection, tenant)
+            if not (applied := len(due)):
+                raise NothingDue
+            return await _apply(connection, tenant, changesets=transitions_of(due), authors=authors)
+
+        with suppress(NothingDue):
+            while applied == TRANSITIONS_PER_COMMIT:
+                await self._writer.commit_recorded(TransactionKind(locks_on_tenant(tenant), WITH_TIMES), work)
+
+    async def _commit(self, group: WriteGroup) -> Sequence[AppliedChange]:
+        tenant, is_alone = group.tenant, len(group.writes) == 1
+        whole = _concatenated([write.change for write in group.writes])
+        is_unbounded = is_alone and not all(isinstance(where, RelationTuple) for where in whole.deletes)
+        kind = TransactionKind(locks_on_change(tenant, whole), planner_settings(whole), is_unbounded)
+        deleted: list[int] = []
+
+        async def work(connection: asyncpg.Connection) -> TransactionRecord:
+            writes = group.begin()
+            if whole.preconditions:  # before the transaction gets its id, so a failure uses none
+                writes = await _test_preconditions(connection, tenant, writes)
+            record, deleted[:] = await (_apply_alone if is_alone else _apply_together)(connection, tenant, writes)
+            group.seal(writes)
+            return record
+
+        while True:
+            with suppress(TransitionsDue):
+                record = await self._writer.commit_recorded(kind, work)
+                return [AppliedChange(record.snapshot, count) for count in deleted]
+            group.has_begun = False  # a failure from here on is no write's fault
+            try:
+                await self.apply_due(tenant)
+            except OutcomeUnknown as error:
+                raise Unavailable(f"a start or end of a relationship is due: {error}") from error
+
+
+async def _test_preconditions(
+    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
+) -> Sequence[QueuedWrite]:
+    """Refuse each write for its first failed precondition, and return the others. Raises TransitionsDue, Regroup."""
+    await ensure_none_due(connection, tenant)
+    tested = [(write, precondition) for write in writes for precondition in write.change.preconditions]
+    found = await have_matches(connection, tenant, [precondition.where for _, precondition in tested])
+    for (write, precondition), exists in zip(tested, found, strict=True):
+        try:
+            precondition.ensure(exists=exists)
+        except FailedPrecondition as error:
+            write.refusal = write.refusal or error
+    if not (passed := [write for write in writes if write.is_wanted and write.refusal is None]):
+        raise Regroup
+    return passed
+
+
+async def _apply_alone(
+    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
+) -> tuple[TransactionRecord, Sequence[int]]:
+    (write,) = writes
+    change, authors = write.change, authors_setting([(write.author, ())])
+    deletions = list(deletions_of(change.deletes, change.tuples_written))
+    record = await _apply(
+        connection, tenant, deletions=deletions, changesets=change.writes, schema=write.schema, authors=authors
+    )
+    if record.deleted > MAX_GROUP_ROWS:
+        await connection.execute(_RECORD_HISTORY_NOW)
+    return record, [record.deleted]
+
+
+async def _apply_together(
+    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
+) -> tuple[TransactionRecord, Sequence[int]]:
+    """Return the record, and how many items the filters of each write deleted."""
+    deletions = await _matched_keys(connection, tenant, writes)
+    steps = [(deletions.get(write, _NO_CHANGES), *write.change.writes) for write in writes]
+    changesets = [*map(_merged, zip_longest(*steps, fillvalue=_NO_CHANGES))]
+    schema = next((write.schema for write in writes if write.schema), None)
+    authors = authors_setting([(write.author, own) for write, own in zip(writes, steps, strict=True)])
+    try:
+        record = await _apply(connection, tenant, changesets=changesets, schema=schema, authors=authors)
+    except NotFound as error:  # as after each change of the schema
+        for write in writes:
+            write.refusal = error if write.schema else None
+        raise Regroup from error
+    return record, [len(own[0].keys) for own in steps]
+
+
+async def _matched_keys(
+    connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
+) -> Mapping[QueuedWrite, Changeset]:
+    """Return what the filters of writes delete. Raises LimitExceeded, which splits the group, if it is too much."""
+    filters = [(write, where) for write in writes for where in write.change.deletes]
+    room = MAX_GROUP_ROWS - sum(write.rows for write in writes) + len(filters)
+    found = await read_matches(connection, tenant, [where for _, where in filters], limit=room + 1)
+    if len(found) > room:
+        raise LimitExceeded(f"the filters of a group match more than {room} rows")
+    matches: dict[QueuedWrite, set[RelationTuple | EntityAttribute]] = {}
+    for place, key in found:
+        matches.setdefault(filters[place][0], set()).add(key)
+    return {write: Changeset.deleting(keys.difference(write.change.tuples_written)) for write, keys in matches.items()}
+
+
+def _concatenated(changes: Sequence[AtomicChange]) -> AtomicChange:
+    return AtomicChange(
+        [precondition for change in changes for precondition in change.preconditions],
+        [where for change in changes for where in change.deletes],
+        [each for change in changes for each in change.writes],
+    )
+
+
+def _merged(changesets: Sequence[Changeset]) -> Changeset:
+    """Return one changeset for several that have no key in common."""
+    return Changeset(
+        [row for each in changesets for row in each.tuples_written],
+        [row for each in changesets for row in each.attributes_written],
+        [key for each in changesets for key in each.tuples_deleted],
+        [key for each in changesets for key in each.attributes_deleted],
+        {key: period for each in changesets for key, period in each.periods.items()},
+        [row for each in changesets for row in each.additions],
+    )
+
+
+async def _apply(
+    connection: asyncpg.Connection,
+    tenant: str,
+    *,
+    changesets: Sequence[Changeset],
+    authors: str,
+    deletions: Sequence[Deletion] = (),
+    schema: RequiredSchema | None = None,
+) -> TransactionRecord:
+    """Record the transaction, delete by filter, apply the changesets, and update the schedule."""
+    expiries = deletion_statements(deletions)
+    if is_timed := has_periods(changesets):  # which tuples to write depends on the time in the record
+        await connection.execute(WITH_TIMES + FENCE)
+        record = await record_transaction(connection, tenant, schema=schema, authors=authors)
+        time = record.created_at.timestamp()
+        changesets = [
+            with_additions(each, await read_stored(connection, tenant, each.tuples_written), time)
+            if each.additions
+            else each
+            for each in changesets
+        ]
+        changes = chain(expiries, changeset_statements(effective_at(changesets, time)))
+    else:
+        changes = chain(expiries, changeset_statements(changesets))
+        record = await record_transaction(
+            connection, tenant, change=next(changes, None), schema=schema, authors=authors
+        )
+        if record.has_times:
+            await connection.execute(WITH_TIMES)
+    deleted = record.deleted + await execute_changes(connection, tenant, changes)
+    if is_timed or record.has_times:
+        time = record.created_at.timestamp()
+        deleted += await update_schedule(connection, tenant, deletions=deletions, changesets=changesets, time=time)
+    return record._replace(deleted=deleted)

@@ -1,0 +1,55 @@
+"""Runs the statements of ``storage/scans.py``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import asyncpg
+
+from ringward.model.history import Author
+from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
+from ringward.storage.postgres.write.locks import locks_on_tenant
+from ringward.storage.postgres.write.schedule import WITH_TIMES
+from ringward.storage.postgres.write.writer import PostgresWriter
+from ringward.storage.scans import Sql
+
+
+class PostgresRunner:
+    """Implements ``SqlRunner`` on the writer. Raises as ``Pool.fetch`` and ``PostgresWriter.commit``."""
+
+    window_rows = 5000
+
+    def __init__(self, pool: Pool, writer: PostgresWriter) -> None:
+        self._pool = pool
+        self._writer = writer
+
+    def contains(self, column: str) -> str:
+        """See SqlRunner."""
+        return f'strpos(lower({column}::text COLLATE "C"), {{0}}) > 0'
+
+    async def fetch(self, statement: Sql) -> Sequence[Sequence[Any]]:
+        """See SqlRunner."""
+        return [tuple(row) for row in await self._pool.fetch(statement.text, *statement.arguments)]
+
+    async def execute(self, statement: Sql) -> int:
+        """See SqlRunner."""
+        (count,) = await self._writer.run(lambda connection: _execute(connection, [statement]))
+        return count
+
+    async def commit(self, tenant: str, statements: Sequence[Sql], author: Author) -> Sequence[int]:
+        """See SqlRunner."""
+        counts: list[int] = []
+
+        async def work(connection: asyncpg.Connection) -> None:
+            await connection.execute(WITH_TIMES)  # or the history's trigger would refuse a tenant with times
+            counts[:] = await _execute(connection, statements)
+
+        await self._writer.commit(tenant, locks_on_tenant(tenant), work, author=author)
+        return counts
+
+
+async def _execute(connection: asyncpg.Connection, statements: Sequence[Sql]) -> Sequence[int]:
+    await connection.execute(PLAN_FOR_FILTERS)
+    return [int((await connection.execute(text, *arguments)).rpartition(" ")[2]) for text, arguments in statements]

@@ -1,0 +1,166 @@
+"""Reads and changes the schedule; ``storage/schedule.py`` decides what to change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+import asyncpg
+
+from ringward.model.periods import ALWAYS, Period, Relationship
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import RelationTuple
+from ringward.storage.atomic import Deletion
+from ringward.storage.base import Changeset, DueTenants
+from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.read.head_query import CLOCK, IN_ORDER_OF_TIME, NEXT_DUE
+from ringward.storage.postgres.read.pages import PostgresSelection, read_page
+from ringward.storage.postgres.read.reading import SnapshotReads
+from ringward.storage.postgres.read.snapshot_query import is_searchable
+from ringward.storage.postgres.snapshots import LIVE, visible
+from ringward.storage.postgres.write.changes import USE_INDEXES, execute_changes, expiry_statement
+from ringward.storage.reads import Page, PageRequest, TupleFilter
+from ringward.storage.schedule import (
+    PENDING,
+    SCHEDULE,
+    TRANSITIONS_PER_COMMIT,
+    ScheduleRow,
+    TransitionsDue,
+    periods_after,
+    relationship_of,
+    schedule_change,
+)
+from ringward.storage.tables import TUPLES, restriction_of
+
+WITH_TIMES = f"SET LOCAL ringward.has_times = 'on'; {USE_INDEXES}"
+"""SQL that a transaction runs before it reads or changes the schedule; see migration 5."""
+
+FENCE = "INSERT INTO ringward.schedule (tenant) SELECT '' WHERE false"
+"""SQL whose trigger shuts out earlier releases. It may give the transaction its id, so it must follow the locks."""
+
+_ROWS_PER_STATEMENT = 1000
+_KEY, _COLUMNS = ", ".join(TUPLES.columns), ", ".join(SCHEDULE.columns)
+_KEYS = ", ".join(f"${number}::text[]" for number in range(3, 9))
+
+# The statements have the shapes that changes.py explains. $2 is the tenant, as in statements at a snapshot.
+_FIND = f"""
+SELECT found.* FROM unnest({_KEYS}) AS given ({_KEY}) CROSS JOIN LATERAL (
+    SELECT {{columns}} FROM ringward.{{table}}
+    WHERE tenant = $2 AND {" AND ".join(f"{column} = given.{column}" for column in TUPLES.columns)} AND {{version}}
+    LIMIT 1
+) AS found
+"""  # noqa: S608 - names are constants
+_VISIBLE = _FIND.format(table="schedule", columns=_COLUMNS, version=visible("{at}"))
+_LIVE = _FIND.format(table="schedule", columns=_COLUMNS, version="expired = $1")
+_LIVE_TUPLES = _FIND.format(table="tuples", columns=_KEY, version="expired = $1")
+_EXPIRE = f"""
+INSERT INTO ringward.schedule OVERRIDING SYSTEM VALUE
+{_FIND.format(table="schedule", columns="*", version="expired = $1")}
+ON CONFLICT (tenant, id) DO UPDATE SET expired = pg_current_xact_id(), due_at = NULL
+"""
+_INSERT = f"""
+INSERT INTO ringward.schedule (tenant, {_COLUMNS}, due_at)
+SELECT $1, * FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[],
+    $8::bigint[], $9::bigint[], $10::text[], $11::bigint[])
+"""  # noqa: S608 - names are constants
+_IS_DUE = f"<= (SELECT floor({CLOCK})::bigint)"
+_DUE_ROWS = f"""
+SELECT {_COLUMNS} FROM ringward.schedule WHERE {IN_ORDER_OF_TIME.format("$1", _IS_DUE)}
+LIMIT (SELECT {TRANSITIONS_PER_COMMIT})
+"""  # noqa: S608 - names are constants
+# A range with two unknown ends and a hidden limit keep the planner from scanning the table.
+_DUE_TENANTS = f"""
+SELECT ARRAY(SELECT DISTINCT tenant FROM (
+    SELECT tenant FROM ringward.schedule WHERE due_at >= (SELECT 0::bigint) AND due_at {_IS_DUE}
+    ORDER BY due_at LIMIT (SELECT {10 * TRANSITIONS_PER_COMMIT})
+) AS due), {CLOCK}
+"""  # noqa: S608 - names are constants
+_HAS_DUE = f"SELECT {NEXT_DUE.format('$1', 0)} <= {CLOCK}"
+_ANY_ROW = "SELECT id FROM ringward.schedule WHERE tenant = $2 AND {at} IS NOT NULL ORDER BY id DESC LIMIT 1"
+
+
+async def ensure_none_due(connection: asyncpg.Connection, tenant: str) -> None:
+    """Raise TransitionsDue unless the tenant's tuples are those that hold now."""
+    if await connection.fetchval(_HAS_DUE, tenant):
+        raise TransitionsDue
+
+
+async def read_due(connection: asyncpg.Connection, tenant: str) -> Sequence[ScheduleRow]:
+    """Return the earliest rows whose transitions are due, as many as one transaction applies."""
+    return [ScheduleRow.of(row) for row in await connection.fetch(_DUE_ROWS, tenant)]
+
+
+async def read_stored(connection: asyncpg.Connection, tenant: str, keys: Sequence[RelationTuple]) -> list[Relationship]:
+    """Return those of the relationships that hold or are pending."""
+    periods: dict[RelationTuple, Period] = {}
+    for columns in _by_column(keys):
+        periods |= {RelationTuple(*row): ALWAYS for row in await connection.fetch(_LIVE_TUPLES, LIVE, tenant, *columns)}
+        periods.update(map(relationship_of, await connection.fetch(_LIVE, LIVE, tenant, *columns)))
+    return [*map(Relationship._make, periods.items())]
+
+
+async def update_schedule(
+    connection: asyncpg.Connection,
+    tenant: str,
+    *,
+    deletions: Sequence[Deletion],
+    changesets: Sequence[Changeset],
+    time: float,
+) -> int:
+    """Replace the times of the relationships that a write names or matches. time: of the transaction.
+
+    Returns how many pending relationships the filters removed.
+    """
+    of_tuples = [each for each in deletions if isinstance(each.where, TupleFilter)]
+    expiries = (expiry_statement(*each, of_times=True) for each in of_tuples)
+    cancelled = await execute_changes(connection, tenant, expiries)
+    deleted = {where: ALWAYS for where, _ in deletions if isinstance(where, RelationTuple)}
+    periods = {**deleted, **periods_after(changesets)}
+    stored: list[ScheduleRow] = []
+    for keys in _by_column([row for row in periods if is_searchable(*row)]):
+        stored += map(ScheduleRow.of, await connection.fetch(_LIVE, LIVE, tenant, *keys))
+    removed, added = schedule_change(periods, stored, time)
+    for keys in _by_column([row.relationship for row in removed]):
+        await connection.execute(_EXPIRE, LIVE, tenant, *keys)
+    for values in _by_column([row.values for row in added]):
+        await connection.execute(_INSERT, tenant, *values)
+    return cancelled + sum(row.state == PENDING and row.relationship in deleted for row in removed)
+
+
+class PostgresSchedule:
+    """Implements ``ScheduleStore``. Raises as ``Pool.fetch`` and ``SnapshotReads.fetch``."""
+
+    def __init__(self, writer: Pool, reads: SnapshotReads) -> None:
+        self._writer = writer
+        self._reads = reads
+
+    async def due_tenants(self) -> DueTenants:
+        """See ScheduleStore."""
+        ((tenants, time),) = await self._writer.fetch(_DUE_TENANTS)
+        return DueTenants(tenants, time)
+
+    async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:
+        """See VersionReader."""
+        return is_searchable(tenant) and bool(await self._reads.fetch(snapshot, _ANY_ROW, tenant))
+
+    async def read_periods(
+        self, tenant: str, snapshot: Snapshot, tuples: Sequence[RelationTuple]
+    ) -> Mapping[RelationTuple, Period]:
+        """See ScheduleStore."""
+        periods: dict[RelationTuple, Period] = {}
+        if tuples and await self.has_times(tenant, snapshot):
+            for keys in _by_column([row for row in tuples if is_searchable(*row)]):
+                periods.update(map(relationship_of, await self._reads.fetch(snapshot, _VISIBLE, tenant, *keys)))
+        return periods
+
+    async def read_pending(
+        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
+    ) -> Page[Relationship]:
+        """See ScheduleStore."""
+        selection = PostgresSelection(SCHEDULE, tenant, snapshot, {**restriction_of(where), "state": (PENDING,)})
+        return await read_page(self._reads, selection=selection, page=page, make=relationship_of)
+
+
+def _by_column(rows: Sequence[Sequence[object]]) -> Iterator[Sequence[Sequence[object]]]:
+    """Yield the arguments of a statement for each part of the rows."""
+    for start in range(0, len(rows), _ROWS_PER_STATEMENT):
+        yield tuple(zip(*rows[start : start + _ROWS_PER_STATEMENT], strict=True))

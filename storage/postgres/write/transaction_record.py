@@ -1,0 +1,92 @@
+"""Records a write transaction, in one statement that also checks its preconditions and makes its first change.
+
+The statement begins when all locks are held, so its snapshot sees all transactions that held them before, including a
+deletion of the tenant. If a precondition fails, it changes nothing and uses no transaction id.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from functools import lru_cache
+from typing import NamedTuple
+
+import asyncpg
+
+from ringward.model.snapshot import Snapshot
+from ringward.storage.base import RequiredSchema
+from ringward.storage.postgres.admin.readiness import ensure_counter
+from ringward.storage.postgres.horizon import HORIZON
+from ringward.storage.postgres.snapshots import raised, snapshot_of, snapshot_with, trimmed
+from ringward.storage.postgres.write.changes import COUNT_DELETED, ChangeStatement
+
+_RECORD = """
+WITH state AS (
+    SELECT pg_current_snapshot() AS taken,
+        coalesce((SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), '0') AS newest
+), recorded AS (
+    INSERT INTO ringward.transactions (tenant)
+    SELECT $1::text FROM state WHERE newest < pg_snapshot_xmax(taken) AND {has_schema}
+    RETURNING id, created_at, epoch
+){change}
+SELECT id, created_at, epoch, taken, newest, (SELECT id_offset FROM {horizon}),
+    (SELECT id FROM ringward.schedule WHERE tenant = $1 ORDER BY id DESC LIMIT 1) IS NOT NULL, ({deleted}),
+    set_config('ringward.authors', ${authors}, true) IS NULL
+FROM state LEFT JOIN recorded ON true
+"""
+_IS_LATEST = "${} = (SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1)"
+_EXISTS = "EXISTS (SELECT FROM ringward.schemas WHERE tenant = $1 AND version = ${})"
+
+
+class TransactionRecord(NamedTuple):
+    """A row of ``ringward.transactions``, and the snapshot that includes it, with the id offset added.
+
+    has_times: the tenant had rows in the schedule, live or not, when the transaction held its locks. deleted: how many
+    items its filters have removed.
+    """
+
+    tenant: str
+    id: int
+    created_at: datetime
+    snapshot: Snapshot
+    has_times: bool = False
+    deleted: int = 0
+
+
+async def record_transaction(
+    connection: asyncpg.Connection,
+    tenant: str,
+    *,
+    change: ChangeStatement | None = None,
+    schema: RequiredSchema | None = None,
+    authors: str = "",
+) -> TransactionRecord:
+    """Give the transaction its id and its row, and make a change. authors: see ``authors_setting``.
+
+    Raises as ``ensure_counter``, and NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema.
+    """
+    template, arguments, is_counted = change or ChangeStatement("", ())
+    has_schema = "true"
+    if schema is not None:
+        arguments = (*arguments, schema.version)
+        has_schema = _IS_LATEST if schema.must_be_latest else _EXISTS
+    statement = _statement(template, has_schema, 1 + len(arguments), COUNT_DELETED if is_counted else "0")
+    (row,) = await connection.fetch(statement, tenant, *arguments, authors)
+    xid, created_at, epoch, taken, newest, id_offset, has_times, deleted, _ = row
+    if xid is None:
+        ensure_counter(next_id=snapshot_of(taken).xmax, newest_id=newest)
+        assert schema is not None, "there is no other precondition"
+        raise schema.not_found(tenant)
+    snapshot = raised(trimmed(snapshot_with(snapshot_of(taken), xid), xid), id_offset)._replace(epoch=epoch)
+    return TransactionRecord(tenant, xid, created_at, snapshot, has_times, deleted)
+
+
+@lru_cache(256)
+def _statement(template: str, has_schema: str, last_parameter: int, deleted: str) -> str:
+    change = template.format(guard="EXISTS (SELECT FROM recorded)")
+    return _RECORD.format(
+        horizon=HORIZON,
+        deleted=deleted,
+        authors=last_parameter + 1,
+        has_schema=has_schema.format(last_parameter),
+        change=change and f", changed AS ({change})",
+    )

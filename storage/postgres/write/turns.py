@@ -1,0 +1,161 @@
+"""Gives connections to write transactions in turn, so that those of one tenant hold up no other.
+
+Writes use at most half of the pool, which leaves connections for reading heads. Only half of their turns may last long:
+wait for a lock, or delete without a time limit. A transaction that finds the long turns taken runs all the same, since
+most are quick. If it is not, it is rolled back and waits without a connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import ExitStack, asynccontextmanager, suppress
+from typing import NamedTuple, TypeVar
+
+import asyncpg
+
+from ringward.model.current_call import waiting_for
+from ringward.model.errors import Unavailable
+from ringward.storage.postgres.pool.connection import PooledConnection
+from ringward.storage.postgres.pool.pools import Pool
+from ringward.storage.postgres.pool.sessions import MONITORING, Opener
+from ringward.storage.postgres.pool.stalled import StalledSessions
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.write.locks import NO_LOCKS, Locks, lock_statement
+from ringward.storage.write_queue import not_begun, queue_full
+
+T = TypeVar("T")
+Work = Callable[[asyncpg.Connection], Awaitable[T]]
+"""What a transaction does; done again from the start in each attempt."""
+
+_SHORT_LOCK = "SET LOCAL lock_timeout = '20ms'; {}; SET LOCAL lock_timeout = 0"
+_SHORT_WORK_S = 0.25
+_NO_TIME_LIMIT = "; SET LOCAL statement_timeout = 0"
+_MAX_PAUSE_S = 1.0  # long enough for a search for stalled sessions
+
+
+class TransactionKind(NamedTuple):
+    """setup: SQL that is sent together with BEGIN. is_unbounded: it holds locks, and deletes any number of rows."""
+
+    locks: Locks = NO_LOCKS
+    setup: str = ""
+    is_unbounded: bool = False
+
+
+class _LockBusy(Exception):
+    """A short turn did not get its locks."""
+
+
+class _WorkTooLong(Exception):
+    """A short turn did not finish its deletion."""
+
+
+class WriteTurns:
+    """Runs transactions on a pool, in order of arrival."""
+
+    def __init__(self, pool: Pool, settings: PostgresSettings) -> None:
+        self._stalled = StalledSessions(Opener(settings.writer_uri, settings, MONITORING).open)
+        self._pool = pool
+        self._most_waiting = settings.most_waiting
+        self._patience_s = settings.statement_timeout_s
+        self._turns = asyncio.Semaphore(max(1, settings.most_connections // 2))
+        self._long_turns = asyncio.Semaphore(max(1, settings.most_connections // 4))
+        self._waiting = 0
+        self.close = self._stalled.close
+
+    async def run(self, kind: TransactionKind, work: Work[T]) -> T:
+        """Run ``work`` in a transaction that holds the locks, and commit it.
+
+        Raises as ``Pool.transaction`` and the work do, LimitExceeded if too many are waiting, and Unavailable if it
+        gets no turn or no lock in the time of a statement.
+        """
+        now_s = asyncio.get_running_loop().time
+        began_s = now_s()
+        pause_s: float | None = 0.0
+        while True:
+            try:
+                return await self._attempt(kind, work, pause_s)
+            except _WorkTooLong:
+                pause_s = None
+            except _LockBusy:
+                if now_s() - began_s > self._patience_s:
+                    raise not_begun(self._patience_s) from None
+                pause_s = min(now_s() - began_s, _MAX_PAUSE_S)
+
+    async def _attempt(self, kind: TransactionKind, work: Work[T], pause_s: float | None) -> T:
+        """pause_s: how long to wait for a long turn; None for as long as it takes."""
+        locks, is_locked = lock_statement(kind.locks, self._stalled.node_lock), False
+        with ExitStack() as until_end, ExitStack() as until_locked:
+            if locks:
+                until_locked.callback(self._stalled.watch(kind.locks.keys))
+            if is_long := bool(locks) and await self._take_long_turn(pause_s):
+                (until_end if kind.is_unbounded else until_locked).callback(self._long_turns.release)
+                locks += _NO_TIME_LIMIT if kind.is_unbounded else ""
+            elif locks:
+                locks = _SHORT_LOCK.format(locks)
+            try:
+                async with self._transaction(kind.setup + locks) as connection:
+                    is_locked = True
+                    until_locked.close()
+                    if not kind.is_unbounded:
+                        return await work(connection)
+                    return await (_without_limit if is_long else _briefly)(connection, work)
+            except Unavailable as error:
+                if not is_locked and isinstance(error.__cause__, asyncpg.LockNotAvailableError):
+                    raise _LockBusy from error
+                raise
+
+    @asynccontextmanager
+    async def _transaction(self, first: str) -> AsyncIterator[PooledConnection]:
+        """A transaction keeps its turn until its commit ends, even if the caller leaves."""
+        await self._take_turn()
+        connection: PooledConnection | None = None
+        try:
+            async with self._pool.transaction(first) as connection:
+                yield connection
+        finally:
+            if connection is not None and connection.commit is not None:
+                connection.commit.add_done_callback(lambda _: self._turns.release())
+            else:
+                self._turns.release()
+
+    async def _take_long_turn(self, within_s: float | None) -> bool:
+        with waiting_for("lock"):
+            return await _acquire(self._long_turns, within_s)
+
+    async def _take_turn(self) -> None:
+        if self._turns.locked() and self._waiting >= self._most_waiting:
+            raise queue_full(self._waiting)
+        self._waiting += 1
+        try:
+            with waiting_for("queue"):
+                if not await _acquire(self._turns, self._patience_s):
+                    raise not_begun(self._patience_s)
+        finally:
+            self._waiting -= 1
+
+
+async def _acquire(turns: asyncio.Semaphore, within_s: float | None) -> bool:
+    if not turns.locked():
+        return await turns.acquire()  # does not wait, so it needs no timer
+    if within_s != 0:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(within_s):
+                return await turns.acquire()
+    return False
+
+
+async def _without_limit(connection: PooledConnection, work: Work[T]) -> T:
+    connection.is_time_limited = False
+    try:
+        return await work(connection)
+    finally:
+        connection.is_time_limited = True
+
+
+async def _briefly(connection: PooledConnection, work: Work[T]) -> T:
+    try:
+        async with asyncio.timeout(_SHORT_WORK_S):
+            return await work(connection)
+    except TimeoutError as error:
+        raise _WorkTooLong from error
