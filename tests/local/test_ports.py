@@ -9,6 +9,8 @@ import pytest
 from ringward.local import ports
 from ringward.local.ports import free_port, free_ports, is_port_free
 
+pytestmark = pytest.mark.extended
+
 
 def test_a_port_is_returned_once():
     assert len({free_port() for _ in range(500)}) == 500

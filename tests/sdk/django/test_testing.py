@@ -165,7 +165,7 @@ def project(tmp_path, application_uri, ringward_client, ringward_address, ringwa
         variables |= {
             "DJANGO_SETTINGS_MODULE": "settings",
             "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-            "PYTHONPATH": str(Path(__file__).parents[2] / "sdk/python"),
+            "PYTHONPATH": str(Path(__file__).parents[3] / "sdk/python"),
         }
         subprocess.run([sys.executable, *words], cwd=tmp_path, env=os.environ | variables, check=True)
         return stored(ringward_client)

@@ -15,7 +15,7 @@ from ringward.cli.validation_commands.validate import validate
 from tests.support.validation_files import SMALL, run, write
 from tests.support.workflow_commands import commands_in
 
-SAMPLE = Path(__file__).parents[2] / "examples" / "drive.yaml"
+SAMPLE = Path(__file__).parents[3] / "examples" / "drive.yaml"
 
 
 def test_sample_passes() -> None:

@@ -50,7 +50,7 @@ def test_style(text, expected):
 
 
 def test_the_example_has_this_style():
-    text = yaml.safe_load((Path(__file__).parents[2] / "examples/drive.yaml").read_bytes())["schema"]
+    text = yaml.safe_load((Path(__file__).parents[3] / "examples/drive.yaml").read_bytes())["schema"]
     assert format_schema(text) == text
 
 
