@@ -21,7 +21,7 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.sdk import AsyncClient, Client
 from ringward.sdk.connection import DEPTH, NodeAccess, channel_options
 
-MOST_OVERHEAD = 0.2
+MAX_OVERHEAD = 0.2
 
 _TENANT = "client-cost"
 _SCHEMA = "entity user {}\nentity document {\n relation owner @user\n permission view = owner\n}"
@@ -72,7 +72,7 @@ def main() -> None:
     results = asyncio.run(measure(parser.parse_args().address))
     for name, (bare_us, overhead) in results.items():
         print(f"{name}: {overhead:+.0%} over a bare stub's {bare_us:.0f} µs")
-    sys.exit(any(overhead > MOST_OVERHEAD for _, overhead in results.values()))
+    sys.exit(any(overhead > MAX_OVERHEAD for _, overhead in results.values()))
 
 
 def _request() -> pb.PermissionCheckRequest:

@@ -104,8 +104,8 @@ class _Worker:
         if self._task.process == 0:
             await self._send_once(self._encode(self._task.source.warm_up()))
         requests = None if schedule.requests is None else schedule.requests // 10
-        most = None if schedule.most_requests is None else schedule.most_requests // 10
-        short = replace(schedule, duration_s=warm_up_s, requests=requests, most_requests=most, before=None, after=None)
+        most = None if schedule.max_requests is None else schedule.max_requests // 10
+        short = replace(schedule, duration_s=warm_up_s, requests=requests, max_requests=most, before=None, after=None)
         tried = await self._load(replace(short, min_requests=0))
         if schedule.rate_per_s is not None:
             expected = sum(1 for _ in schedule.starts_s()) // self._task.processes
@@ -114,14 +114,14 @@ class _Worker:
         else:
             tried_s = tried.ended_s - tried.began_s
             expected = int(tried.sent * schedule.duration_s / tried_s * _SPARE_RATIO) if tried_s else 0
-        if schedule.most_requests is not None:
-            expected = min(expected, schedule.most_requests // self._task.processes)
+        if schedule.max_requests is not None:
+            expected = min(expected, schedule.max_requests // self._task.processes)
         self._calls = chain(list(islice(self._calls, expected)), self._calls)
 
     async def measure(self, schedule: Schedule) -> LoadResult | GeneratorFailed:
         """Generate the load."""
         result = await self._load(schedule)
-        if schedule.most_requests is not None and result.sent >= schedule.most_requests // self._task.processes:
+        if schedule.max_requests is not None and result.sent >= schedule.max_requests // self._task.processes:
             return result
         if schedule.deadline_s is not None:  # a missing end would look like a recovery
             is_short = result.sent < sum(1 for _ in schedule.starts_s()) // self._task.processes

@@ -45,7 +45,7 @@ from ringward.bench.write_loads import ImportLoad, NeighbourLoad
 from ringward.cluster.task_group import all_results
 from ringward.local.postgres_server import PostgresMissing, PostgresServer
 
-_MOST_DIFFERENCES = 5  # shown for each workload
+_MAX_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
 _Lane: TypeAlias = tuple[BenchSystem, int]  # with the position of a workload in its series
@@ -195,7 +195,7 @@ class Runner:
         self._say(f"{workload}: comparing answers")
         styled = {system: styled_endpoint(endpoint, workload) for system, endpoint in endpoints.items()}
         differences = await compare_answers(styled, workload)
-        self._problems += [f"{workload}: {difference}" for difference in differences[:_MOST_DIFFERENCES]]
+        self._problems += [f"{workload}: {difference}" for difference in differences[:_MAX_DIFFERENCES]]
         return not differences
 
     async def _measure(self, series: Sequence[Workload], endpoints: _Endpoints) -> None:
@@ -339,7 +339,7 @@ def schedule_of(workload: Workload, options: BenchOptions, turn: int = 0, *, nod
         options.duration,
         callers=callers,
         requests=requests,
-        most_requests=most,
+        max_requests=most,
         pins_callers=bool(options.cpu_limit),
         min_requests=options.min_requests,
     )

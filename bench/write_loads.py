@@ -24,7 +24,7 @@ from ringward.bench.workloads.workload import Workload
 from ringward.cluster.task_group import all_results
 from ringward.model.tuples import RelationTuple
 
-LONGEST_S = 1_800.0  # of an import or a delete
+MAX_S = 1_800.0  # of an import or a delete
 
 _FLOOD_CALLERS = 32
 _NEW_TENANT = DriveData(100)
@@ -73,7 +73,7 @@ class NeighbourLoad:
 
         deleting = asyncio.create_task(delete())
         try:
-            result = await self._send(LONGEST_S, until=deleting)
+            result = await self._send(MAX_S, until=deleting)
             await deleting
         finally:
             deleting.cancel()
@@ -106,7 +106,7 @@ class ImportLoad:
         assert self._running.program is not None
         command, began_s = (self._running.program, "import", self._file, *self._options), time.monotonic()
         try:
-            await run_program(command, log=self._file.with_suffix(".log"), within_s=LONGEST_S)
+            await run_program(command, log=self._file.with_suffix(".log"), within_s=MAX_S)
         except NotStarted as error:
             raise GeneratorFailed(str(error)) from error
         ended_s = time.monotonic()

@@ -7,7 +7,7 @@ from typing import Any
 from redis.asyncio import Redis
 from redis.exceptions import AskError, ClusterError, MovedError, ResponseError
 
-_MOST_MOVES = 3  # for one command; nodes that disagree on the owner may redirect it back and forth
+_MAX_MOVES = 3  # for one command; nodes that disagree on the owner may redirect it back and forth
 
 
 class SlotClient(Redis):
@@ -23,7 +23,7 @@ class SlotClient(Redis):
 
     async def execute_command(self, *args: Any, **options: Any) -> Any:
         """See ``Redis``. Raises ClusterError if no node serves the keys now."""
-        for _ in range(_MOST_MOVES):
+        for _ in range(_MAX_MOVES):
             try:
                 return await self._execute_at_owner(*args, **options)
             except MovedError as moved:

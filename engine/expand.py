@@ -32,10 +32,10 @@ from ringward.schema.compiled import (
 )
 from ringward.storage.reads import EntityRead, Facts, GraphReader, Wanted
 
-MOST_LEVELS = 40
+MAX_LEVELS = 40
 """Protobuf reads messages up to 100 deep, and a level of the tree takes two."""
 
-MOST_NODES = 100_000
+MAX_NODES = 100_000
 """Nodes of one tree. A group is repeated wherever it occurs, so a tree can be larger than the data."""
 
 NODES_PER_TURN = 100
@@ -103,7 +103,7 @@ class _Expander:
         match rewrite:
             case SetOperation(operator):
                 self._count(depth)
-                is_binary = depth + depth_of(rewrite, is_binary=True) < MOST_LEVELS
+                is_binary = depth + depth_of(rewrite, is_binary=True) < MAX_LEVELS
                 sides = rewrite.sides if is_binary else rewrite.operands
                 children = [await self._rewrite(side, place, facts, path=path, depth=depth + 1) for side in sides]
                 return Expansion(entity, permission, Branch(_COMBINATIONS[operator], children))
@@ -163,7 +163,7 @@ class _Expander:
 
     def _count(self, depth: int) -> None:
         self._nodes += 1
-        if depth > MOST_LEVELS:
-            raise LimitExceeded(f"the tree is more than {MOST_LEVELS} levels deep; {_ADVICE}")
-        if self._nodes > MOST_NODES:
-            raise LimitExceeded(f"the tree has more than {MOST_NODES} nodes; {_ADVICE}")
+        if depth > MAX_LEVELS:
+            raise LimitExceeded(f"the tree is more than {MAX_LEVELS} levels deep; {_ADVICE}")
+        if self._nodes > MAX_NODES:
+            raise LimitExceeded(f"the tree has more than {MAX_NODES} nodes; {_ADVICE}")

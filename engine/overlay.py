@@ -18,7 +18,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.rules.rules import Rule
 from ringward.storage.reads import Facts
 
-MOST_S = 5.0
+MAX_S = 5.0
 """How long the rules of one request may take together; enough for some 500 000 ordinary ones."""
 
 _TURN_S = 0.005
@@ -88,7 +88,7 @@ class Overlay:
 
 
 class RuleRuns:
-    """Runs the rules of one request: equal calls once, and all of them together no longer than ``MOST_S``.
+    """Runs the rules of one request: equal calls once, and all of them together no longer than ``MAX_S``.
 
     An evaluation cannot be interrupted and may take a tenth of a second at worst (``rules/rule_cost.py``). So a caller
     with many of them gives way to other tasks whenever ``is_turn_over``. data: the context data of the request.
@@ -127,8 +127,8 @@ class RuleRuns:
         return result
 
     def _run(self, rule: Rule, values: Mapping[str, PlainValue]) -> bool:
-        if self._taken_s > MOST_S:
-            raise LimitExceeded(f"the rules of this request take more than {MOST_S:g} s")
+        if self._taken_s > MAX_S:
+            raise LimitExceeded(f"the rules of this request take more than {MAX_S:g} s")
         began_s = perf_counter()
         try:
             return rule.evaluate(values, self._data)

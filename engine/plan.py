@@ -29,7 +29,7 @@ from ringward.schema.compiled import (
     leaves_of,
 )
 
-_MOST_PREDICATES_AT_ONCE = 200  # of a schema that is planned on the event loop, in some 20 ms
+_MAX_PREDICATES_AT_ONCE = 200  # of a schema that is planned on the event loop, in some 20 ms
 
 _CORE_PARTS = 16  # few applications ask about more types of subject
 
@@ -98,7 +98,7 @@ class Plan:
             key = (self._declared_or_not(target), fits_schema)
             if key in self._predicates:
                 continue
-            if len(self.schema.reach) <= _MOST_PREDICATES_AT_ONCE:
+            if len(self.schema.reach) <= _MAX_PREDICATES_AT_ONCE:
                 self.predicates_for(target, fits_schema=fits_schema)
             else:
                 work = partial(self._compile, key)
@@ -121,7 +121,7 @@ class Plan:
         unions = self._unions.get((subject[0], subject[2]))
         if unions is None:
             target = self._declared_or_not(RelationTarget(subject.type, subject.relation))
-            if (target, True) not in self._predicates and len(self.schema.reach) > _MOST_PREDICATES_AT_ONCE:
+            if (target, True) not in self._predicates and len(self.schema.reach) > _MAX_PREDICATES_AT_ONCE:
                 return {}
             unions = self._unions[target] = self._subject_plan((target, True)).unions
         return unions

@@ -43,7 +43,7 @@ from ringward.schema.compiled import (
 )
 from ringward.storage.reads import Wanted
 
-_MOST_LEAVES = 200  # of one permission that are listed; hardly any schema has as many
+_MAX_LEAVES = 200  # of one permission that are listed; hardly any schema has as many
 
 
 def plan_predicates(
@@ -205,7 +205,7 @@ class _Needs:
                 if isinstance(leaf, PermissionLeaf) and leaf.name not in visited:
                     visited.add(leaf.name)
                     stack.append(leaf.name)
-            if len(leaves) > _MOST_LEAVES:
+            if len(leaves) > _MAX_LEAVES:
                 return self._of_type(kind)
         return _Need.of((name,), leaves)
 

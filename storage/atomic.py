@@ -10,7 +10,7 @@ from ringward.model.errors import FailedPrecondition
 from ringward.model.tuples import RelationTuple
 from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 
-_MOST_SHOWN = 5  # ids of one list, in a message
+_MAX_SHOWN = 5  # ids of one list, in a message
 
 
 class Precondition(NamedTuple):
@@ -88,4 +88,4 @@ def filter_text(where: DataFilter) -> str:
 def _part(sign: str, values: Sequence[str]) -> str:
     if len(values) <= 1:
         return "".join(sign + value for value in values)
-    return f"{sign}{{{', '.join(values[:_MOST_SHOWN])}{', …' if len(values) > _MOST_SHOWN else ''}}}"
+    return f"{sign}{{{', '.join(values[:_MAX_SHOWN])}{', …' if len(values) > _MAX_SHOWN else ''}}}"

@@ -26,7 +26,7 @@ from ringward.storage.reads import (
 
 Q = TypeVar("Q")
 
-_LEAST_PORTION = 4
+_MIN_PORTION = 4
 
 
 class RunQuery(NamedTuple):
@@ -98,7 +98,7 @@ class Merge(Generic[Q]):
         self._open = list(runs)
         self._about = about
         self._most = min(most, about + 1)
-        self._growing = max(_LEAST_PORTION, min(first or most, 2 * about // max(1, len(runs))))
+        self._growing = max(_MIN_PORTION, min(first or most, 2 * about // max(1, len(runs))))
         self._ids: set[str] = set()
         self._bound: str | None = None  # the id up to which the list is wanted, once there are enough
         self.pending: Sequence[SortedRun[Q]] = self._open

@@ -46,7 +46,7 @@ ANSWER_TIMEOUT_S = 60.0
 CHECKED_ANSWERS = 500
 """The number of answers, chosen at random, that are checked after the load: decoding them would take time from it."""
 
-_MOST_OPEN = 2_000
+_MAX_OPEN = 2_000
 _COUNTED_S = 600.0  # the time limit for a fixed number of requests
 _LEAD_S = 0.02
 
@@ -74,8 +74,8 @@ class CallRecord(NamedTuple):
 class Schedule:
     """When requests start: at ``rate_per_s`` (an open loop), or as answers arrive at ``callers`` (a closed loop).
 
-    requests: send this number in a closed loop, however long it takes. seed: for the random arrivals. most_open: an
-    open loop drops requests while this many are unanswered. most_requests: the load ends early after this many.
+    requests: send this number in a closed loop, however long it takes. seed: for the random arrivals. max_open: an
+    open loop drops requests while this many are unanswered. max_requests: the load ends early after this many.
     deadline_s: requests time out so long after their intended start, and none is dropped. before, after: phases of an
     open loop at other rates, in addition to the duration. pins_callers: each caller stays with one server. Otherwise
     callers gather at a server that is throttled, and the others are not saturated. min_requests: a closed loop goes on
@@ -88,8 +88,8 @@ class Schedule:
     rate_per_s: float | None = None
     arrivals: Arrivals = "poisson"
     seed: int = 0
-    most_open: int = _MOST_OPEN
-    most_requests: int | None = None
+    max_open: int = _MAX_OPEN
+    max_requests: int | None = None
     deadline_s: float | None = None
     before: Phase | None = None
     after: Phase | None = None
@@ -171,14 +171,14 @@ async def generate_load(
     process, processes: the schedule is shared by this many processes, and this is the part of one of them.
     """
     recorder = _Recorder(connection, schedule.deadline_s)
-    if schedule.most_requests is not None:
-        calls = islice(calls, len(range(process, schedule.most_requests, processes)))
+    if schedule.max_requests is not None:
+        calls = islice(calls, len(range(process, schedule.max_requests, processes)))
     duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_S
     with suppress(TimeoutError), _no_garbage_collection():
         async with asyncio.timeout(duration_s + answer_timeout_s + (_COUNTED_S if schedule.min_requests else 0)):
             if schedule.rate_per_s is not None:
-                most_open = math.inf if schedule.deadline_s else -(-schedule.most_open // processes)
-                await _open_loop(recorder, calls, islice(schedule.starts_s(), process, None, processes), most_open)
+                max_open = math.inf if schedule.deadline_s else -(-schedule.max_open // processes)
+                await _open_loop(recorder, calls, islice(schedule.starts_s(), process, None, processes), max_open)
             else:
                 if schedule.requests is not None:
                     calls = islice(calls, len(range(process, schedule.requests, processes)))
@@ -254,7 +254,7 @@ class _Recorder:
             self._to_check[place] = (operation, reply)
 
 
-async def _open_loop(recorder: _Recorder, calls: Iterator[Call], starts_s: Iterator[float], most_open: float) -> None:
+async def _open_loop(recorder: _Recorder, calls: Iterator[Call], starts_s: Iterator[float], max_open: float) -> None:
     result = recorder.result
     result.began_s = result.ended_s = began_s = time.monotonic() + _LEAD_S
     unanswered: set[asyncio.Task[None]] = set()
@@ -262,7 +262,7 @@ async def _open_loop(recorder: _Recorder, calls: Iterator[Call], starts_s: Itera
         with PreciseTimer.open() as timer:
             for start_s, call in zip(starts_s, calls, strict=False):  # the calls may end first
                 await timer.wait_until(began_s + start_s)
-                if len(unanswered) >= most_open:
+                if len(unanswered) >= max_open:
                     result.sent += 1
                     result.dropped += 1
                     continue

@@ -10,12 +10,12 @@ import math
 from collections.abc import Iterator, Sequence
 from statistics import median
 
-from ringward.bench.report.figures import FIGURES, MOST_FAILURES, Figure, failure_ratio, figures_of, load_text
+from ringward.bench.report.figures import FIGURES, MAX_FAILURES, Figure, failure_ratio, figures_of, load_text
 from ringward.bench.report.tables import ReportTable, markdown_text
 from ringward.bench.results import BenchRun, ResultRow
 
-LEAST_CHANGE = 0.1
-LEAST_SAMPLES = 3
+MIN_CHANGE = 0.1
+MIN_SAMPLES = 3
 
 
 def compare_runs(before: BenchRun, after: BenchRun) -> str:
@@ -51,21 +51,21 @@ def _changes(pairs: Sequence[tuple[ResultRow, ResultRow]]) -> ReportTable:
         for name, figure in FIGURES.items()
         if name in old and name in new
     ]
-    comparable = [each for each in found if min(map(len, each[2:])) >= LEAST_SAMPLES]
+    comparable = [each for each in found if min(map(len, each[2:])) >= MIN_SAMPLES]
     changed = [each for each in comparable if _is_change(*each[2:])]
     text = (
-        f"{len(changed)} of {len(comparable)} figures changed by at least {LEAST_CHANGE:.0%}, with all samples of one "
+        f"{len(changed)} of {len(comparable)} figures changed by at least {MIN_CHANGE:.0%}, with all samples of one "
         "run above those of the other. The chance of the latter without any change is given for each."
     )
     if few := len(found) - len(comparable):
-        text += f" {few} figures have fewer than {LEAST_SAMPLES} samples in a run and are not compared."
+        text += f" {few} figures have fewer than {MIN_SAMPLES} samples in a run and are not compared."
     columns = ("load", "system", "figure", "before", "after", "change", "by chance", "is")
     return ReportTable("Changes", columns, [_cells(*each) for each in changed], text)
 
 
 def _is_change(before: Sequence[float], after: Sequence[float]) -> bool:
     is_apart = max(before) < min(after) or max(after) < min(before)
-    return is_apart and abs(_change(median(before), median(after))) >= LEAST_CHANGE
+    return is_apart and abs(_change(median(before), median(after))) >= MIN_CHANGE
 
 
 def _cells(row: ResultRow, figure: Figure, before: Sequence[float], after: Sequence[float]) -> Sequence[str]:
@@ -89,7 +89,7 @@ def _warnings(before: BenchRun, after: BenchRun) -> Iterator[str]:
         if not run.complete:
             yield f"The run {which} was stopped before its end."
         for row in run.rows:
-            if (ratio := failure_ratio(row)) > MOST_FAILURES:
+            if (ratio := failure_ratio(row)) > MAX_FAILURES:
                 yield f"{which}: {_load(row)} on {row.system}: {ratio:.2%} of the requests failed or were dropped."
     generators = {row.generator for row in before.rows} ^ {row.generator for row in after.rows}
     if generators and before.rows and after.rows:

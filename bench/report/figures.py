@@ -11,7 +11,7 @@ from ringward.bench.load.load import REFUSED, TIMED_OUT
 from ringward.bench.report.tables import MISSING
 from ringward.bench.results import Parameter, ProcessUse, ResultRow, Sample
 
-MOST_FAILURES = 0.001
+MAX_FAILURES = 0.001
 """If a larger share of the requests of a row failed or was dropped, its figures say nothing about speed."""
 
 NO_BREAK = "\N{NO-BREAK SPACE}"

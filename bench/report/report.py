@@ -10,7 +10,7 @@ from statistics import median
 
 from ringward.bench.report.figures import (
     FIGURES,
-    MOST_FAILURES,
+    MAX_FAILURES,
     failure_ratio,
     figures_of,
     lateness_ms,
@@ -136,7 +136,7 @@ def _warnings(run: BenchRun) -> Iterator[str]:
     if not run.complete:
         yield "The run was stopped before its end."
     for row in run.rows:
-        if (ratio := failure_ratio(row)) > MOST_FAILURES:
+        if (ratio := failure_ratio(row)) > MAX_FAILURES:
             statuses = {status for sample in row.samples for status in sample.errors}
             reasons = ", ".join(sorted(statuses)) or "dropped"
             yield f"{_load(row)} on {system_text(row)}: {ratio:.2%} of the requests failed or were dropped ({reasons})."

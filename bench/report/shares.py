@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from ringward.bench.report.figures import MOST_FAILURES, failure_ratio, medians_of
+from ringward.bench.report.figures import MAX_FAILURES, failure_ratio, medians_of
 from ringward.bench.report.tables import MISSING, ReportTable
 from ringward.bench.report.targets import Outcome, Targets, is_same_load, row_results
 from ringward.bench.results import BenchRun, ResultRow
@@ -40,7 +40,7 @@ def _cells(run: BenchRun, row: ResultRow, targets: Targets) -> Sequence[str]:
         *(_text(cpu_us, 0), _text(figures.get("database_cpu_us"), 0), _text(baseline_us, 0)),
         *(_text(cpu_us / baseline_us if cpu_us and baseline_us else None, 3), _text(min(limits, default=None), 2)),
         *(_text(figures.get("per_s"), 0), _text(figures.get("p99_ms"), 1)),
-        f"{failure_ratio(row):.1%} failed" if failure_ratio(row) > MOST_FAILURES else result,
+        f"{failure_ratio(row):.1%} failed" if failure_ratio(row) > MAX_FAILURES else result,
     )
 
 

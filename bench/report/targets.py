@@ -22,7 +22,7 @@ from typing import Literal
 
 from ringward.bench.report.figures import (
     FIGURES,
-    MOST_FAILURES,
+    MAX_FAILURES,
     failure_ratio,
     figures_of,
     lateness_ms,
@@ -310,7 +310,7 @@ def _result(
 
 def _failures(row: ResultRow) -> str:
     ratio = failure_ratio(row)
-    return f"{ratio:.2%} of the requests to {row.system} failed or were dropped" if ratio > MOST_FAILURES else ""
+    return f"{ratio:.2%} of the requests to {row.system} failed or were dropped" if ratio > MAX_FAILURES else ""
 
 
 def _outcome(is_met: bool) -> Outcome:

@@ -34,7 +34,7 @@ from ringward.bench.systems.system import RunningSystem
 from ringward.bench.tenant_index import require_complete, wait_until_loaded
 from ringward.bench.workloads.drive import DriveData
 from ringward.bench.workloads.large import LargeData
-from ringward.bench.write_loads import LONGEST_S
+from ringward.bench.write_loads import MAX_S
 from ringward.cluster.task_group import all_results
 from ringward.local.postgres_server import server_folder
 from ringward.local.processes import cpu_s
@@ -167,7 +167,7 @@ class _Callers:
         job = asyncio.create_task(run())
         try:
             own, untouched = await all_results(
-                _send(endpoint, takewhile(lambda _: not job.done(), checks), Schedule(LONGEST_S, rate_per_s=rate))
+                _send(endpoint, takewhile(lambda _: not job.done(), checks), Schedule(MAX_S, rate_per_s=rate))
                 for (endpoint, checks), rate in zip(
                     self._streams, (rate_per_s, rate_per_s * _UNTOUCHED_SHARE), strict=True
                 )
@@ -189,7 +189,7 @@ class _Callers:
     async def _settle(self) -> None:
         """Have the nodes follow what was prepared, and wait until they are idle."""
         for endpoint, checks in self._streams:
-            await _send(endpoint, islice(checks, _WARM_UP_CHECKS), Schedule(LONGEST_S, callers=4))
+            await _send(endpoint, islice(checks, _WARM_UP_CHECKS), Schedule(MAX_S, callers=4))
         nodes, used_s = self._running.server_pids, 0.0
         for _ in range(round(_SETTLE_S / _IDLE_S)):
             if (now_s := cpu_s(nodes)) - used_s <= _IDLE_S * _IDLE_SHARE:

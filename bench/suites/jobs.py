@@ -23,7 +23,7 @@ from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import NotStarted, RunningSystem, run_program
 from ringward.bench.tenant_index import IndexNotLoaded, wait_until_loaded
 from ringward.bench.workloads.drive import DriveData
-from ringward.bench.write_loads import LONGEST_S, write_csv
+from ringward.bench.write_loads import MAX_S, write_csv
 from ringward.cluster.task_group import kept_running
 from ringward.proto.base.v1.service_pb2 import SchemaWriteRequest
 
@@ -61,7 +61,7 @@ class Jobs:
 
         They have the usual priority, like the backends of PostgreSQL that work for a job.
         """
-        loop = partial(run_program, _BUSY_LOOP, log=self._folder / "job.log", within_s=LONGEST_S)
+        loop = partial(run_program, _BUSY_LOOP, log=self._folder / "job.log", within_s=MAX_S)
 
         async def work() -> None:
             async with kept_running(*[loop] * (os.cpu_count() or 1)):
@@ -116,7 +116,7 @@ class Jobs:
 
         async def work() -> None:
             await delete()
-            async with asyncio.timeout(LONGEST_S):
+            async with asyncio.timeout(MAX_S):
                 while log.read_bytes().count(b"leaver") < round(_DELETED * self._scale):  # noqa: ASYNC110 - a file
                     await asyncio.sleep(_POLL_S)
 
@@ -160,7 +160,7 @@ class Jobs:
         """Have a further node collect deleted rows."""
 
         async def work() -> None:
-            async with asyncio.timeout(LONGEST_S):
+            async with asyncio.timeout(MAX_S):
                 while not await read_metric(other.metrics[0], "ringward_garbage_collection_rows_total"):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_S)
 
@@ -216,7 +216,7 @@ class Jobs:
             raise NotStarted("the system has no ringward command")
         options = (f"--address={address or self._running.addresses[0]}", f"--tenant={tenant}")
         command = (*LOWEST_PRIORITY, self._running.program, *words, *options)
-        await run_program(command, log=log or self._folder / "job.log", within_s=LONGEST_S)
+        await run_program(command, log=log or self._folder / "job.log", within_s=MAX_S)
 
 
 JOBS: Mapping[str, Callable[[Jobs], AbstractAsyncContextManager[Work]]] = {

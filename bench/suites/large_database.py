@@ -20,7 +20,7 @@ USER_RELATIONS = {"document": "viewer", "folder": "viewer", "group": "member"}
 """For each entity type that has rows, a relation that a user can have."""
 
 _ROWS_PER_TRANSACTION = 100
-_LONGEST_SCRIPT_S = 6 * 3_600.0
+_MAX_SCRIPT_S = 6 * 3_600.0
 _COLUMNS = "entity_type, entity_id, relation, subject_type, subject_id, subject_relation"
 _VALUES = f"""entity_type, {UUID_SQL.format("entity_id")}, relation,
     subject_type, {UUID_SQL.format("subject_id")}, subject_relation"""
@@ -179,4 +179,4 @@ async def _run(server: PostgresServer, script: str) -> None:
     file = server.folder / "script.sql"
     file.write_text(script, encoding="utf-8")
     command = (programs_folder() / "psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-d", server.uri(), "-f", file)
-    await run_program(command, log=file.with_suffix(".log"), within_s=_LONGEST_SCRIPT_S)
+    await run_program(command, log=file.with_suffix(".log"), within_s=_MAX_SCRIPT_S)

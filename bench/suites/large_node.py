@@ -21,12 +21,12 @@ from ringward.bench.systems.permify import PermifyEndpoint
 from ringward.bench.systems.ringward import RingwardSystem
 from ringward.bench.systems.system import RunningSystem, run_program
 from ringward.bench.tenant_index import IndexNotLoaded, wait_until_loaded
-from ringward.bench.write_loads import LONGEST_S, write_csv
+from ringward.bench.write_loads import MAX_S, write_csv
 from ringward.local.processes import peak_bytes, reset_peak, resident_bytes
 
 LOAD_TIME = "time to load, s"
 
-_CLOSED_LOOP = Schedule(LONGEST_S, callers=16)
+_CLOSED_LOOP = Schedule(MAX_S, callers=16)
 
 
 class MeasuredNode:
@@ -140,10 +140,10 @@ class MeasuredNode:
         write_csv(file, islice(self._data.new_tuples(), rows))
         options = (f"--address={self._endpoint.addresses[0]}", f"--tenant={TENANT}")
         command = (self._running.program, "import", file, *options)
-        importing = asyncio.create_task(run_program(command, log=file.with_suffix(".log"), within_s=LONGEST_S))
+        importing = asyncio.create_task(run_program(command, log=file.with_suffix(".log"), within_s=MAX_S))
         try:
             calls = takewhile(lambda _: not importing.done(), self._calls(self._checks))
-            result = await self._send(calls, Schedule(LONGEST_S, rate_per_s=rate_per_s))
+            result = await self._send(calls, Schedule(MAX_S, rate_per_s=rate_per_s))
             await importing
         finally:
             importing.cancel()

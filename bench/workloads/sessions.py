@@ -23,7 +23,7 @@ CONCURRENT_USERS = 16
 
 _SAMPLE_SESSIONS = 10  # only the sample has these
 _VIEWABLE_RATIO = 0.9  # of the folders that users open
-_MOST_EMPTY_SESSIONS = 10_000  # in a row: after so many without a new check there are probably none left
+_MAX_EMPTY_SESSIONS = 10_000  # in a row: after so many without a new check there are probably none left
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ class Sessions:
                 asked.update((document, user) for document in new)
                 subject = SubjectRef("user", user)
                 yield [Check(Question(EntityRef("document", document), "view", subject)) for document in new]
-            elif (empty := empty + 1) > _MOST_EMPTY_SESSIONS:
+            elif (empty := empty + 1) > _MAX_EMPTY_SESSIONS:
                 return
 
 

@@ -27,7 +27,7 @@ from xxhash import xxh3_64_intdigest
 
 from ringward.cluster.member import Member
 
-LARGEST_WEIGHT = 100
+MAX_WEIGHT = 100
 SPACE = 1 << 64
 """How many positions there are."""
 
@@ -58,7 +58,7 @@ class Ring:
     def of(cls, members: Iterable[Member], known: Ring | None = None) -> Ring:
         """The ring of these members, in any order.
 
-        Raises ValueError if there is none, if two have one address, or if a weight is not from 1 to LARGEST_WEIGHT.
+        Raises ValueError if there is none, if two have one address, or if a weight is not from 1 to MAX_WEIGHT.
         known: a ring whose members' points are used again. 100 members take some 0.35 s, a third of it if nearly all
         are known, and at least twice as long if weights differ. So call it in a thread; each of its steps holds the
         interpreter lock for about a millisecond.
@@ -123,8 +123,8 @@ def _ensure_fit(members: Sequence[Member]) -> None:
         if one.address == other.address:
             raise ValueError(f"two members at {one.address}")
     for member in members:
-        if not 1 <= member.weight <= LARGEST_WEIGHT:
-            raise ValueError(f"the weight of {member.address} is {member.weight}, not 1 to {LARGEST_WEIGHT}")
+        if not 1 <= member.weight <= MAX_WEIGHT:
+            raise ValueError(f"the weight of {member.address} is {member.weight}, not 1 to {MAX_WEIGHT}")
 
 
 def _points_of(address: str) -> Sequence[int]:

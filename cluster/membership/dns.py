@@ -29,7 +29,7 @@ from ringward.model.errors import Unavailable
 
 _DNS_PORT = 53
 _ANSWER_S = 5.0  # in which the servers of the system are tried one after the other
-_SHORTEST_S, _LONGEST_S = 1.0, 10.0
+_MIN_S, _MAX_S = 1.0, 10.0
 _CLUSTER_DOMAIN = "svc.cluster.local."
 
 
@@ -63,7 +63,7 @@ class DnsMembership:
             if found.members != known:
                 known = found.members
                 yield known
-            await asyncio.sleep(min(max(found.ttl_s, _SHORTEST_S), _LONGEST_S))
+            await asyncio.sleep(min(max(found.ttl_s, _MIN_S), _MAX_S))
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,7 +30,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from ringward.cluster.hashring.ring import LARGEST_WEIGHT
+from ringward.cluster.hashring.ring import MAX_WEIGHT
 from ringward.cluster.member import Member
 from ringward.cluster.peers.node_info import NodeInfo, NodeState
 from ringward.model.snapshot import DatabaseId
@@ -38,20 +38,20 @@ from ringward.model.snapshot import DatabaseId
 _NEVER_S = float("-inf")
 
 
-_SETTLE_S, _SETTLE_AT_MOST_S = 0.3, 1.0
+_SETTLE_S, _MAX_SETTLE_S = 0.3, 1.0
 """A change is published once no other has followed for so long, at the latest so long after the first.
 
 Higher values make fewer rings when many nodes start at once, and later ones.
 """
 _JOINING_S, _LEAVING_S = 0.5, 2.0  # when a node in that state is probed again
-_TIMED_OUT_S, _TIMED_OUT_AT_MOST_S = 0.5, 5.0  # when one that did not answer is, doubled each time
+_TIMED_OUT_S, _MAX_TIMED_OUT_S = 0.5, 5.0  # when one that did not answer is, doubled each time
 _REFUSED_S = 30.0  # the same for a node of another cluster
 _OTHER_DATABASE_S = 3.0  # for a node on another database
 _UNLISTED_S = 3.0  # for a member that is not listed
 _RENEWAL_S = 60.0  # for all other members, a quarter more or less; costs that many requests for each member
 _TIMEOUTS = 3  # in a row, after which a listed member leaves
 _STAY_S = 60.0  # a member that leaves earlier is flapping
-_KEPT_OUT_S, _KEPT_OUT_AT_MOST_S = 10.0, 120.0  # for how long, from the second time in a row, doubled each time
+_KEPT_OUT_S, _MAX_KEPT_OUT_S = 10.0, 120.0  # for how long, from the second time in a row, doubled each time
 _VANISHED_S = 3600.0  # for how long a member that is gone without leaving, and no longer listed, counts as absent
 
 
@@ -205,7 +205,7 @@ class MemberTable:
             node.first_timeout_at_s = now_s
         node.timeouts, node.refusal = node.timeouts + 1, ""
         doublings = min(node.timeouts - 1, 10)
-        node.probe_by(now_s + min(_TIMED_OUT_S * 2**doublings, _TIMED_OUT_AT_MOST_S))
+        node.probe_by(now_s + min(_TIMED_OUT_S * 2**doublings, _MAX_TIMED_OUT_S))
         if node.member is None:
             return
         if self._is_dead(node):
@@ -270,8 +270,8 @@ class MemberTable:
             return f"it is of cluster {info.cluster}, this node of cluster {me.cluster}"
         if me.protocols.common_with(info.protocols) is None:
             return f"it speaks peer protocol {info.protocols}, this node speaks {me.protocols}"
-        if not 1 <= info.member.weight <= LARGEST_WEIGHT:
-            return f"its weight is {info.member.weight}, not 1 to {LARGEST_WEIGHT}"
+        if not 1 <= info.member.weight <= MAX_WEIGHT:
+            return f"its weight is {info.member.weight}, not 1 to {MAX_WEIGHT}"
         if info.member.address == me.member.address and info.member != me.member:
             return f"it says that peers reach it at {info.member.address}, as this node does"
         return ""
@@ -423,7 +423,7 @@ class _Node:
         self.remembered_until_s = now_s + _STAY_S
         if self.short_stays > 1:
             kept_out_s = _KEPT_OUT_S * 2 ** min(self.short_stays - 2, 10)
-            self.kept_out_until_s = now_s + min(kept_out_s, _KEPT_OUT_AT_MOST_S)
+            self.kept_out_until_s = now_s + min(kept_out_s, _MAX_KEPT_OUT_S)
             self.remembered_until_s = self.kept_out_until_s + _STAY_S
 
 
@@ -437,7 +437,7 @@ class _Change:
 
     @property
     def effective_at_s(self) -> float:
-        return min(self.decided_at_s + _SETTLE_S, self.began_at_s + _SETTLE_AT_MOST_S)
+        return min(self.decided_at_s + _SETTLE_S, self.began_at_s + _MAX_SETTLE_S)
 
 
 def _other_database(theirs: DatabaseId | None, ours: DatabaseId | None) -> str:

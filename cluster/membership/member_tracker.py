@@ -26,7 +26,7 @@ from ringward.model.snapshot import DatabaseId
 
 log = structlog.get_logger(__name__)
 
-_MOST_PROBES = 32  # at the same time
+_MAX_PROBES = 32  # at the same time
 _BACKOFF = Backoff(0.5, 15.0, jitter=(0.5, 1.0))  # before the backend is tried again
 _STEADY_S = 10.0  # after so long without a failure, pauses are short again
 
@@ -64,7 +64,7 @@ class MemberTracker:
         self._is_zonal = is_zonal
         self._chance = chance
         self._table = MemberTable(me, chance)
-        self._probing = asyncio.Semaphore(_MOST_PROBES)
+        self._probing = asyncio.Semaphore(_MAX_PROBES)
         self._has_event = asyncio.Event()
         self._advanced = asyncio.Event()
         self._is_leaving = asyncio.Event()

@@ -30,7 +30,7 @@ _LEAVING_S = 5.0  # serf gives itself 3
 _DYING_S = 1.0
 _REJOINING_S = 15.0
 _LINES_KEPT = 3
-_LONGEST_LINE_BYTES = 8192
+_MAX_LINE_BYTES = 8192
 _LOG_LINE = re.compile(r"\S+ \S+ \[(?P<level>[A-Z]+)\] (?P<text>.*)")
 _LEVELS: Mapping[str, int] = {"WARN": logging.WARNING, "ERR": logging.ERROR}  # all others are logged as debug
 
@@ -87,7 +87,7 @@ class SerfAgent(asyncio.SubprocessProtocol):
     def pipe_data_received(self, fd: int, data: bytes) -> None:  # noqa: ARG002 - both streams are treated alike
         """See ``asyncio.SubprocessProtocol``."""
         *lines, self._unfinished_line = (self._unfinished_line + data).split(b"\n")
-        self._unfinished_line = self._unfinished_line[-_LONGEST_LINE_BYTES:]
+        self._unfinished_line = self._unfinished_line[-_MAX_LINE_BYTES:]
         for line in lines:
             self._log(line.decode(errors="replace").strip())
 

@@ -21,7 +21,7 @@ import msgpack
 from ringward.model.errors import Unavailable
 
 _VERSION = 1
-_LARGEST_REPLY_BYTES = 64 << 20  # a member takes some 400 bytes
+_MAX_REPLY_BYTES = 64 << 20  # a member takes some 400 bytes
 _WITH_BODY = frozenset({"join", "members-filtered", "stats"})
 _EVENTS = "member-join,member-leave,member-failed,member-update,member-reap"
 
@@ -62,7 +62,7 @@ class SerfRpc(asyncio.Protocol):
     def __init__(self, reply_s: float) -> None:
         self._reply_s = reply_s
         self._transport: asyncio.Transport | None = None
-        self._unpacker = msgpack.Unpacker(max_buffer_size=_LARGEST_REPLY_BYTES, unicode_errors="surrogateescape")
+        self._unpacker = msgpack.Unpacker(max_buffer_size=_MAX_REPLY_BYTES, unicode_errors="surrogateescape")
         self._sequence = 0
         self._waiting: dict[int, tuple[str, asyncio.Future[Value]]] = {}
         self._headed: int | None = None  # the number of the last header, whose body may come next

@@ -35,7 +35,7 @@ class BreakerSettings:
 
     silence_s: after how long without a sign of life an ask that fails opens it; shorter finds dead peers sooner, and
     takes a node that pauses for dead. strikes: how many failed asks open it if the peer does answer others;
-    answers_per_strike: so many in time make up for one of these. first_pause_s and most_pause_s: between attempts to
+    answers_per_strike: so many in time make up for one of these. first_pause_s and max_pause_s: between attempts to
     open the stream; each pause is twice the one before, until an ask was answered in time.
     """
 
@@ -43,7 +43,7 @@ class BreakerSettings:
     strikes: int = 5
     answers_per_strike: int = 10
     first_pause_s: float = 0.25
-    most_pause_s: float = 10.0
+    max_pause_s: float = 10.0
 
 
 class BreakerState(Enum):
@@ -70,7 +70,7 @@ class Breaker:
     @property
     def pause_s(self) -> float:
         """How long to wait, while OPEN, before the stream is opened anew."""
-        return Backoff(self._settings.first_pause_s, self._settings.most_pause_s).pause_s(self._attempts - 1)
+        return Backoff(self._settings.first_pause_s, self._settings.max_pause_s).pause_s(self._attempts - 1)
 
     def admit(self) -> bool:
         """True if the peer may be asked now."""

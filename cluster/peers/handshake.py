@@ -33,7 +33,7 @@ _PROOF = "ringward-proof"
 
 _NAMES_ITS_CALL = 2  # the first protocol whose nonces do
 _NOT_A_NODE = "it does not open a call as a node of Ringward does"
-_MOST_PROOFS = 65_536  # some 10 MB; 100 nodes bring about as many in ten hours
+_MAX_PROOFS = 65_536  # some 10 MB; 100 nodes bring about as many in ten hours
 _ROUNDS, _BLOCKS, _LANES = 2**12, 8, 1  # some 10 ms, once; an attacker pays it for each guess at a short key
 
 
@@ -165,7 +165,7 @@ class Handshake:
 class UsedProofs:
     """The newest proofs that callers have shown. Only those that passed ``Handshake.verify_caller`` belong here."""
 
-    def __init__(self, most: int = _MOST_PROOFS) -> None:
+    def __init__(self, most: int = _MAX_PROOFS) -> None:
         self._most = most
         self._known: set[str] = set()
         self._oldest_first: deque[str] = deque()

@@ -107,7 +107,7 @@ class PeerRequestHandler:
         if len(places) != len(frame.requests) or max(places, default=-1) >= len(terms):
             raise DecodeError("a request of the frame has no terms")
         for ask_id, (request, place) in enumerate(zip(frame.requests[:], places, strict=True), frame.first_id):
-            if self._is_leaving or len(running) + len(self._ready) >= self._settings.most_asks:
+            if self._is_leaving or len(running) + len(self._ready) >= self._settings.max_asks:
                 refusal = "it is leaving the cluster" if self._is_leaving else "it has too many calls in flight"
                 self._reply(ask_id, b"", pb.AnswerDetails(refusal=refusal))
             else:
@@ -120,13 +120,13 @@ class PeerRequestHandler:
 
     def _reply(self, ask_id: int, response: bytes, details: pb.AnswerDetails | None) -> None:
         size_bytes = len(response) if details is None else len(response) + details.ByteSize()
-        if size_bytes > self._settings.most_message_bytes:
+        if size_bytes > self._settings.max_message_bytes:
             refusal = f"an answer of {size_bytes} bytes is too large to travel"
             response, details, size_bytes = b"", pb.AnswerDetails(refusal=refusal), len(refusal)
         self._running.pop(ask_id, None)
         self.answered += 1
         self._ready.append((ask_id, response, details, size_bytes))
-        if len(self._ready) >= self._settings.most_asks:
+        if len(self._ready) >= self._settings.max_asks:
             self._is_held = True
             self._frames.pause()
         if not self._is_writing_soon:
@@ -150,7 +150,7 @@ class PeerRequestHandler:
             return
         while self._has_room and (self._ready or self._owes_frame):
             self._has_room = self._frames.put(self._next_frame().SerializeToString())
-        if self._is_held and len(self._ready) < self._settings.most_asks:
+        if self._is_held and len(self._ready) < self._settings.max_asks:
             self._is_held = False
             self._frames.resume()
         if self._is_leaving and self._has_room and not self._running and not self._ready:
@@ -163,8 +163,8 @@ class PeerRequestHandler:
     def _next_frame(self) -> pb.Answers:
         frame, ready = pb.Answers(farewell=self._owes_leave), self._ready
         self._owes_frame = self._owes_leave = False
-        ids, responses, room_bytes = frame.ids, frame.responses, self._settings.most_frame_bytes
-        for number in range(min(len(ready), self._settings.most_asks_per_frame)):
+        ids, responses, room_bytes = frame.ids, frame.responses, self._settings.max_frame_bytes
+        for number in range(min(len(ready), self._settings.max_asks_per_frame)):
             ask_id, response, details, size_bytes = ready[0]
             room_bytes -= size_bytes
             if room_bytes < 0 and number:

@@ -45,7 +45,7 @@ log = structlog.get_logger(__name__)
 _BY_OWN_ADDRESS = frozenset({FORWARD, WARM, HOLDINGS, LEAVE})  # by the others nodes and people learn the address
 _QUESTIONS_PER_MESSAGE = 100  # to a node that joins; some 10 kB
 _REMEMBERED_S = 60.0
-_MOST_REFUSED = 64  # callers with ever new addresses fill no log
+_MAX_REFUSED = 64  # callers with ever new addresses fill no log
 _MAX_WATCHERS = 10_000
 _CODES: dict[type[AuthzError], StatusCode] = {  # of the health service's errors
     InvalidRequest: StatusCode.INVALID_ARGUMENT,
@@ -86,7 +86,7 @@ class PeerService:
         self._open: set[PeerRequestHandler] = set()
         self._is_leaving = False
         self._used_proofs = UsedProofs()
-        self._refused: TTLCache[str, None] = TTLCache(_MOST_REFUSED, _REMEMBERED_S)
+        self._refused: TTLCache[str, None] = TTLCache(_MAX_REFUSED, _REMEMBERED_S)
         self._watchers = FairLimit(_MAX_WATCHERS, "watchers of the health")
 
     def __repr__(self) -> str:
@@ -192,7 +192,7 @@ class PeerService:
         self._on_leave(address)
 
     def _log_refusal(self, came_from: str, reason: str) -> None:
-        if reason not in self._refused and len(self._refused) < _MOST_REFUSED:
+        if reason not in self._refused and len(self._refused) < _MAX_REFUSED:
             self._refused[reason] = None
             log.warning("a peer was refused", came_from=came_from, reason=reason)
 

@@ -125,9 +125,9 @@ class PeerStream:
     def ask(self, ask: Ask) -> None:
         """Add a call to the next frame. Raises NoAnswer if it is too large, or if too many are in flight."""
         size_bytes, in_flight, settings = len(ask.request), len(self._waiting) + len(self._sent), self._settings
-        if size_bytes > settings.most_message_bytes:
+        if size_bytes > settings.max_message_bytes:
             raise NoAnswer(f"a request of {size_bytes} bytes is too large to travel")
-        if in_flight >= settings.most_asks or self._waiting_bytes + size_bytes > settings.most_waiting_bytes:
+        if in_flight >= settings.max_asks or self._waiting_bytes + size_bytes > settings.max_waiting_bytes:
             raise NoAnswer(f"{in_flight} calls are in flight already")
         ask.stream, ask.began_s = self, self._clock()
         ask.until_s = ask.began_s + ask.timeout_s
@@ -237,8 +237,8 @@ class PeerStream:
         for ask in self._waiting:
             terms_bytes += 0 if ask.terms in terms else len(ask.terms)
             if asks and (
-                len(asks) == settings.most_asks_per_frame
-                or size_bytes + terms_bytes + len(ask.request) > settings.most_frame_bytes
+                len(asks) == settings.max_asks_per_frame
+                or size_bytes + terms_bytes + len(ask.request) > settings.max_frame_bytes
             ):
                 break
             asks.append(ask)

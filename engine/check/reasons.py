@@ -27,10 +27,10 @@ from ringward.engine.rewrites import (
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.tuples import EntityRelation, RelationTuple, SubjectRef
 
-MOST_FACTS = 20
+MAX_FACTS = 20
 """Facts told for one answer; the explanation of a check tells all."""
 
-_MOST_NODES = 500
+_MAX_NODES = 500
 
 
 def reason_of(node: SubCheck) -> Reason:
@@ -38,7 +38,7 @@ def reason_of(node: SubCheck) -> Reason:
     facts: dict[str, None] = {}
     seen: set[Gate] = {node}
     nodes = [node]
-    while nodes and len(facts) < MOST_FACTS and len(seen) < _MOST_NODES:
+    while nodes and len(facts) < MAX_FACTS and len(seen) < _MAX_NODES:
         below: list[SubCheck] = []
         for one in nodes:
             found, deciders = _Facts(one).decisive()
@@ -46,7 +46,7 @@ def reason_of(node: SubCheck) -> Reason:
             below += [decider for decider in deciders if decider not in seen]
             seen.update(deciders)
         nodes = below
-    return tuple(facts)[:MOST_FACTS]
+    return tuple(facts)[:MAX_FACTS]
 
 
 _Proof = tuple[list[str], list[SubCheck]]

@@ -15,7 +15,7 @@ from typing import Final, Protocol
 
 from ringward.engine.check.ancestors import Ancestors
 from ringward.engine.check.pruning import MAX_NARROW_WIDTH
-from ringward.engine.check.reasons import MOST_FACTS
+from ringward.engine.check.reasons import MAX_FACTS
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Decision, Outcome
 from ringward.engine.overlay import Overlay
 from ringward.engine.records import EntityKey, Peek, Record, merge_records, tuple_text
@@ -97,7 +97,7 @@ class UnionSearch:
         outcome = self._union(union, entity, 0, None)
         if outcome == UNDECIDED:
             return None
-        reason = tuple(dict.fromkeys(self._facts))[:MOST_FACTS] if self._scope.wants_reasons else None
+        reason = tuple(dict.fromkeys(self._facts))[:MAX_FACTS] if self._scope.wants_reasons else None
         return Decision(outcome, self._levels, tuple(self._entities), self._count, reason)
 
     def _union(self, first: Union, start: EntityKey, first_level: int, first_record: Record | None) -> Outcome:  # noqa: C901, PLR0912 - the inner loop of every check; a call for each part would double its cost
@@ -244,7 +244,7 @@ class UnionSearch:
             elif is_excluded:
                 del facts[own_facts:]
         self._nesting -= 1
-        self._intersections[node] = result, facts[start : start + MOST_FACTS]
+        self._intersections[node] = result, facts[start : start + MAX_FACTS]
         return result
 
     def _at_subject(self, intersection: Intersection, level: int) -> Outcome:

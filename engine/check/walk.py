@@ -32,14 +32,14 @@ from ringward.telemetry.spans import child_span
 NODES_PER_BATCH = 200
 """Nodes evaluated between two awaits, in two or three milliseconds; also the size of a frontier's first batch."""
 
-MOST_NODES_PER_READ = 2_000
+MAX_NODES_PER_READ = 2_000
 """Nodes of one batch. Batches double up to it: a frontier of thousands takes few round trips, and an answer among its
 first nodes ends the walk before much of the rest is read."""
 
 NODES_PER_TURN = 100
 """Nodes evaluated over several rounds before other tasks run; a cancelled walk over facts at hand ends there too."""
 
-MOST_NODES = 250_000
+MAX_NODES = 250_000
 """Nodes one walk may visit, at about 500 bytes each. Beyond that it fails instead of exhausting the memory."""
 
 
@@ -53,7 +53,7 @@ async def walk_question(
     decided: dict[Place, Outcome] | None = None,
 ) -> Decision | AuthzError:
     """The decision of a question, or its error. pruner, decided: see ``Walk``. Raises as ``Walk.run``."""
-    facts.trim(MOST_NODES)
+    facts.trim(MAX_NODES)
     with closing(Walk(facts, question.subject, depth, pruner=pruner, decided=decided)) as walk:
         result = await walk.decide(question, wants_reason=wants_reason)
     if isinstance(result, AuthzError) and walk.has_exceeded_depth:
@@ -150,8 +150,8 @@ class Walk:
             if self._pruner and len(frontier) > MAX_NARROW_WIDTH:
                 await self._prune(self._pruner, frontier)
             visited += len(frontier)
-            if visited > MOST_NODES:
-                raise LimitExceeded(f"the check visits more than {MOST_NODES} relations and permissions")
+            if visited > MAX_NODES:
+                raise LimitExceeded(f"the check visits more than {MAX_NODES} relations and permissions")
             with child_span("engine.round") as span:
                 read_before = tally.entities_read
                 await self._round(frontier, roots)
@@ -213,7 +213,7 @@ class Walk:
                 return
             await give_way()
             start += size
-            size = min(2 * size, MOST_NODES_PER_READ)
+            size = min(2 * size, MAX_NODES_PER_READ)
 
     async def _evaluate(self, nodes: Sequence[SubCheck]) -> None:
         """Evaluate the nodes whose facts are known, read the rest in one batch, then evaluate these."""

@@ -21,7 +21,7 @@ from ringward.engine.lookup.reverse_expand import (
 from ringward.model.errors import LimitExceeded
 from ringward.storage.reads import IdRange, Listing
 
-MOST_IDS = 1_000_000
+MAX_IDS = 1_000_000
 """Ids in the intermediate sets of one request, at about 100 bytes each; beyond that it fails."""
 
 _IDS_PER_READ = 10_000
@@ -36,7 +36,7 @@ Decide = Callable[[str, str, Sequence[str]], Awaitable[KnownIds]]
 class Closure:
     """The intermediate sets of one request.
 
-    scope: the only ids to take in, for the types it names. most_ids: how many ids all sets may have together.
+    scope: the only ids to take in, for the types it names. max_ids: how many ids all sets may have together.
     """
 
     def __init__(
@@ -47,14 +47,14 @@ class Closure:
         decide: Decide,
         *,
         scope: Mapping[str, Set[str]],
-        most_ids: int,
+        max_ids: int,
     ) -> None:
         self._definitions = expansion.intermediate
         self._sources = sources
         self._list_ids = list_ids
         self._decide = decide
         self._scope = scope
-        self._most_ids = most_ids
+        self._max_ids = max_ids
         self._found = {predicate: KnownIds() for predicate in self._definitions}
         self._denied: dict[Predicate, set[str]] = {predicate: set() for predicate in self._definitions}
         self._onward: dict[Predicate, list[tuple[Predicate, TupleEdge | None]]] = {
@@ -141,8 +141,8 @@ class Closure:
         return new
 
     def _limit(self, ids: int) -> None:
-        if ids > self._most_ids:
-            raise LimitExceeded(f"the lookup passes more than {self._most_ids} entities")
+        if ids > self._max_ids:
+            raise LimitExceeded(f"the lookup passes more than {self._max_ids} entities")
 
 
 async def list_whole(list_ids: ListIds, listings: Sequence[Listing], limit: Callable[[int], None]) -> list[Set[str]]:

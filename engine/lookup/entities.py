@@ -13,7 +13,7 @@ from itertools import chain
 from ringward.engine.check.check import check
 from ringward.engine.decisions import CheckMemory
 from ringward.engine.lookup.candidates import CandidateSources, KnownIds
-from ringward.engine.lookup.closure import MOST_IDS, Closure
+from ringward.engine.lookup.closure import MAX_IDS, Closure
 from ringward.engine.lookup.paging import IDS_PER_PART, Window, WindowCache, candidate_parts
 from ringward.engine.lookup.reverse_expand import (
     IntermediateSet,
@@ -132,7 +132,7 @@ class EntitySearch:
             raise
         if isinstance(expansion.goal, IntermediateSet):  # the whole list is known, so it is one window
             found = intermediate[expansion.goal.predicate]
-            return GivenWindows(chain(found.sure, found.unsure), unsure=found.unsure, size=MOST_IDS)
+            return GivenWindows(chain(found.sure, found.unsure), unsure=found.unsure, size=MAX_IDS)
         return Windows(
             expansion.goal,
             {leaf: sources.of(leaf, intermediate) for leaf in all_leaves(expansion.goal)},
@@ -158,7 +158,7 @@ class EntitySearch:
             for name in (expansion.subject_predicates() if schema.subject_arrow_types else ())
         }
         sources = CandidateSources(schema, subject, self.overlay, named=named, of_subject=of_subject)
-        closure = Closure(expansion, sources, self.list_ids, self._decide, scope=self.request.scope, most_ids=MOST_IDS)
+        closure = Closure(expansion, sources, self.list_ids, self._decide, scope=self.request.scope, max_ids=MAX_IDS)
         return sources, await closure.sets()
 
     async def check(self, entity_type: str, name: str, ids: Sequence[str]) -> dict[str, CheckAnswer]:

@@ -36,7 +36,7 @@ from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import EntityRead, Facts
 
-MOST_PLACES = 250_000
+MAX_PLACES = 250_000
 """Places of one request, at about a kilobyte each; beyond that it fails."""
 
 OWN_ENTITY = " "
@@ -212,8 +212,8 @@ class _Builder:
         if place not in self.equations.by_place and not (self._is_solved and self._is_solved(place)):
             self.equations.by_place[place] = NONE  # until it is built
             self.waiting.append((place, plan))
-            if len(self.equations.by_place) > MOST_PLACES:
-                raise LimitExceeded(f"the lookup visits more than {MOST_PLACES} relations and permissions")
+            if len(self.equations.by_place) > MAX_PLACES:
+                raise LimitExceeded(f"the lookup visits more than {MAX_PLACES} relations and permissions")
         return SetReference(place)
 
     async def build_some(self) -> None:

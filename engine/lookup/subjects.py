@@ -26,8 +26,8 @@ from ringward.model.tuples import WILDCARD, SubjectRef
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import GraphReader, IdRange, KnownEntities, KnownSubjects, Listing, SubjectsHeld
 
-_LEAST_WINDOW = 64
-_MOST_WINDOW = 1000
+_MIN_WINDOW = 64
+_MAX_WINDOW = 1000
 _DEEP = 100_000  # the contract does not limit the depth of this lookup; engine/check/walk.py limits the nodes
 
 
@@ -132,7 +132,7 @@ class _Lookup:
         """True if no subject is denied. One whose check fails counts as denied; the list fails where it stands."""
         if not await self.allows_strangers():
             return False
-        parts = candidate_parts(partial(self._window, lists_denied=True), beyond="", about=_MOST_WINDOW)
+        parts = candidate_parts(partial(self._window, lists_denied=True), beyond="", about=_MAX_WINDOW)
         async with aclosing(parts):
             async for ids, unsure in parts:
                 for found in ids:
@@ -161,7 +161,7 @@ class _Lookup:
         equations, solver = await self._equations()
         if lists_denied and not (equations.has_exclusion or equations.has_subject_arrow):
             return Window((), frozenset(), beyond, None)  # data can only add to what strangers may do
-        about = min(max(about, _LEAST_WINDOW), _MOST_WINDOW)
+        about = min(max(about, _MIN_WINDOW), _MAX_WINDOW)
         stored = [direct for direct in equations.direct if direct.is_stored]
         target = (request.subject_type, request.subject_relation)
         ranges = await self._list_ids([SubjectsHeld(*direct.relation, *target) for direct in stored], beyond, about)

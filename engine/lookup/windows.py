@@ -28,8 +28,8 @@ from ringward.engine.lookup.reverse_expand import (
 from ringward.model.turns import give_way
 from ringward.storage.reads import EntitiesHolding, IdRange, Listing
 
-_LEAST_WINDOW = 64
-_MOST_WINDOW = 1000  # for few lists
+_MIN_WINDOW = 64
+_MAX_WINDOW = 1000  # for few lists
 _CANDIDATES_PER_LIST = 4  # for many lists, up to _MANY_CANDIDATES
 _MANY_CANDIDATES = 8000
 _LISTS_PER_CANDIDATE = 8
@@ -84,7 +84,7 @@ class Windows:
         intermediate sets, which a page has to find again for a new window.
         """
         worth = min(_CANDIDATES_PER_LIST * self._together.lists, _MANY_CANDIDATES)
-        about = min(max(about, _LEAST_WINDOW), max(self._together.lists, worth, self._traversed, _MOST_WINDOW))
+        about = min(max(about, _MIN_WINDOW), max(self._together.lists, worth, self._traversed, _MAX_WINDOW))
         listed = await self._listed(self._together, beyond, about)
         start = bisect_right(self._given, beyond)
         given = self._given[start : start + about]

@@ -33,7 +33,7 @@ pub struct Dialling {
     /// `host:port`.
     pub address: String,
     pub tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
-    pub most_message_bytes: usize,
+    pub max_message_bytes: usize,
     pub ping_every: Duration,
     pub pong_within: Duration,
 }
@@ -106,7 +106,7 @@ impl Channel {
         let mut sender = self.sender().await?;
         sender.ready().await.map_err(unavailable)?;
         let response = sender.send_request(request).await.map_err(unavailable)?;
-        answered(response, self.dialling.most_message_bytes, call, arrivals).await
+        answered(response, self.dialling.max_message_bytes, call, arrivals).await
     }
 
     async fn sender(&self) -> Result<SendRequest<Outgoing>, Status> {
@@ -157,7 +157,7 @@ impl Dialling {
 /// The status at the end of an answer, whose messages the event loop is told as it asks for them.
 async fn answered(
     response: Response<Incoming>,
-    most_message_bytes: usize,
+    max_message_bytes: usize,
     call: &Arc<Call>,
     arrivals: &Arc<Arrivals>,
 ) -> Result<Status, Status> {
@@ -169,7 +169,7 @@ async fn answered(
         return Ok(status);
     }
     arrivals.push(Event::Opened(call.id, head.headers));
-    let unframer = Unframer::new(Encoding::Identity, most_message_bytes);
+    let unframer = Unframer::new(Encoding::Identity, max_message_bytes);
     let mut messages = Messages::new(body, unframer);
     loop {
         call.asked().await;

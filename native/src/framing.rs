@@ -137,13 +137,13 @@ impl Encoding {
 pub struct Unframer {
     bytes: BytesMut,
     encoding: Encoding,
-    most_bytes: usize,
+    max_bytes: usize,
 }
 
 impl Unframer {
-    /// `most_bytes`: of a message, compressed or not.
-    pub fn new(encoding: Encoding, most_bytes: usize) -> Self {
-        Self { bytes: BytesMut::new(), encoding, most_bytes }
+    /// `max_bytes`: of a message, compressed or not.
+    pub fn new(encoding: Encoding, max_bytes: usize) -> Self {
+        Self { bytes: BytesMut::new(), encoding, max_bytes }
     }
 
     /// How many bytes wait for the rest of their message.
@@ -161,7 +161,7 @@ impl Unframer {
             return Ok(None);
         }
         let length = u32::from_be_bytes([self.bytes[1], self.bytes[2], self.bytes[3], self.bytes[4]]) as usize;
-        if length > self.most_bytes {
+        if length > self.max_bytes {
             return Err(self.too_large(length));
         }
         if self.bytes.len() < PREFIX_BYTES + length {
@@ -200,15 +200,15 @@ impl Unframer {
 
     fn read(&self, decoder: &mut impl Read) -> Result<Bytes, Status> {
         let mut expanded = Vec::new();
-        match decoder.take(self.most_bytes as u64 + 1).read_to_end(&mut expanded) {
-            Ok(read) if read > self.most_bytes => Err(self.too_large(read)),
+        match decoder.take(self.max_bytes as u64 + 1).read_to_end(&mut expanded) {
+            Ok(read) if read > self.max_bytes => Err(self.too_large(read)),
             Ok(_) => Ok(Bytes::from(expanded)),
             Err(error) => Err(Status::new(code::INTERNAL, format!("a message cannot be decompressed: {error}"))),
         }
     }
 
     fn too_large(&self, length: usize) -> Status {
-        let most = self.most_bytes;
+        let most = self.max_bytes;
         Status::new(code::RESOURCE_EXHAUSTED, format!("Received message larger than max ({length} vs. {most})"))
     }
 }

@@ -37,9 +37,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Limits for connections.
 #[derive(Clone)]
 pub struct Holding {
-    pub most_connections: usize,
+    pub max_connections: usize,
     pub calls_per_connection: u32,
-    pub most_metadata_bytes: u32,
+    pub max_metadata_bytes: u32,
     pub ping_every: Duration,
     pub pong_within: Duration,
     /// After about this time a connection takes no new calls. `Duration::MAX` is for ever, here and below.
@@ -88,7 +88,7 @@ pub async fn listen(
     while *phase.borrow_and_update() == Phase::Serving {
         tokio::select! {
             accepted = accepted(&listeners) => match accepted {
-                Ok((stream, peer)) if connections.len() < holding.most_connections => {
+                Ok((stream, peer)) if connections.len() < holding.max_connections => {
                     let connection = Connection {
                         peer,
                         http: http.clone(),
@@ -170,7 +170,7 @@ fn http_of(holding: &Holding) -> http2::Builder<TokioExecutor> {
     http.timer(TokioTimer::new())
         .max_concurrent_streams(holding.calls_per_connection)
         // Calls with more than they may have are refused; what is far beyond that HTTP/2 itself refuses, with a 431.
-        .max_header_list_size(holding.most_metadata_bytes.saturating_mul(2))
+        .max_header_list_size(holding.max_metadata_bytes.saturating_mul(2))
         // Calls that clients cancelled before they were seen here: on a busy machine some come at once, and what bounds
         // calls bounds them. More end the connection.
         .max_pending_accept_reset_streams(holding.calls_per_connection as usize)
@@ -274,9 +274,9 @@ mod tests {
 
     fn holding(age: Duration) -> Holding {
         Holding {
-            most_connections: 1,
+            max_connections: 1,
             calls_per_connection: 1,
-            most_metadata_bytes: 1,
+            max_metadata_bytes: 1,
             ping_every: Duration::MAX,
             pong_within: Duration::MAX,
             age,

@@ -333,9 +333,9 @@ impl Transport {
             )),
             shared: Arc::default(),
             holding: Holding {
-                most_connections: bounds.connections,
+                max_connections: bounds.connections,
                 calls_per_connection: bounds.calls_per_connection,
-                most_metadata_bytes: bounds.metadata_bytes,
+                max_metadata_bytes: bounds.metadata_bytes,
                 ping_every: bounds.ping_every(),
                 pong_within: bounds.pong_within(),
                 age: bounds.age(),
@@ -350,7 +350,7 @@ impl Transport {
         let dialling = Dialling {
             tls: tls.map(|tls| tls.towards(&address)).transpose()?,
             address,
-            most_message_bytes: bounds.message_bytes,
+            max_message_bytes: bounds.message_bytes,
             ping_every: bounds.ping_every(),
             pong_within: bounds.pong_within(),
         };

@@ -52,7 +52,7 @@ pub struct Method {
 pub struct Service {
     /// By path, `/package.Service/Method`.
     methods: HashMap<String, Method>,
-    most_metadata_bytes: usize,
+    max_metadata_bytes: usize,
     arrivals: Arc<Arrivals>,
     /// Numbers them, as all others of the transport.
     calls: Arc<AtomicU64>,
@@ -63,13 +63,13 @@ pub struct Service {
 impl Service {
     pub fn new(
         methods: HashMap<String, Method>,
-        most_metadata_bytes: usize,
+        max_metadata_bytes: usize,
         buffer_bytes: usize,
         arrivals: Arc<Arrivals>,
         calls: Arc<AtomicU64>,
     ) -> Self {
         let (budget, refusals) = (Arc::new(Budget::new(buffer_bytes, buffer_bytes)), Arc::default());
-        Self { methods, most_metadata_bytes, arrivals, calls, budget, refusals }
+        Self { methods, max_metadata_bytes, arrivals, calls, budget, refusals }
     }
 
     /// Counts what is held for a new connection.
@@ -123,8 +123,8 @@ impl Service {
         let unframer = Unframer::new(encoding_of(&head.headers)?, method.max_message_bytes);
         let number = self.calls.fetch_add(1, Ordering::Relaxed);
         let header_bytes = bytes_of(&head.headers);
-        if header_bytes > self.most_metadata_bytes {
-            let text = format!("Received metadata larger than max ({header_bytes} vs. {})", self.most_metadata_bytes);
+        if header_bytes > self.max_metadata_bytes {
+            let text = format!("Received metadata larger than max ({header_bytes} vs. {})", self.max_metadata_bytes);
             return Err(Status::new(code::RESOURCE_EXHAUSTED, text));
         }
         let mut messages = Messages::counted(body, unframer, memory.clone(), CALL_BYTES + header_bytes)?;

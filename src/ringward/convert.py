@@ -27,7 +27,7 @@ from ringward.storage.reads import AttributeFilter, TupleFilter
 
 _MAX_NAMES = 1000
 
-MOST_CONTEXTUAL = 20_000
+MAX_CONTEXTUAL = 20_000
 """How many contextual tuples and attributes a request may bring: the engine needs a tenth of a second for them."""
 
 TYPE_URL_PREFIX = "type.googleapis.com/base.v1."
@@ -135,8 +135,8 @@ def context_from_proto(context: pb.Context) -> Context:
         data = _plain_struct(context.data) if context.HasField("data") else None
         return Context((), (), data) if data else NO_CONTEXT
     items = len(tuples) + len(attributes)
-    if items > MOST_CONTEXTUAL:
-        raise InvalidRequest(f"the context has {items} tuples and attributes; at most {MOST_CONTEXTUAL} are accepted")
+    if items > MAX_CONTEXTUAL:
+        raise InvalidRequest(f"the context has {items} tuples and attributes; at most {MAX_CONTEXTUAL} are accepted")
     return Context(
         tuples=tuple(map(tuple_from_proto, tuples[:])),  # a slice is faster to iterate than protobuf's container
         attributes=tuple(map(attribute_from_proto, attributes[:])),

@@ -41,7 +41,7 @@ _BUNDLES = "SELECT name, payload FROM bundles WHERE tenant = ? AND name {} ? ORD
 
 _TENANT_TABLES = ("tuples", "attributes", "schedule", "schemas", "bundles")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_MOST_VERSIONS_KEPT = 10_000  # one for each tenant
+_MAX_VERSIONS_KEPT = 10_000  # one for each tenant
 
 
 class SqliteSchemas:
@@ -115,7 +115,7 @@ class SqliteSchemas:
         the state, so that it is looked up again.
         """
         state = self._commit_range.state
-        if state != self._state_of_versions or len(self._latest_versions) > _MOST_VERSIONS_KEPT:
+        if state != self._state_of_versions or len(self._latest_versions) > _MAX_VERSIONS_KEPT:
             self._state_of_versions, self._latest_versions = state, {}
         version = self._latest_versions.get(tenant)
         if version is None:

@@ -60,8 +60,8 @@ MORE_SUBJECTS = _SUBJECTS.format(
 )
 """The subjects of a relation that follow one already read, which stands in place of the subject asked for."""
 
-_MOST_PARTS = 100  # SQLite takes 500
-_MOST_SUBJECTS = 500
+_MAX_PARTS = 100  # SQLite takes 500
+_MAX_SUBJECTS = 500
 
 _FEW = 8  # so many reads are tried without a transaction first, as for a chain of folders
 _MAX_CACHED_PARTS = 10_000  # of all cached statements, about 500 bytes each
@@ -107,9 +107,9 @@ class SqliteEntityReader:
         statement, names = self._whole.get(wanted) or self._prepare_whole(wanted)
         if not names:
             return NOTHING
-        if len(names) > _MOST_PARTS:
+        if len(names) > _MAX_PARTS:
             return None
-        most = FIRST_SUBJECTS if wanted.is_partial else _MOST_SUBJECTS
+        most = FIRST_SUBJECTS if wanted.is_partial else _MAX_SUBJECTS
         scope = (tenant, entity_type, entity_id, *subject, number, most, *names)
         rows = self._reader.rows(statement, scope)
         if not rows:
@@ -122,7 +122,7 @@ class SqliteEntityReader:
         """Append the result of each read to ``facts``; yield the cost of each statement, in rows."""
         for entity_type, entity_id, subject, wanted in reads:
             rows: list[Row] = []
-            most = FIRST_SUBJECTS if wanted.is_partial else _MOST_SUBJECTS
+            most = FIRST_SUBJECTS if wanted.is_partial else _MAX_SUBJECTS
             for statement, names in self._prepared.get(wanted) or self._prepare(wanted):
                 scope = (tenant, entity_type, entity_id, *subject, number, most)
                 rows += execute(statement, scope + names).fetchall()
@@ -130,11 +130,11 @@ class SqliteEntityReader:
             found, cut_short = _facts_in(rows)
             for relation, subjects in cut_short:
                 while True:
-                    scope = (tenant, entity_type, entity_id, *subjects[-1], number, _MOST_SUBJECTS)
+                    scope = (tenant, entity_type, entity_id, *subjects[-1], number, _MAX_SUBJECTS)
                     rows = execute(MORE_SUBJECTS, (*scope, relation)).fetchall()
                     subjects += [SubjectRef(row[3], row[4], row[2]) for row in rows]
                     yield STATEMENT_COST + len(rows)
-                    if len(rows) < _MOST_SUBJECTS:
+                    if len(rows) < _MAX_SUBJECTS:
                         break
             facts.append(found)
 
@@ -148,7 +148,7 @@ class SqliteEntityReader:
     def _prepare(self, wanted: Wanted) -> Prepared:
         """Return the statements for a selection, each with the names it takes: usually one; none for no facts."""
         sorts, names = _parts_of(wanted)
-        parts = [slice(start, start + _MOST_PARTS) for start in range(0, len(names), _MOST_PARTS)]
+        parts = [slice(start, start + _MAX_PARTS) for start in range(0, len(names), _MAX_PARTS)]
         prepared = tuple((statement_of(sorts[part]), names[part]) for part in parts)
         self._make_room(len(names))
         self._prepared[wanted] = prepared
@@ -190,7 +190,7 @@ def _facts_in(rows: list[Row]) -> tuple[Facts, list[tuple[str, list[SubjectRef]]
         else:
             listed[sort - _USERSET].setdefault(name, []).append(SubjectRef(second, third, first))
     cut_short = []
-    if len(rows) >= _MOST_SUBJECTS:
-        cut_short = [entry for lists in listed for entry in lists.items() if len(entry[1]) >= _MOST_SUBJECTS]
+    if len(rows) >= _MAX_SUBJECTS:
+        cut_short = [entry for lists in listed for entry in lists.items() if len(entry[1]) >= _MAX_SUBJECTS]
     usersets, subjects = listed
     return Facts(memberships, usersets, subjects, attributes), cut_short

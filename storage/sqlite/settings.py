@@ -18,7 +18,7 @@ class SqliteSettings:
     cache_bytes: page cache of each of the two connections; about a third of the file keeps the upper levels of every
     index in memory, more helps only where the operating system's own cache is small.
 
-    most_waiting_writes: writes queued for one tenant, and transactions for the writer thread, before further ones are
+    max_waiting_writes: writes queued for one tenant, and transactions for the writer thread, before further ones are
     refused; each holds its request in memory.
 
     collected_rows: rows removed in one transaction of garbage collection. A write may wait for one such transaction,
@@ -28,5 +28,5 @@ class SqliteSettings:
     busy_timeout_s: float = 5.0
     read_busy_timeout_s: float = 0.05
     cache_bytes: int = 64 * 1024 * 1024
-    most_waiting_writes: int = 1000
+    max_waiting_writes: int = 1000
     collected_rows: int = 1000

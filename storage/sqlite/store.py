@@ -77,7 +77,7 @@ class SqliteStorage:
             connections.writing,
             gate=connections.writing_gate,
             place=place,
-            most_waiting=settings.most_waiting_writes,
+            max_waiting=settings.max_waiting_writes,
             ensure_in_place=ownership.ensure_in_place if ownership is not None else lambda: None,
         )
         self._entities = SqliteEntityReader(reader, commit_range)
@@ -85,7 +85,7 @@ class SqliteStorage:
         self._notifier = SqliteCommitNotifier()
         self._feed = feed = SqliteChangeReader(reader, commit_range, self._notifier)
         committer = SqliteCommitter(self._writer, commit_range, self._notifier, clock)
-        self.write_queue = WriteQueue(committer.commit_group, QueueLimits(settings.most_waiting_writes))
+        self.write_queue = WriteQueue(committer.commit_group, QueueLimits(settings.max_waiting_writes))
         self._runner = SqliteRunner(reader, self._writer, committer)
         self._schemas = SqliteSchemas(reader, commit_range, committer)
         versions = SqliteVersionReader(reader, commit_range, feed, clock)

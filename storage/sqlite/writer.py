@@ -31,15 +31,15 @@ class SqliteWriter:
         *,
         gate: Lock,
         place: str,
-        most_waiting: int,
+        max_waiting: int,
         ensure_in_place: Callable[[], None],
     ) -> None:
         self._connection = connection
         self._gate = gate
         self._place = place
         self._ensure_in_place = ensure_in_place
-        self._most_waiting = most_waiting
-        self._places = BoundedSemaphore(most_waiting)
+        self._max_waiting = max_waiting
+        self._places = BoundedSemaphore(max_waiting)
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="sqlite-writer")
         self._stopped: Future[None] | None = None
 
@@ -52,7 +52,7 @@ class SqliteWriter:
         """
         self.ensure_open()
         if not self._places.acquire(blocking=False):
-            raise queue_full(self._most_waiting)
+            raise queue_full(self._max_waiting)
         job = self._thread.submit(self._transact, work, publish)
         job.add_done_callback(lambda _: self._places.release())
         with waiting_for("store"):

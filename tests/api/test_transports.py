@@ -43,7 +43,7 @@ HEALTH = "/grpc.health.v1.Health/Check"
 WATCH_HEALTH = "/grpc.health.v1.Health/Watch"
 REFLECTION = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
 LARGE_BYTES = 6 * 2**20
-MOST_BYTES = 100_000
+MAX_BYTES = 100_000
 
 Answering = Callable[[Message], Awaitable[Message]]
 Streaming = Callable[[Message], Responses]
@@ -76,7 +76,7 @@ async def serving(
         endpoints = (UnaryEndpoint(listing, answer), StreamEndpoint(streaming, stream))
     services = Services({endpoint.rpc.name: endpoint for endpoint in endpoints})
     settings = NodeSettings(
-        host="127.0.0.1", grpc_port=0, grpc_transport=transport, max_message_bytes=MOST_BYTES, grace_s=0.1
+        host="127.0.0.1", grpc_port=0, grpc_transport=transport, max_message_bytes=MAX_BYTES, grace_s=0.1
     )
     host = Transports(settings.grpc_transport).clients(
         settings, ApiContext(services, Health(ping), admission or AdmissionControl()), None
@@ -132,7 +132,7 @@ async def test_transport_refusals_are_counted() -> None:
         await answered(host, http2.head(1, not_post, ends=True))
         await answered(host, http2.call(1, "/nobody/Knows", b""))
         await answered(
-            host, http2.head(1, http2.request(LIST)), http2.data(1, b"\0" + (MOST_BYTES + 1).to_bytes(4, "big"))
+            host, http2.head(1, http2.request(LIST)), http2.data(1, b"\0" + (MAX_BYTES + 1).to_bytes(4, "big"))
         )
         await answered(host, http2.call(1, LIST, b"", (b"grpc-timeout", b"soon")))
         await answered(host, http2.call(1, LIST, b""))
@@ -182,10 +182,10 @@ async def test_metadata_beyond_the_bound_is_refused(transport: GrpcTransport) ->
 
 async def test_a_message_over_the_limit_is_refused_before_it_has_come(transport: GrpcTransport) -> None:
     async with serving(transport) as host:
-        start = (MOST_BYTES + 1).to_bytes(4, "big")
+        start = (MAX_BYTES + 1).to_bytes(4, "big")
         answer = await answered(host, http2.head(1, http2.request(LIST)), http2.data(1, b"\0" + start, ends=False))
         assert answer.code == grpc.StatusCode.RESOURCE_EXHAUSTED.value[0]
-        assert f"({MOST_BYTES + 1} vs. {MOST_BYTES})" in answer.fields["grpc-message"]
+        assert f"({MAX_BYTES + 1} vs. {MAX_BYTES})" in answer.fields["grpc-message"]
 
 
 # --- answers ---

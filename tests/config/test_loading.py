@@ -198,11 +198,11 @@ def test_a_whole_configuration_reaches_the_node() -> None:
 
 def test_client_connections_have_a_maximum_age_by_default() -> None:
     usual = node_settings(load({}))
-    assert (usual.connection_age_s, usual.connection_age_grace_s, usual.watch.most_s) == (300, math.inf, math.inf)
+    assert (usual.connection_age_s, usual.connection_age_grace_s, usual.watch.max_s) == (300, math.inf, math.inf)
     told = node_settings(load({"server.max_connection_age": "1h", "server.max_connection_age_grace": "1m"}))
-    assert (told.connection_age_s, told.connection_age_grace_s, told.watch.most_s) == (3600, 60, 60)
+    assert (told.connection_age_s, told.connection_age_grace_s, told.watch.max_s) == (3600, 60, 60)
     never = node_settings(load({"server.max_connection_age": "0s", "server.max_connection_age_grace": "1m"}))
-    assert (never.connection_age_s, never.watch.most_s) == (math.inf, math.inf)
+    assert (never.connection_age_s, never.watch.max_s) == (math.inf, math.inf)
 
 
 def test_idle_rest_connections_outlast_those_of_balancers() -> None:
@@ -246,8 +246,8 @@ def test_postgres_pool_defaults_match_the_contract() -> None:
     assert database.auto_migrate
     assert database.postgres == PostgresSettings(
         "postgres://h/d",
-        least_connections=1,
-        most_connections=20,
+        min_connections=1,
+        max_connections=20,
         lifetime_s=300,
         lifetime_jitter_s=60,
         idle_s=60,
@@ -277,8 +277,8 @@ def test_all_postgres_settings_reach_the_node() -> None:
     assert database.postgres == PostgresSettings(
         "postgres://w/d",
         reader_uri="postgres://r/d?sslmode=require",
-        least_connections=4,
-        most_connections=40,
+        min_connections=4,
+        max_connections=40,
         lifetime_s=600,
         lifetime_jitter_s=60,
         idle_s=120,
@@ -306,7 +306,7 @@ def test_pool_size_settings_fall_back_to_each_other(told: Mapping[str, str], lea
         load({"database.engine": "postgres", "database.uri": "postgres://h/d", **given_keys})
     ).database.postgres
     assert postgres is not None
-    assert (postgres.least_connections, postgres.most_connections) == (least, most)
+    assert (postgres.min_connections, postgres.max_connections) == (least, most)
 
 
 def test_zero_lifetime_means_unlimited() -> None:
@@ -485,7 +485,7 @@ def test_uri_options_apply_where_no_setting_is_given() -> None:
 
     assert postgres is not None
     assert (postgres.writer_uri, postgres.connect_timeout_s) == ("postgres://h/d", 7)
-    assert (postgres.most_connections, postgres.idle_s) == (9, 240)
+    assert (postgres.max_connections, postgres.idle_s) == (9, 240)
     assert load(told).warnings == (
         "--database-uri: database.uri: ignored options, which have no effect here: keepalives, channel_binding",
     )

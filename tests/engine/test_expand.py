@@ -114,7 +114,7 @@ async def test_a_tree_deeper_or_larger_than_a_message_can_be_is_refused(monkeypa
     chain = [f"group:g{n}#member@group:g{n + 1}#member" for n in range(60)]
     with pytest.raises(LimitExceeded, match=r"^the tree is more than 40 levels deep; .* LookupSubject"):
         await _tree("group:g0", "member", *chain)
-    monkeypatch.setattr(ringward.engine.expand, "MOST_NODES", 20)
+    monkeypatch.setattr(ringward.engine.expand, "MAX_NODES", 20)
     with pytest.raises(LimitExceeded, match=r"^the tree has more than 20 nodes; .* LookupSubject"):
         await _tree("group:g", "member", *(f"group:g#member@group:h{n}#member" for n in range(30)))
 

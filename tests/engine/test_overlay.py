@@ -71,7 +71,7 @@ async def test_equal_calls_are_evaluated_once(monkeypatch: pytest.MonkeyPatch) -
 
 
 async def test_the_rules_of_a_request_are_bounded_together(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(overlay, "MOST_S", 0.0)
+    monkeypatch.setattr(overlay, "MAX_S", 0.0)
     answers = await check(reader(), Plan(compile_schema(SCHEMA)), Snapshot.at_commit(1), request())
     assert answers[0].outcome is Verdict.ALLOWED
     assert all(isinstance(answer.outcome, LimitExceeded) for answer in answers[1:])

@@ -168,7 +168,7 @@ async def test_a_failed_compilation_reaches_all_callers_and_is_not_kept(storage)
 
 
 async def test_a_long_schema_is_planned_once_for_all_callers(monkeypatch):
-    monkeypatch.setattr(ringward.engine.plan, "_MOST_PREDICATES_AT_ONCE", 0)
+    monkeypatch.setattr(ringward.engine.plan, "_MAX_PREDICATES_AT_ONCE", 0)
     plan, planner = Plan(compile_schema(SCHEMA)), HeldFunction(monkeypatch, "plan_predicates")
     callers = asyncio.gather(*(plan.prepare([RelationTarget("user")]) for _ in range(20)))
     await eventually(planner.was_called)

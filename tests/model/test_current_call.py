@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from ringward.model.current_call import MOST_CHARACTERS, CurrentCall, RequestIds, time_left_s, time_limited
+from ringward.model.current_call import MAX_CHARACTERS, CurrentCall, RequestIds, time_left_s, time_limited
 
 
 class FakeHead:
@@ -46,7 +46,7 @@ def test_an_id_is_generated_lazily_and_is_stable() -> None:
     assert call.given_id == ""
 
 
-@pytest.mark.parametrize("given", ["", "x" * (MOST_CHARACTERS + 1), "a\nb", "a\x1b[31m", "é"])
+@pytest.mark.parametrize("given", ["", "x" * (MAX_CHARACTERS + 1), "a\nb", "a\x1b[31m", "é"])
 def test_an_unsafe_request_id_is_replaced(given: str) -> None:
     call, _ = served({"x-request-id": given})
     assert call.given_id == ""
@@ -54,7 +54,7 @@ def test_an_unsafe_request_id_is_replaced(given: str) -> None:
 
 
 def test_the_longest_id_is_taken_whole() -> None:
-    assert served({"x-request-id": "x" * MOST_CHARACTERS})[0].request_id == "x" * MOST_CHARACTERS
+    assert served({"x-request-id": "x" * MAX_CHARACTERS})[0].request_id == "x" * MAX_CHARACTERS
 
 
 def test_a_peer_call_keeps_its_request_id_and_generates_none() -> None:

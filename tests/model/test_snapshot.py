@@ -10,7 +10,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from ringward.model.errors import InvalidRequest
-from ringward.model.snapshot import MOST_IN_PROGRESS, Snapshot, decode_snap_token, encode_snap_token
+from ringward.model.snapshot import MAX_IN_PROGRESS, Snapshot, decode_snap_token, encode_snap_token
 
 IDS = range(10)  # one more than any id a small snapshot mentions, so that "all later ones" has a witness
 
@@ -202,7 +202,7 @@ def assert_decodes_or_is_refused(token: str) -> None:
 
 
 def test_a_token_names_a_bounded_number_of_transactions() -> None:
-    last = MOST_IN_PROGRESS + 1
+    last = MAX_IN_PROGRESS + 1
     most = Snapshot(1, last + 1, frozenset(range(1, last)))
     assert decode_snap_token(encode_snap_token(most)) == most
     with pytest.raises(InvalidRequest, match="malformed snap token"):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ringward.model.suggestions import LONGEST_NAME, closest_name
+from ringward.model.suggestions import MAX_NAME_LENGTH, closest_name
 
 
 @pytest.mark.parametrize(
@@ -14,6 +14,6 @@ def test_the_closest_name_is_suggested_if_it_is_similar_enough(name: str, cutoff
 
 
 def test_very_long_names_are_not_compared() -> None:
-    long = "a" * (LONGEST_NAME + 1)
+    long = "a" * (MAX_NAME_LENGTH + 1)
     assert closest_name(long, [long]) is None
     assert closest_name(long[1:], [long]) is None

@@ -61,7 +61,7 @@ async def relay(ringward_address, monkeypatch):
 
 
 def test_pings_are_rarer_than_nodes_allow():
-    assert connection.PING_INTERVAL_MS > grpcio._LEAST_PING_PAUSE_S * 1000
+    assert connection.PING_INTERVAL_MS > grpcio._MIN_PING_PAUSE_S * 1000
 
 
 @pytest.mark.extended

@@ -65,7 +65,7 @@ class Manner(Enum):
 RETRY_AFTER_S = 7
 """What a throttling collector asks for."""
 
-_MOST_BYTES = 4 * 2**20  # gRPC's default, and so what most collectors take over gRPC
+_MAX_BYTES = 4 * 2**20  # gRPC's default, and so what most collectors take over gRPC
 
 
 class Collector:
@@ -91,7 +91,7 @@ class Collector:
 
     async def start(self) -> None:
         """Listen."""
-        app = aiohttp.web.Application(client_max_size=_MOST_BYTES)
+        app = aiohttp.web.Application(client_max_size=_MAX_BYTES)
         app.router.add_route("*", "/{path:.*}", self._over_http)
         self._runner = aiohttp.web.AppRunner(app, shutdown_timeout=0.1)
         await self._runner.setup()

@@ -23,7 +23,7 @@ import pytest
 from ringward.local.postgres_server import programs_folder
 from tests.support.leaping_loop import LeapingLoop
 
-_LONGEST_CHILD_PAUSE_S = 0.5
+_MAX_CHILD_PAUSE_S = 0.5
 
 
 def pytest_addoption(parser):
@@ -108,7 +108,7 @@ def _children_paused(patch, chance):
                 pid = chance.choice(_running_children())
                 held.add(pid)
                 kill(pid, signal.SIGSTOP)
-                is_over.wait(_LONGEST_CHILD_PAUSE_S * chance.random() ** 2)
+                is_over.wait(_MAX_CHILD_PAUSE_S * chance.random() ** 2)
                 if pid in held:
                     kill(pid, signal.SIGCONT)
 

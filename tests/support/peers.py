@@ -72,7 +72,7 @@ class Certificates:
 
 
 KEY = ClusterKey("a secret of the cluster", "test")
-QUICK = PeerSettings(connecting_s=5.0, breaker=BreakerSettings(first_pause_s=0.02, most_pause_s=0.1))
+QUICK = PeerSettings(connecting_s=5.0, breaker=BreakerSettings(first_pause_s=0.02, max_pause_s=0.1))
 
 
 def request(permission: str = "view", entity_id: str = "1") -> bytes:

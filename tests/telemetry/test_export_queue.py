@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 from ringward.telemetry.export_queue import ExportQueue, ExportQueueCounts, ExportQueueSettings, NotTaken, RejectedItems
 from tests.support.leaping_loop import leaping
 
-SETTINGS = ExportQueueSettings(most_waiting=10, most_per_batch=4, linger_s=1.0, patience_s=10.0, last_words_s=2.0)
+SETTINGS = ExportQueueSettings(max_waiting=10, max_per_batch=4, linger_s=1.0, patience_s=10.0, last_words_s=2.0)
 LONG_S = 1_000.0
 
 DOWN = NotTaken("nobody listens", may_come_again=True)
@@ -118,7 +118,7 @@ def test_a_full_queue_drops_the_oldest_items_during_an_outage() -> None:
             for item in range(30):
                 export_queue.put(item)
                 await asyncio.sleep(0.1)
-            assert export_queue.counts.waiting <= SETTINGS.most_waiting
+            assert export_queue.counts.waiting <= SETTINGS.max_waiting
             await asyncio.sleep(LONG_S)
         assert [item for batch in collector.taken for item in batch][-10:] == list(range(20, 30))
         counts = export_queue.counts
@@ -159,7 +159,7 @@ def test_only_rejected_items_of_a_batch_count_as_lost() -> None:
 
 def test_a_batch_is_dropped_after_a_bounded_number_of_tries_and_the_next_one_is_sent() -> None:
     async def story() -> None:
-        collector = FakeCollector(*[DOWN] * SETTINGS.most_tries)
+        collector = FakeCollector(*[DOWN] * SETTINGS.max_tries)
         async with sending(collector) as export_queue:
             for item in range(8):
                 export_queue.put(item)

@@ -129,7 +129,7 @@ async def test_rejected_decisions_are_reported(collector, protocol):
 @both_protocols
 async def test_waiting_producer_loses_no_decision_in_an_outage(collector, protocol):
     await collector.stop()
-    bounds = ExportQueueSettings(2, 2, linger_s=0.01, most_tries=10**6, first_pause_s=0.05, longest_pause_s=0.05)
+    bounds = ExportQueueSettings(2, 2, linger_s=0.01, max_tries=10**6, first_pause_s=0.05, longest_pause_s=0.05)
     async with sender(towards(collector, protocol)) as send, asyncio.TaskGroup() as group:
         queue = ExportQueue("decisions", "collector", send, bounds)
 

@@ -66,7 +66,7 @@ def test_all_lines_are_written_in_order_before_close_returns() -> None:
 def test_a_stalled_reader_does_not_block_and_losses_are_reported(warnings: io.StringIO) -> None:
     line = "x" * 99 + "\n"
     with pipe() as (reader, writer):
-        outlet = LogWriter(writer, most_waiting_bytes=10_000)
+        outlet = LogWriter(writer, max_waiting_bytes=10_000)
         for _ in range(1000):
             outlet.write(line)  # the test would hang here
         kept = 1000 - outlet.lines_lost

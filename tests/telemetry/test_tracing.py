@@ -20,7 +20,7 @@ from ringward.telemetry.spans import (
     set_span,
     use_span,
 )
-from ringward.telemetry.tracing import MOST_SPANS, Sampling, Tracer
+from ringward.telemetry.tracing import MAX_SPANS, Sampling, Tracer
 
 PARENT = TraceParent(0xABC, 0xDEF, is_sampled=True)
 
@@ -130,7 +130,7 @@ async def test_the_current_span_propagates_only_to_child_tasks(tracer: Tracer) -
 def test_a_trace_over_the_span_limit_reports_dropped_spans(tracer: Tracer, ended: list[ReadableSpan]) -> None:
     with use_span(tracer.begin("call", Sampled(None))) as call:
         assert call
-        for _ in range(MOST_SPANS + 10):
+        for _ in range(MAX_SPANS + 10):
             with child_span("piece") as piece:
                 assert piece
                 piece.set_attribute("items", 1)
@@ -139,11 +139,11 @@ def test_a_trace_over_the_span_limit_reports_dropped_spans(tracer: Tracer, ended
                     assert within_it.trace_id == call.trace_id
                 last = piece.traceparent
         assert last == call.traceparent, "what is left out hands on what is not"
-    assert len(ended) == MOST_SPANS
+    assert len(ended) == MAX_SPANS
     assert (ended[-1].attributes or {})["ringward.spans_left_out"] is True
     with use_span(tracer.begin("next", Sampled(None))), child_span("piece"):
         pass
-    assert len(ended) == MOST_SPANS + 2, "each trace has room of its own"
+    assert len(ended) == MAX_SPANS + 2, "each trace has room of its own"
 
 
 def test_attributes_are_cut_to_a_length(tracer: Tracer, ended: list[ReadableSpan]) -> None:

@@ -43,7 +43,7 @@ def test_explicit_keys_override_merged_keys() -> None:
 
 
 def test_alias_expansion_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(located_yaml, "_MOST_VALUES", 1000)
+    monkeypatch.setattr(located_yaml, "_MAX_VALUES", 1000)
     levels = [f"a{level}: &a{level} [{', '.join([f'*a{level - 1}'] * 10)}]" for level in range(1, 9)]
 
     assert read_yaml("\n".join(["a0: &a0 x", *levels[:2]]), name="f")
@@ -94,7 +94,7 @@ def test_the_depth_of_an_alias_counts() -> None:
 
 
 def test_keys_do_not_count_as_values(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(located_yaml, "_MOST_VALUES", 7)
+    monkeypatch.setattr(located_yaml, "_MAX_VALUES", 7)
 
     assert read_yaml("{a: &x {b: 1, c: 2}, d: *x}", name="f")
     with pytest.raises(InvalidRequest, match="more than 7 values"):

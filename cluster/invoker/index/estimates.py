@@ -21,7 +21,7 @@ EXPIRED_WEIGHT = 2
 class Form(NamedTuple):
     """The memory for a row in records, or packed and while packing: with the shortest ids, and with UUIDs."""
 
-    least_bytes: int
+    min_bytes: int
     usual_bytes: int
 
 
@@ -71,9 +71,9 @@ class MissingType:
     estimated_at: float | None = None
     lacks_room: bool = True
 
-    def least_bytes(self, form: Form) -> int:
+    def min_bytes(self, form: Form) -> int:
         """Return the room below which loading it is not tried."""
-        return self._bytes(form, form.least_bytes)
+        return self._bytes(form, form.min_bytes)
 
     def usual_bytes(self, form: Form) -> int:
         """Return the room that is probably enough."""

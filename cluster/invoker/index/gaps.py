@@ -41,7 +41,7 @@ MIN_GAP_ROWS = 200_000
 _MAX_READ_ROWS = 5_000_000  # half of what a statement reads within its usual time limit
 _MAX_COUNTED_ROWS = 4 * _MAX_READ_ROWS
 _MAX_LOGGED_BYTES = 2**23
-_LEAST_ROW_BYTES, _USUAL_ROW_BYTES = 25, 150  # in a page
+_MIN_ROW_BYTES, _USUAL_ROW_BYTES = 25, 150  # in a page
 _ATTEMPTS, _RETRY_S = 20, 0.5
 _PAGES_PER_TURN = 20  # noted in under two milliseconds
 _UNREADABLE = "a large change could not be read into memory"
@@ -153,7 +153,7 @@ class GapReader:
         while types and pages is None and loaded.awaits(unread):
             rows = sum(counts[each] for each in types)
             room_bytes = self._room_bytes(loaded, rows)
-            if rows <= max_rows and rows * _LEAST_ROW_BYTES <= room_bytes:
+            if rows <= max_rows and rows * _MIN_ROW_BYTES <= room_bytes:
                 pages = await self._store.read_changes(
                     loaded.head.name, unread.gap, max_rows=rows, max_bytes=room_bytes, types=types
                 )

@@ -211,7 +211,7 @@ class LoadedTenant:
             if own_rows > rows or size_bytes > rows * RECORDS.usual_bytes or estimate is None:
                 kept_bytes = 0
             elif estimate.form is RECORDS and is_repacked:
-                kept_bytes = own_rows * PACKED.least_bytes
+                kept_bytes = own_rows * PACKED.min_bytes
             else:
                 kept_bytes = estimate.at(horizon).bytes_for(own_rows)
             reclaimable += max(0, size_bytes - kept_bytes)

@@ -137,16 +137,16 @@ class Loader:
             budget.drop(loaded)  # excluded types return only with a new shared part
         rows = sum(counts.values())
         form = PACKED if rows >= loaded_tenant.MIN_PACKED_ROWS else RECORDS
-        room_bytes = budget.room_bytes(name, rows * form.least_bytes, is_lasting=True)
+        room_bytes = budget.room_bytes(name, rows * form.min_bytes, is_lasting=True)
         shared_bytes: float = room_bytes
         if form is PACKED:
             shared_rows = loaded_tenant.SHARED_SHARE * loaded_tenant.MIN_PACKED_ROWS
-            shared_bytes = min(room_bytes, shared_rows * RECORDS.least_bytes)
+            shared_bytes = min(room_bytes, shared_rows * RECORDS.min_bytes)
         missing = _beyond(types, shared_bytes)
         missing_rows = sum(each.rows for each in missing.values())
         loaded = LoadedTenant(head, rows - missing_rows, missing, chores=self._chores, now=self._heads.now())
         holds_some = form is PACKED or len(missing) < len(types)
-        if not missing or rows * form.least_bytes <= room_bytes or (holds_some and budget.is_placed_here(name)):
+        if not missing or rows * form.min_bytes <= room_bytes or (holds_some and budget.is_placed_here(name)):
             await self._fill(attempt, loaded)
             loaded.recount(counts)
         return loaded
@@ -175,7 +175,7 @@ class Loader:
                 if missing.rows == _MAX_COUNTED_ROWS:  # only now, so that the smaller ones don't wait for this
                     with suppress(AuthzError):
                         missing.rows = await self._count(name, entity_type, _MAX_REPORTED_ROWS)
-                if loaded in self._budget and self._budget.make_room(missing.least_bytes(PACKED), name):
+                if loaded in self._budget and self._budget.make_room(missing.min_bytes(PACKED), name):
                     began_at = now()
                     if await self._builder.pack(loaded, entity_type, missing.rows):
                         attempt.useful_s += now() - began_at
@@ -192,8 +192,8 @@ class Loader:
         return sum((await self._store.count_versions(name, limit, TypeRange.only(entity_type))).values())
 
     def _has_room_for_one(self, loaded: LoadedTenant) -> bool:
-        least_bytes = min((missing.least_bytes(loaded.form) for missing in loaded.missing.values()), default=0)
-        return least_bytes <= self._budget.room_bytes(loaded.head.name, least_bytes, is_lasting=True)
+        min_bytes = min((missing.min_bytes(loaded.form) for missing in loaded.missing.values()), default=0)
+        return min_bytes <= self._budget.room_bytes(loaded.head.name, min_bytes, is_lasting=True)
 
     def _is_in_its_own_way(self, loaded: LoadedTenant) -> bool:
         """Whether a missing type may fit after loading the tenant anew. That disturbs its checks, so it is rare."""
@@ -202,11 +202,11 @@ class Loader:
             return False
         for missing in loaded.missing.values():
             # Not its estimate, which rests on the few rows that found room beside the other parts.
-            least_bytes = missing.rows * loaded.form.least_bytes
+            min_bytes = missing.rows * loaded.form.min_bytes
             reclaimable_bytes = loaded.reclaimable_bytes(missing.rows)
-            room_bytes = budget.room_bytes(loaded.head.name, least_bytes, is_lasting=True)
+            room_bytes = budget.room_bytes(loaded.head.name, min_bytes, is_lasting=True)
             is_much = reclaimable_bytes >= budget.max_bytes * _MIN_RECLAIMED_SHARE
-            if is_much and least_bytes <= room_bytes + reclaimable_bytes:
+            if is_much and min_bytes <= room_bytes + reclaimable_bytes:
                 return True
         return False
 
@@ -278,8 +278,8 @@ def _beyond(types: Mapping[str, MissingType], room_bytes: float) -> dict[str, Mi
     """Return the types that are left when the smallest are taken into records, as long as they fit."""
     left = {}
     for entity_type, each in sorted(types.items(), key=lambda item: item[1].rows):
-        if each.least_bytes(RECORDS) <= room_bytes:
-            room_bytes -= each.least_bytes(RECORDS)
+        if each.min_bytes(RECORDS) <= room_bytes:
+            room_bytes -= each.min_bytes(RECORDS)
         else:
             left[entity_type] = each
     return left

@@ -18,7 +18,7 @@ from collections.abc import Hashable
 
 from ringward.cluster.invoker.routing.recent_counts import WINDOW, RecentCounts
 
-LARGEST_PART = 1 / 8
+MAX_PART_SHARE = 1 / 8
 """The most that one part of a subject may add to a node's load, relative to the node's fair share of all requests.
 
 Smaller parts balance better, larger ones share more sub-checks. It is no setting, since the size of the cluster and how
@@ -32,7 +32,7 @@ _MERGED_BELOW = 2 / 3  # of the largest part: a subject near the bound is not di
 class SubjectSpread:
     """Counts requests by subject. Subjects are given as routing keys. window: how many requests are remembered."""
 
-    def __init__(self, window: int = WINDOW, largest_part: float = LARGEST_PART) -> None:
+    def __init__(self, window: int = WINDOW, largest_part: float = MAX_PART_SHARE) -> None:
         self._window = window
         self._largest_part = largest_part
         self._counts = RecentCounts[Hashable](window)

@@ -71,7 +71,7 @@ class WriterOutage:
             is_slow = probe.expired() and self.is_lost
             timeout_s = min(2 * timeout_s, _MAX_PROBE_TIMEOUT_S) if is_slow else _PROBE_TIMEOUT_S
 
-    async def done_despite(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def retry_on_outage(self, work: Callable[[], Awaitable[T]]) -> T:
         """What the work gives. It is cut off and done again if the writer is lost meanwhile: it must change nothing."""
         if self.is_lost:
             return await work()

@@ -137,7 +137,7 @@ class SnapshotResolver:
 
         while True:
             try:
-                return await (outage.done_despite(attempt) if can_lose_writer else attempt())
+                return await (outage.retry_on_outage(attempt) if can_lose_writer else attempt())
             except AuthzError as error:
                 if (again := retry_of(wanted, state, error, is_writer_lost=is_writer_lost())) is None:
                     raise

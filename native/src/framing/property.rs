@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use super::{Encoding, Unframer, code};
 
-const MOST_BYTES: usize = 40;
+const MAX_BYTES: usize = 40;
 
 /// What the bytes hold: messages, then the code of the failure that ends them, if any.
 type Found = (Vec<Vec<u8>>, Option<i32>);
@@ -20,7 +20,7 @@ fn naive(mut bytes: &[u8]) -> Found {
     let mut found = Vec::new();
     while let [flag, a, b, c, d, rest @ ..] = bytes {
         let length = u32::from_be_bytes([*a, *b, *c, *d]) as usize;
-        if length > MOST_BYTES {
+        if length > MAX_BYTES {
             return (found, Some(code::RESOURCE_EXHAUSTED));
         }
         let Some((message, rest)) = rest.split_at_checked(length) else { break };
@@ -29,7 +29,7 @@ fn naive(mut bytes: &[u8]) -> Found {
             1 => {
                 let (mut rest, mut expanded) = (message, Vec::new());
                 let is_whole = GzDecoder::new(&mut rest).read_to_end(&mut expanded).is_ok();
-                if expanded.len() > MOST_BYTES {
+                if expanded.len() > MAX_BYTES {
                     return (found, Some(code::RESOURCE_EXHAUSTED));
                 } else if !is_whole {
                     return (found, Some(code::INTERNAL));
@@ -44,7 +44,7 @@ fn naive(mut bytes: &[u8]) -> Found {
 }
 
 fn found_in_parts(bytes: &[u8], cuts: &[usize]) -> Found {
-    let mut unframer = Unframer::new(Encoding::Gzip, MOST_BYTES);
+    let mut unframer = Unframer::new(Encoding::Gzip, MAX_BYTES);
     let mut found = Vec::new();
     let mut rest = bytes;
     for cut in cuts.iter().copied().chain([usize::MAX]) {
@@ -76,8 +76,8 @@ fn gzipped(message: &[u8]) -> Vec<u8> {
 /// Frames that are mostly well made: plain, compressed, compressed badly, beyond the limit; or any bytes.
 fn pieces() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
-        6 => vec(any::<u8>(), 0..=MOST_BYTES + 2).prop_map(|message| framed(0, &message)),
-        3 => vec(0u8..2, 0..=MOST_BYTES + 2).prop_map(|message| framed(1, &gzipped(&message))),
+        6 => vec(any::<u8>(), 0..=MAX_BYTES + 2).prop_map(|message| framed(0, &message)),
+        3 => vec(0u8..2, 0..=MAX_BYTES + 2).prop_map(|message| framed(1, &gzipped(&message))),
         1 => (0u8..4, vec(any::<u8>(), 0..20)).prop_map(|(flag, message)| framed(flag, &message)),
         1 => vec(any::<u8>(), 0..20),
     ]

@@ -24,7 +24,7 @@ _reference = re.compile(r"([A-Za-z_][A-Za-z0-9_]*):([^#$*\x00-\x20\ud800-\udfff]
 _KINDS: dict[type, str] = {bool: "Boolean", int: "Integer", float: "Double", str: "String"}
 _COMBINATIONS = {1: "union", 2: "intersection", 3: "exclusion"}
 _OPERATORS = {1: "any", 2: "all", 3: "not", 4: "in", 5: "is_true"}
-_LARGEST_EXACT = 2**53
+_MAX_EXACT_INTEGER = 2**53
 
 
 def entity_fields(text: str) -> Fields:
@@ -214,7 +214,7 @@ def _attribute_fields(item: Attribute) -> Fields:
 
 def _json(value: object, path: str) -> Any:
     match value:
-        case int() if abs(value) > _LARGEST_EXACT:
+        case int() if abs(value) > _MAX_EXACT_INTEGER:
             raise ValueError(f"{path}: {value} would be rounded, as numbers are sent as doubles; send it as a string")
         case None | bool() | int() | float() | str():
             return value

@@ -41,7 +41,7 @@ from ringward.transport.calls import Call
 log = structlog.get_logger(__name__)
 
 ERROR_DOMAIN = "ringward"
-_MOST_EXPLAINED = 1_000  # characters, of up to four bytes each
+_MAX_EXPLAINED = 1_000  # characters, of up to four bytes each
 _MAX_TENANTS_NAMED = 10  # of up to 129 bytes each
 
 
@@ -118,9 +118,9 @@ def reason_of(error: AuthzError) -> str:
 
 def shorten(text: str) -> str:
     """The text, its middle left out if it is longer than a client takes in trailing metadata (8 KiB in all)."""
-    if len(text) <= _MOST_EXPLAINED:
+    if len(text) <= _MAX_EXPLAINED:
         return text
-    return f"{text[: _MOST_EXPLAINED // 2]} … {text[-_MOST_EXPLAINED // 2 :]}"
+    return f"{text[: _MAX_EXPLAINED // 2]} … {text[-_MAX_EXPLAINED // 2 :]}"
 
 
 def rich_status(error: AuthzError) -> Status:

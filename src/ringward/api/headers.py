@@ -39,8 +39,8 @@ In the answer: a JSON list of texts.
 """
 
 _SECONDS = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?)s?", re.ASCII)
-_MOST_QUOTED = 100
-_MOST_CHARACTERS = 4_000  # of a reason: clients take 8 KiB of metadata in all
+_MAX_QUOTED = 100
+_MAX_CHARACTERS = 4_000  # of a reason: clients take 8 KiB of metadata in all
 
 
 def staleness_bound_of(call: CallHead, default: StalenessBound) -> StalenessBound:
@@ -100,7 +100,7 @@ def staleness_headers(state: State | None = None) -> Metadata:
 def _parse(text: str) -> StalenessBound:
     found = _SECONDS.fullmatch(text)
     if found is None:
-        raise InvalidRequest(f"{MAX_STALENESS}: expected seconds, as in 5, 0.5 or 5s, got {text[:_MOST_QUOTED]!r}")
+        raise InvalidRequest(f"{MAX_STALENESS}: expected seconds, as in 5, 0.5 or 5s, got {text[:_MAX_QUOTED]!r}")
     seconds = float(found[1])
     return StalenessBound(seconds, seconds)
 
@@ -138,6 +138,6 @@ def reason_headers(call: CallHead) -> Metadata:
     if reason is None or not asks_for_reason(call):
         return ()
     facts = list(reason)
-    while len(text := json.dumps(facts)) > _MOST_CHARACTERS:
+    while len(text := json.dumps(facts)) > _MAX_CHARACTERS:
         facts.pop()
     return ((REASON, text),)

@@ -15,14 +15,14 @@ import structlog
 from ringward.model.history import CHANGE_REASON
 from ringward.model.suggestions import closest_name
 
-MOST_WARNINGS = 100
+MAX_WARNINGS = 100
 """Different warnings within one period."""
 
 _PERIOD_S = 3600.0
-_MOST_CHARACTERS = 100
+_MAX_CHARACTERS = 100
 _OWN_HEADERS = (CHANGE_REASON, "ringward-max-staleness", "ringward-reason")
 _OWN_PREFIXES = ("ringward", "x-ringward", "grpc-metadata-ringward")
-_MOST_HARMLESS_HEADERS = 1_000
+_MAX_HARMLESS_HEADERS = 1_000
 
 log = structlog.get_logger(__name__)
 
@@ -36,15 +36,15 @@ class _WarningLog:
         self._ends_s = 0.0
 
     def warn(self, call: str, part: str, hint: str, *, name: str, known: Iterable[str]) -> None:
-        key = call, f"{part} {name[:_MOST_CHARACTERS]}".rstrip()
+        key = call, f"{part} {name[:_MAX_CHARACTERS]}".rstrip()
         with self._lock:
             if (now_s := monotonic()) >= self._ends_s:
                 self._logged.clear()
                 self._ends_s = now_s + _PERIOD_S
-            if key in self._logged or len(self._logged) > MOST_WARNINGS:
+            if key in self._logged or len(self._logged) > MAX_WARNINGS:
                 return
             self._logged.add(key)
-            is_over_limit = len(self._logged) > MOST_WARNINGS
+            is_over_limit = len(self._logged) > MAX_WARNINGS
         if is_over_limit:
             log.warning("requests have more ignored parts, which are not logged for up to an hour")
             return
@@ -79,5 +79,5 @@ def warn_of_headers(names: Iterable[str]) -> None:
         if name.startswith(_OWN_PREFIXES) and name not in _OWN_HEADERS:
             hint = f"a node reads only {', '.join(_OWN_HEADERS)}; the tenant and snap token are fields of the request"
             warn_ignored("", "the header", hint, name=name)
-        elif len(_harmless_headers) < _MOST_HARMLESS_HEADERS and len(name) <= _MOST_CHARACTERS:
+        elif len(_harmless_headers) < _MAX_HARMLESS_HEADERS and len(name) <= _MAX_CHARACTERS:
             _harmless_headers.add(name)

@@ -32,8 +32,8 @@ from ringward.text.value_forms import usable_memory_bytes
 
 # Parsed requests of an RPC. One usually takes 1 kB, so they get a hundredth of the memory at most.
 REMEMBERED = min(10_000, usable_memory_bytes() // 100_000)
-MOST_BYTES_REMEMBERED = 512  # of one that is remembered; larger ones bring contexts along, which hardly come again
-MOST_BYTES_AT_ONCE = 16 * 1024  # read without a thread, in five milliseconds at most
+MAX_BYTES_REMEMBERED = 512  # of one that is remembered; larger ones bring contexts along, which hardly come again
+MAX_BYTES_AT_ONCE = 16 * 1024  # read without a thread, in five milliseconds at most
 _VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add", "Erase")
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -106,7 +106,7 @@ class RequestReader:
 
     def of_bytes(self, raw: bytes) -> ParsedRequest:
         """Raises InvalidRequest for bytes that are not a valid request."""
-        if self._form is None or len(raw) > MOST_BYTES_REMEMBERED:
+        if self._form is None or len(raw) > MAX_BYTES_REMEMBERED:
             return self._read(raw)
         return self._known(raw)
 
@@ -122,7 +122,7 @@ class RequestReader:
 
 async def parsed_off_loop(given: T, form: Callable[[T], R], size_bytes: int) -> R:
     """The result of ``form`` for (a part of) a request, computed on a thread if it is large. Raises as ``form``."""
-    return form(given) if size_bytes <= MOST_BYTES_AT_ONCE else await asyncio.to_thread(form, given)
+    return form(given) if size_bytes <= MAX_BYTES_AT_ONCE else await asyncio.to_thread(form, given)
 
 
 class UnaryEndpoint:

@@ -164,14 +164,14 @@ class WatchSettings:
     keeps tokens younger and shows sooner that a connection is dead; longer costs less where there are many idle
     streams. Keep it far below the window of garbage collection, or idle streams fall behind the horizon.
     stall_timeout_s: how long a client may leave a message untaken before its stream is ended. Longer forgives slower
-    clients; until then each holds up to its transport's buffers and one message. most_s: a stream is ended before it
+    clients; until then each holds up to its transport's buffers and one message. max_s: a stream is ended before it
     has lasted so long, as its connection may be closed then.
     """
 
     enabled: bool = False
     heartbeat_interval_s: float = 30.0
     stall_timeout_s: float = 30.0
-    most_s: float = math.inf
+    max_s: float = math.inf
 
 
 class DecisionSink(Enum):

@@ -37,7 +37,7 @@ Follower = Callable[[bytes, bytes, bytes | None], None]
 
 log = structlog.get_logger(__name__)
 
-_MOST_BYTES = 1024 * 1024
+_MAX_BYTES = 1024 * 1024
 
 
 class ListenerTls:
@@ -183,12 +183,12 @@ class Identity:
 def _read(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
-            text = file.read(_MOST_BYTES + 1)
+            text = file.read(_MAX_BYTES + 1)
     except OSError as error:
         reason = os.strerror(error.errno or 0).lower()
         raise Misconfigured(f"cannot read {path}: {reason}") from error
-    if len(text) > _MOST_BYTES:
-        raise Misconfigured(f"{path} is longer than {_MOST_BYTES} bytes")
+    if len(text) > _MAX_BYTES:
+        raise Misconfigured(f"{path} is longer than {_MAX_BYTES} bytes")
     try:
         return in_plain_utf8(text)
     except ValueError as error:

@@ -52,7 +52,7 @@ class ToldToStop(Exception):
 
 
 @asynccontextmanager
-async def broken_off_by(stop: asyncio.Event) -> AsyncIterator[None]:
+async def cancel_on(stop: asyncio.Event) -> AsyncIterator[None]:
     """Cancel the work in the context when the event is set, and raise ToldToStop."""
     loop = asyncio.get_running_loop()
     try:

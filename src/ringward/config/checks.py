@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from ringward.api.settings import DecisionRule
-from ringward.cluster.hashring.ring import LARGEST_WEIGHT
+from ringward.cluster.hashring.ring import MAX_WEIGHT
 from ringward.cluster.membership.backends import membership_of
 from ringward.config.postgres_uri import PostgresUri
 from ringward.config.postgres_warnings import store_warnings
@@ -196,8 +196,8 @@ def _cluster_problems(values: Mapping[str, Value]) -> Iterator[str]:
             f"distributed.enabled: nodes of a cluster share a database, but database.engine is"
             f" {values['database.engine']!r}, which each has to itself; expected postgres"
         )
-    if not isinstance(weight, int) or weight > LARGEST_WEIGHT:
-        yield f"distributed.weight: expected 1 to {LARGEST_WEIGHT}, got {weight}"
+    if not isinstance(weight, int) or weight > MAX_WEIGHT:
+        yield f"distributed.weight: expected 1 to {MAX_WEIGHT}, got {weight}"
     advertised = str(values["distributed.advertise"])
     host, _, port = advertised.rpartition(":")
     if advertised and not (host and port.isascii() and port.isdecimal() and 0 < int(port) < 65536):

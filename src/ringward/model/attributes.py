@@ -25,7 +25,7 @@ BOOLEANS = {
 MISTYPED_LIST = "blanks, quotes, brackets and empty items count in a list; write a,b unless they are meant"
 
 _MISTYPED_ITEM = re.compile(r"""\A(?:[\s"'\u2018-\u201e]|\Z)|\s\Z""")
-_MOST_SHOWN = 10
+_MAX_SHOWN = 10
 
 
 class AttributeKind(IntEnum):
@@ -103,9 +103,9 @@ class AttributeValue(NamedTuple):
         first = next((at for at, item in enumerate(items) if _MISTYPED_ITEM.search(item)), None)
         if first is None and items[0][0] + items[-1][-1] not in ("[]", "{}", "()"):
             return ""
-        start = max(0, (first or 0) + 1 - _MOST_SHOWN)
-        shown = json.dumps(items[start : start + _MOST_SHOWN], ensure_ascii=False)
-        return shown if len(items) <= _MOST_SHOWN else f"{shown} and {len(items) - _MOST_SHOWN} more"
+        start = max(0, (first or 0) + 1 - _MAX_SHOWN)
+        shown = json.dumps(items[start : start + _MAX_SHOWN], ensure_ascii=False)
+        return shown if len(items) <= _MAX_SHOWN else f"{shown} and {len(items) - _MAX_SHOWN} more"
 
     def __str__(self) -> str:
         """The text form ``kind:value``, list elements joined by commas."""

@@ -7,7 +7,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass
 
-_MOST_DOUBLINGS = 60  # an outage may last for any number of attempts, and a float overflows after 1023
+_MAX_DOUBLINGS = 60  # an outage may last for any number of attempts, and a float overflows after 1023
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,4 +25,4 @@ class Backoff:
         """The pause after this many earlier pauses. chance: returns a random number from 0 to 1."""
         low, high = self.jitter
         factor = low if low == high else low + (high - low) * chance()
-        return min(self.first_s * 2.0 ** min(retries, _MOST_DOUBLINGS), self.longest_s) * factor
+        return min(self.first_s * 2.0 ** min(retries, _MAX_DOUBLINGS), self.longest_s) * factor

@@ -17,7 +17,7 @@ from typing import Literal, NamedTuple, Protocol
 REQUEST_ID = "x-request-id"
 """The name of the header, and of the gRPC metadata."""
 
-MOST_CHARACTERS = 128
+MAX_CHARACTERS = 128
 """The longest request id that is accepted from a client."""
 
 
@@ -105,7 +105,7 @@ class CurrentCall:
 
 def usable_id(given: str | None) -> str:
     """The id that a client gave; empty if there is none, or it is too long or not printable ASCII."""
-    return given if given and len(given) <= MOST_CHARACTERS and given.isascii() and given.isprintable() else ""
+    return given if given and len(given) <= MAX_CHARACTERS and given.isascii() and given.isprintable() else ""
 
 
 class _CallFromPeer(CurrentCall):

@@ -163,7 +163,7 @@ def _parse_parts(text: str) -> Snapshot:
     if not all(part.isdecimal() and len(part) <= 20 for part in parts):
         raise ValueError(text)
     own, xmin, xmax, *in_progress = (int(part) for part in parts)
-    if not xmin <= xmax or own - xmax > _MOST_STARTED_SINCE or len(in_progress) > MOST_IN_PROGRESS:
+    if not xmin <= xmax or own - xmax > _MAX_STARTED_SINCE or len(in_progress) > MAX_IN_PROGRESS:
         raise ValueError(text)
     started_since = range(xmax, own)  # ids between the snapshot and its own transaction: not known to have committed
     hidden = {xid for xid in in_progress if xmin <= xid < xmax}.union(started_since) - {own}
@@ -173,11 +173,11 @@ def _parse_parts(text: str) -> Snapshot:
     return Snapshot(xmin, max(xmax, own + 1), frozenset(hidden), time, epoch, late)
 
 
-MOST_IN_PROGRESS = 100_000
+MAX_IN_PROGRESS = 100_000
 """How many transactions in progress a token may name: ten times as many as PostgreSQL servers have connections."""
 
 _MAX_CACHED_TOKEN = 240  # characters
-_MOST_STARTED_SINCE = 10_000
+_MAX_STARTED_SINCE = 10_000
 _MARKS_FROM = 2**63
 _EPOCHS = range(2**61, 2**62)
 _TIMES = range(2**62, 2**62 + 2**40)

@@ -6,20 +6,20 @@ from collections.abc import Iterable
 from difflib import get_close_matches
 from itertools import islice
 
-LONGEST_NAME = 64
+MAX_NAME_LENGTH = 64
 """Characters; longer names are neither compared nor suggested, as that takes a time that grows with their square."""
 
 KEY_CUTOFF = 0.7
 """The least similarity for keys of files and settings; below it, suggestions for long keys are arbitrary."""
 
-_MOST_NAMES = 1_000
+_MAX_NAMES = 1_000
 
 
 def closest_name(name: str, known: Iterable[str], *, cutoff: float = 0.6) -> str | None:
     """The most similar of the known names; None if none is similar enough, with 1 for equal and 0 for any."""
-    if len(name) > LONGEST_NAME:
+    if len(name) > MAX_NAME_LENGTH:
         return None
-    names = [other for other in islice(known, _MOST_NAMES) if len(other) <= LONGEST_NAME]
+    names = [other for other in islice(known, _MAX_NAMES) if len(other) <= MAX_NAME_LENGTH]
     return next(iter(get_close_matches(name, names, n=1, cutoff=cutoff)), None)
 
 

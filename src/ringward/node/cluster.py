@@ -56,10 +56,10 @@ _OUTSIDE = (
     ("192.0.2.1", socket.AF_INET),
     ("2001:db8::1", socket.AF_INET6),
 )  # for documentation
-_MOST_TAKEN_OVER = 20_000  # hot questions, of all owners together
+_MAX_TAKEN_OVER = 20_000  # hot questions, of all owners together
 _HEAD_AGE_S = 1.0  # after which a member reads the head without a call
 _LEAVING_S = 1.0  # for telling the other members
-_MOST_TENANTS = 2_000  # that are considered for a node that joins
+_MAX_TENANTS = 2_000  # that are considered for a node that joins
 
 
 class RingView:
@@ -235,7 +235,7 @@ class Cluster:
             return
         try:
             async with asyncio.timeout(self._settings.warm_up_s):
-                found = await all_results(self._fetch(other, _MOST_TAKEN_OVER // len(others)) for other in others)
+                found = await all_results(self._fetch(other, _MAX_TAKEN_OVER // len(others)) for other in others)
                 tenants = dict.fromkeys(name for each in found for name in each.tenants)
                 tenants |= dict.fromkeys(request.tenant for each in found for request in each.questions)
                 for name in tenants:
@@ -268,9 +268,9 @@ class Cluster:
         def is_needed(request: CheckRequest) -> bool:
             return placement.owner(request.tenant, request.questions[0], after) == newcomer.address
 
-        busy = self._indexes.busy[:_MOST_TENANTS]
+        busy = self._indexes.busy[:_MAX_TENANTS]
         tenants = [name for name in busy if placement.is_placed_on(name, newcomer.address, after)]
-        return HotEntries(tenants, await self.warm_up.hottest(is_needed, min(most, _MOST_TAKEN_OVER)))
+        return HotEntries(tenants, await self.warm_up.hottest(is_needed, min(most, _MAX_TAKEN_OVER)))
 
     def _holdings(self, tenants: Sequence[str]) -> Holdings:
         holdings = self.router.handover.holdings(tenants)

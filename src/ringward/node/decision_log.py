@@ -37,7 +37,7 @@ log = structlog.get_logger(__name__)
 _PER_BATCH = {DecisionSink.FILE: 2_000, DecisionSink.OTLP: 500, DecisionSink.POSTGRES: 500}
 _LINGER_S = 0.25
 _LAST_WORDS_S = 3.0
-_MOST_TRIES = 10
+_MAX_TRIES = 10
 
 _Send = Callable[[Sequence[str]], Awaitable[RejectedItems | None]]
 
@@ -144,10 +144,10 @@ async def _running_queue(
 def _queue_settings(decisions: DecisionLogSettings) -> ExportQueueSettings:
     """With ``when_full: wait`` a batch is retried until the node stops."""
     return ExportQueueSettings(
-        most_waiting=decisions.queue_size,
-        most_per_batch=min(_PER_BATCH[decisions.sink], decisions.queue_size),
+        max_waiting=decisions.queue_size,
+        max_per_batch=min(_PER_BATCH[decisions.sink], decisions.queue_size),
         linger_s=_LINGER_S,
-        most_tries=sys.maxsize if decisions.when_full is WhenFull.WAIT else _MOST_TRIES,
+        max_tries=sys.maxsize if decisions.when_full is WhenFull.WAIT else _MAX_TRIES,
         last_words_s=_LAST_WORDS_S,
     )
 

@@ -20,7 +20,7 @@ _LOOK_EVERY_S = 0.1
 
 _LOOKS_PER_COUNT = 50
 
-_LEAST_GROWTH = 500_000  # objects; garbage among fewer, at most some 50 MB, is not worth a pause
+_MIN_GROWTH = 500_000  # objects; garbage among fewer, at most some 50 MB, is not worth a pause
 
 
 @asynccontextmanager
@@ -92,7 +92,7 @@ class ShortCollections:
     @property
     def is_due(self) -> bool:
         """True if so many objects were added, less those that were freed, that it is time to look at all."""
-        return self._survivors > max(self._kept, _LEAST_GROWTH)
+        return self._survivors > max(self._kept, _MIN_GROWTH)
 
     def _keep_survivors(self, phase: str, result: dict[str, int]) -> None:
         """Freeze what a collection left, and estimate its number; ``_watch`` counts before it acts.

@@ -8,14 +8,14 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from ringward.model.errors import ErrorCode, InvalidSchema, LimitExceeded
-from ringward.model.suggestions import LONGEST_NAME, closest_name
+from ringward.model.suggestions import MAX_NAME_LENGTH, closest_name
 
 MAX_SCHEMA_BYTES = 2 * 2**20
 """The longest text that is parsed, in UTF-8. It is half of the largest request, which leaves room for JSON's escapes.
 Never lower it: stored schemas must open. Nodes limit new texts further, by ``service.schema.max_size``."""
 
 _MAX_QUOTED_LINE = 2_000
-_MOST_NAMES_LISTED = 8
+_MAX_NAMES_LISTED = 8
 _SUGGESTION_BUDGET = 4_000_000  # pairs of characters; at worst about half a second
 
 
@@ -115,10 +115,10 @@ def require_size(text: str, max_bytes: int) -> None:
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
     """A hint naming the known name closest to the given one; without one, the known names if they are few; or ""."""
-    names = sorted({other for other in known if len(other) <= LONGEST_NAME})
+    names = sorted({other for other in known if len(other) <= MAX_NAME_LENGTH})
     if closest := closest_name(name, names):
         return f"did you mean {closest!r}?"
-    return f"known here: {', '.join(names)}" if 0 < len(names) <= _MOST_NAMES_LISTED else ""
+    return f"known here: {', '.join(names)}" if 0 < len(names) <= _MAX_NAMES_LISTED else ""
 
 
 class Suggester:

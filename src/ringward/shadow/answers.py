@@ -21,7 +21,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.shadow.observed import MOST_CALL_BYTES, ObservedCall
+from ringward.shadow.observed import MAX_CALL_BYTES, ObservedCall
 
 _FRAME_HEAD_BYTES = 5
 _COMPRESSED = (b"\x1f\x8b", b"\x78")  # gzip, and the usual beginning of deflate; neither is one of JSON
@@ -189,7 +189,7 @@ def _decompressed(data: bytes) -> bytes:
     if not data.startswith(_COMPRESSED):
         return data
     inflate = zlib.decompressobj(_ANY_COMPRESSION)
-    plain = inflate.decompress(data, MOST_CALL_BYTES)
+    plain = inflate.decompress(data, MAX_CALL_BYTES)
     if inflate.unconsumed_tail:
         raise ValueError("a compressed message is very large")
     return plain

@@ -26,11 +26,11 @@ from ringward.shadow.system import ComparedSystem, at_head, from_first_page
 from ringward.shadow.token_filter import is_ringward_token
 
 _T = TypeVar("_T")
-_MOST_AT_ONCE = 500  # comparisons; most of them wait for a second system that is behind
+_MAX_AT_ONCE = 500  # comparisons; most of them wait for a second system that is behind
 _THREADS = 16
 _PAUSES = (0.05, 0.25, 0.7)  # before the second system is asked again, in parts of the time it may be behind
-_MOST_UNEXPLAINED = 50
-_MOST_REMEMBERED = 10_000
+_MAX_UNEXPLAINED = 50
+_MAX_REMEMBERED = 10_000
 _ENDING_S = 2.0
 
 
@@ -74,7 +74,7 @@ class CallComparer:
         self._explaining = asyncio.Lock()
         self._unexplained = 0
         self._threads = ThreadPoolExecutor(_THREADS)
-        self._places = asyncio.Semaphore(_MOST_AT_ONCE)
+        self._places = asyncio.Semaphore(_MAX_AT_ONCE)
 
     async def run(self, items: AsyncIterator[Any]) -> None:
         """Compare observed calls, and take over counts. Once they end, finish what has begun, within a time."""
@@ -139,7 +139,7 @@ class CallComparer:
         One after the other: however much differs, the first system has no more than one call at a time from here.
         """
         question = f"{call.rpc} {bool(call.request.metadata.snap_token)} {from_first_page(at_head(call).request)}"
-        if self._unexplained == _MOST_UNEXPLAINED:
+        if self._unexplained == _MAX_UNEXPLAINED:
             raise _NotCompared("more differences at once than can be explained")
         self._unexplained += 1
         try:
@@ -182,7 +182,7 @@ class CallComparer:
     def _remember(self, question: str, found: str | AnswerDifference) -> None:
         if isinstance(found, AnswerDifference):
             self._on_difference(found)
-        if len(self._explained) == _MOST_REMEMBERED:
+        if len(self._explained) == _MAX_REMEMBERED:
             self._explained.clear()
         self._explained[question] = found if isinstance(found, str) else ""
 

@@ -49,9 +49,9 @@ from ringward.shadow.scenario import StoredAround, read_around, validation_file,
 from ringward.shadow.system import ComparedSystem, CoveredIds
 from ringward.shadow.token_filter import is_ringward_token
 
-_MOST_QUESTIONS = 10
-_MOST_PAGES = 20
-_MOST_FILES = 100
+_MAX_QUESTIONS = 10
+_MAX_PAGES = 20
+_MAX_FILES = 100
 _WORDS = {True: "allowed", False: "denied"}
 
 
@@ -183,7 +183,7 @@ class DifferenceExplainer:
         disputed: Mapping[RelationTuple, bool],
     ) -> str:
         """Write the scenario, unless there are enough or it would assert nothing; its path. Raises OSError."""
-        if not disputed or isinstance(call.answer, Refusal) or self._saved == _MOST_FILES:
+        if not disputed or isinstance(call.answer, Refusal) or self._saved == _MAX_FILES:
             return ""
         name = re.sub(r"[^\w.-]+", "-", found.question, flags=re.ASCII)[:60].strip("-")
         digest = sha256(f"{call.request.tenant_id} {found.question}".encode()).hexdigest()[:8]
@@ -225,7 +225,7 @@ def _disputed(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -
             )
         case _:
             return {}
-    return dict(islice(found, _MOST_QUESTIONS))
+    return dict(islice(found, _MAX_QUESTIONS))
 
 
 def _question_about(request: Any, found_id: str) -> RelationTuple:
@@ -264,7 +264,7 @@ def _is_listed_userset(permify: ComparedSystem, call: ComparableCall, question: 
         page_size=PAGE_SIZE,
     )
     found = pages(node, "/base.v1.Data/ReadRelationships", request, pb.RelationshipReadResponse)
-    relations = {row.subject.relation for page in islice(found, _MOST_PAGES) for row in page.tuples}
+    relations = {row.subject.relation for page in islice(found, _MAX_PAGES) for row in page.tuples}
     return bool(relations) and "" not in relations
 
 

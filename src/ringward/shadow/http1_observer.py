@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import httptools
 
-from ringward.shadow.observed import MOST_CALL_BYTES, ComparisonQueue, ObservedCall, is_compared
+from ringward.shadow.observed import MAX_CALL_BYTES, ComparisonQueue, ObservedCall, is_compared
 
 _FIRST_FINAL = 200  # lower statuses are announcements, and the response follows
 
@@ -48,7 +48,7 @@ class Http1Observer:
         path = call.path.partition("?")[0]
         if not is_compared(path):
             return
-        if len(call.request) + len(call.response) > MOST_CALL_BYTES:
+        if len(call.request) + len(call.response) > MAX_CALL_BYTES:
             self._queue.skipped["large requests or responses"] += 1
             return
         request, response = bytes(call.request), bytes(call.response)
@@ -131,5 +131,5 @@ class _ResponseReader:
 
 def _add(call: _HttpCall, body: bytearray, data: bytes) -> None:
     """Keep what will be compared, and one piece more than can be, so that it shows."""
-    if is_compared(call.path) and len(call.request) + len(call.response) <= MOST_CALL_BYTES:
+    if is_compared(call.path) and len(call.request) + len(call.response) <= MAX_CALL_BYTES:
         body += data

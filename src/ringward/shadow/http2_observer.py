@@ -9,14 +9,14 @@ from urllib.parse import unquote
 
 from hpack import Decoder
 
-from ringward.shadow.observed import MOST_CALL_BYTES, ComparisonQueue, ObservedCall, is_compared
+from ringward.shadow.observed import MAX_CALL_BYTES, ComparisonQueue, ObservedCall, is_compared
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 _HEAD_BYTES = 9
-_MOST_HEADER_BYTES = 2**20
-_MOST_KNOWN = 100  # header blocks of a connection
-_MOST_TABLE_BYTES = 2**24  # who may use how much is between client and server
+_MAX_HEADER_BYTES = 2**20
+_MAX_KNOWN = 100  # header blocks of a connection
+_MAX_TABLE_BYTES = 2**24  # who may use how much is between client and server
 
 _DATA, _HEADERS, _RST_STREAM, _PUSH_PROMISE, _CONTINUATION = 0, 1, 3, 5, 9
 _END_STREAM, _END_HEADERS, _PADDED, _PRIORITY = 0x1, 0x4, 0x8, 0x20
@@ -88,7 +88,7 @@ class Http2Observer:
     def _add(self, number: int, body: bytearray, data: bytes) -> None:
         body += data
         stream = self._open[number]
-        if stream and len(stream.request) + len(stream.response) > MOST_CALL_BYTES:
+        if stream and len(stream.request) + len(stream.response) > MAX_CALL_BYTES:
             self._open[number] = None
             self._queue.skipped["large requests or responses"] += 1
 
@@ -137,8 +137,8 @@ class _HalfConnection:
     def __init__(self, preface_bytes: int) -> None:
         self._preface_bytes = preface_bytes
         self._waiting = bytearray()
-        self._decoder = Decoder(_MOST_HEADER_BYTES)
-        self._decoder.max_allowed_table_size = _MOST_TABLE_BYTES
+        self._decoder = Decoder(_MAX_HEADER_BYTES)
+        self._decoder.max_allowed_table_size = _MAX_TABLE_BYTES
         self._block: bytearray | None = None  # of headers that go on in the next frame
         self._block_ends_stream = False
         self._has_sent = False
@@ -180,7 +180,7 @@ class _HalfConnection:
             raise CannotFollow("the server pushes, which gRPC does not")
         else:
             return None
-        if len(self._block) > _MOST_HEADER_BYTES:
+        if len(self._block) > _MAX_HEADER_BYTES:
             raise CannotFollow("headers without end")
         if not frame.flags & _END_HEADERS:
             return None
@@ -196,7 +196,7 @@ class _HalfConnection:
         entries = table.dynamic_entries
         if (table.maxsize, len(entries)) != before or (entries and entries[0] is not newest):
             self._known.clear()
-        elif len(self._known) < _MOST_KNOWN:
+        elif len(self._known) < _MAX_KNOWN:
             self._known[block] = headers
         return headers
 

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 import msgpack
 
-MOST_CALL_BYTES = 8 * 2**20
+MAX_CALL_BYTES = 8 * 2**20
 """Requests and responses larger than this together are passed on, and not compared."""
 
-_MOST_WAITING_BYTES = 2 * 2**20
+_MAX_WAITING_BYTES = 2 * 2**20
 """Some thousand checks: what would wait longer is better skipped than compared with data of another time."""
 
 _GRPC_PREFIX = "/base.v1.Permission/"
@@ -45,7 +45,7 @@ class ComparisonQueue:
         """Add a call, or skip it if too much is waiting."""
         if self._pipe.transport.is_closing():
             self.skipped["the comparing process has ended"] += 1
-        elif self._pipe.transport.get_write_buffer_size() > _MOST_WAITING_BYTES:
+        elif self._pipe.transport.get_write_buffer_size() > _MAX_WAITING_BYTES:
             self.skipped["more calls at once than can be compared"] += 1
         else:
             self._pipe.write(msgpack.packb(call))

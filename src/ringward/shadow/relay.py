@@ -26,7 +26,7 @@ _TELLING_BYTES = 4  # from the client, which tell the protocol; no request of an
 _GRACE_S = 10.0
 _LOOK_AGAIN_S = 0.05
 _PORTS_KEPT = 250
-_MOST_RETURNED = 5
+_MAX_RETURNED = 5
 _ON_THE_WAY_S = 0.5  # for calls that a client has begun before it hears that it should not
 
 
@@ -113,7 +113,7 @@ class Relay:
 
     async def _open(self, connection: _Connection) -> None:
         route = self._route
-        if self._returned >= _MOST_RETURNED:
+        if self._returned >= _MAX_RETURNED:
             await asyncio.sleep(_LOOK_AGAIN_S)  # for the port that the client may have here to be known
             if self._leads_back(connection.client.port):
                 connection.client.close()
@@ -146,9 +146,9 @@ class Relay:
             self._returned = max(self._returned - 1, 0)
             return False
         self._returned += 1
-        if self._returned == _MOST_RETURNED:
+        if self._returned == _MAX_RETURNED:
             _log.error(f"{self._route.target} leads back to this command; name the primary by an address of its own")
-        return self._returned >= _MOST_RETURNED
+        return self._returned >= _MAX_RETURNED
 
     def _observer_for(self, begin: bytes) -> _Observer | None:
         """The one for the protocol of a client, by its first bytes; None if they are encrypted."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field
 
-_MOST_REASONS = 20
+_MAX_REASONS = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,5 +40,5 @@ class ComparisonReport:
 
     def skip(self, reason: str, count: int = 1) -> None:
         """Count calls that were not compared."""
-        is_known = reason in self.not_compared or len(self.not_compared) < _MOST_REASONS
+        is_known = reason in self.not_compared or len(self.not_compared) < _MAX_REASONS
         self.not_compared[reason if is_known else "other reasons"] += count

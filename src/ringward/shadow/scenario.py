@@ -26,18 +26,18 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiler import compile_schema
 
-MOST_STORED = 5000
+MAX_STORED = 5000
 """Relationships and attributes that are read around a question."""
 
 _PAGE_SIZE = 1000
-_MOST_TOLD = 3
+_MAX_TOLD = 3
 
 
 @dataclass(frozen=True, slots=True)
 class StoredAround:
     """What a system has stored of the entities that its answer to some questions can depend on.
 
-    unfit: what the schema does not admit any more. is_whole: False if there is more than MOST_STORED.
+    unfit: what the schema does not admit any more. is_whole: False if there is more than MAX_STORED.
     """
 
     schema: base_pb2.SchemaDefinition
@@ -59,17 +59,17 @@ def read_around(node: NodeClient, questions: Sequence[RelationTuple], *, version
     stored: set[Stored] = set()
     seen: set[EntityRef] = set()
     frontier = {question.entity for question in questions}
-    while frontier and len(stored) < MOST_STORED:
+    while frontier and len(stored) < MAX_STORED:
         seen |= frontier
         found = {
             item
             for entities in _by_type(frontier)
-            for item in islice(_stored_of(node, schema, entities, asked), MOST_STORED)
+            for item in islice(_stored_of(node, schema, entities, asked), MAX_STORED)
         }
         frontier = {EntityRef(*item.subject[:2]) for item in found if isinstance(item, RelationTuple)} - seen
         stored |= found
     fit = frozenset(_admitted(schema, stored))
-    return StoredAround(schema, fit, frozenset(stored - fit), is_whole=len(stored) < MOST_STORED)
+    return StoredAround(schema, fit, frozenset(stored - fit), is_whole=len(stored) < MAX_STORED)
 
 
 def _admitted(definition: base_pb2.SchemaDefinition, stored: Collection[Stored]) -> Iterator[Stored]:
@@ -182,8 +182,8 @@ def _text_of(item: Stored) -> str:
 
 
 def _some(texts: Sequence[str]) -> str:
-    more = f" and {len(texts) - _MOST_TOLD} more" if len(texts) > _MOST_TOLD else ""
-    return ", ".join(texts[:_MOST_TOLD]) + more
+    more = f" and {len(texts) - _MAX_TOLD} more" if len(texts) > _MAX_TOLD else ""
+    return ", ".join(texts[:_MAX_TOLD]) + more
 
 
 def _quoted(text: str) -> str:

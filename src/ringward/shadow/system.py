@@ -17,7 +17,7 @@ from ringward.shadow.answers import STREAM, ComparableCall, FoundIds, Refusal, S
 _LOOKUP = "/base.v1.Permission/LookupEntity"
 _CHECK = "/base.v1.Permission/Check"
 _BEARER = "bearer "
-_MOST_PAGES = 20
+_MAX_PAGES = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +129,6 @@ def _list_ids(
         ids += found.ids
         if found.is_last:
             return FoundIds(ids, True)
-        if number == _MOST_PAGES or (last is not None and found.is_sorted and ids and ids[-1] >= last):
+        if number == _MAX_PAGES or (last is not None and found.is_sorted and ids and ids[-1] >= last):
             break
     return FoundIds(ids, False)

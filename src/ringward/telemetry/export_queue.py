@@ -51,18 +51,18 @@ class RejectedItems(NamedTuple):
 class ExportQueueSettings:
     """Bounds of what is sent.
 
-    most_waiting: items kept; beyond it the oldest are lost. most_per_batch: of what is sent at once. linger_s: how long
-    an item waits for others. patience_s: how long one sending may take. most_tries: how often a batch is sent before it
+    max_waiting: items kept; beyond it the oldest are lost. max_per_batch: of what is sent at once. linger_s: how long
+    an item waits for others. patience_s: how long one sending may take. max_tries: how often a batch is sent before it
     is dropped. first_pause_s, longest_pause_s: after a batch was not taken; each pause is twice the last.
     longest_asked_pause_s: the longest wait that a collector can ask for. last_words_s: how long a node that stops goes
     on sending.
     """
 
-    most_waiting: int = 4_096
-    most_per_batch: int = 512
+    max_waiting: int = 4_096
+    max_per_batch: int = 512
     linger_s: float = 1.0
     patience_s: float = 10.0
-    most_tries: int = 10
+    max_tries: int = 10
     first_pause_s: float = 1.0
     longest_pause_s: float = 30.0
     longest_asked_pause_s: float = 300.0
@@ -108,7 +108,7 @@ class ExportQueue(Generic[T]):
         self._what = what
         self._place = place
         self._send = send
-        self._waiting: deque[T] = deque(maxlen=self._settings.most_waiting)
+        self._waiting: deque[T] = deque(maxlen=self._settings.max_waiting)
         self._enough = asyncio.Event()
         self._has_room = asyncio.Event()
         self._ending = asyncio.Event()
@@ -132,16 +132,16 @@ class ExportQueue(Generic[T]):
 
     def put(self, item: T) -> None:
         """Have an item sent. From any thread; returns at once, whatever becomes of it."""
-        if len(self._waiting) == self._settings.most_waiting:
+        if len(self._waiting) == self._settings.max_waiting:
             self._lost += 1
         self._waiting.append(item)
-        if len(self._waiting) == self._settings.most_per_batch and not self._loop.is_closed():
+        if len(self._waiting) == self._settings.max_per_batch and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._enough.set)
 
     @property
     def room_now(self) -> int:
         """How many items can be put without another being lost."""
-        return self._settings.most_waiting - len(self._waiting)
+        return self._settings.max_waiting - len(self._waiting)
 
     @property
     def is_full(self) -> bool:
@@ -177,7 +177,7 @@ class ExportQueue(Generic[T]):
 
     async def _send_what_waits(self) -> None:
         while self._waiting:
-            items = min(len(self._waiting), self._settings.most_per_batch)
+            items = min(len(self._waiting), self._settings.max_per_batch)
             batch = [self._waiting.popleft() for _ in range(items)]
             self._has_room.set()
             self._sending = items
@@ -185,12 +185,12 @@ class ExportQueue(Generic[T]):
             self._sending = 0
             if not is_delivered and self._ending.is_set():
                 return
-            if len(self._waiting) < self._settings.most_per_batch and not self._ending.is_set():
+            if len(self._waiting) < self._settings.max_per_batch and not self._ending.is_set():
                 return
 
     async def _delivered(self, batch: Sequence[T]) -> bool:
         """Send until the batch is accepted or given up; False if it is lost."""
-        for _ in range(self._settings.most_tries):
+        for _ in range(self._settings.max_tries):
             await _until(self._ending, self._not_before_s - self._loop.time())
             outcome = await self._outcome_of(batch)
             if not isinstance(outcome, NotTaken):
@@ -268,10 +268,10 @@ class _Trouble(Enum):
     FLOODED = "flooded"
 
 
-async def _until(event: asyncio.Event, most_s: float) -> None:
+async def _until(event: asyncio.Event, max_s: float) -> None:
     """Return when the event is set, or the time is over."""
-    if most_s <= 0:
+    if max_s <= 0:
         return
     with suppress(TimeoutError):
-        async with asyncio.timeout(most_s):
+        async with asyncio.timeout(max_s):
             await event.wait()

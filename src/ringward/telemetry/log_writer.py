@@ -18,7 +18,7 @@ from typing import Self
 
 import structlog
 
-MOST_WAITING_BYTES = 2**20
+MAX_WAITING_BYTES = 2**20
 """A few thousand lines. More survives a longer pause of the reader, and takes as much memory meanwhile."""
 
 _CLOSING_S = 1.0
@@ -30,10 +30,10 @@ class LogWriter(io.TextIOBase):
     lines_lost: how many were dropped so far. As a context manager it closes at the end.
     """
 
-    def __init__(self, descriptor: int, *, most_waiting_bytes: int = MOST_WAITING_BYTES) -> None:
+    def __init__(self, descriptor: int, *, max_waiting_bytes: int = MAX_WAITING_BYTES) -> None:
         self.lines_lost = 0
         self._descriptor = descriptor
-        self._most_waiting_bytes = most_waiting_bytes
+        self._max_waiting_bytes = max_waiting_bytes
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0  # the text that is being written among them
         self._changed = Condition()
@@ -75,7 +75,7 @@ class LogWriter(io.TextIOBase):
         """Have a text written soon, after those before it, or drop it if too much waits already. Never waits."""
         content = text.encode("utf-8", "backslashreplace")
         with self._changed:
-            if self._is_over or self._waiting_bytes + len(content) > self._most_waiting_bytes:
+            if self._is_over or self._waiting_bytes + len(content) > self._max_waiting_bytes:
                 self.lines_lost += _lines_in(content)
             elif content:
                 self._waiting.append(content)

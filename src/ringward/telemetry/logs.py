@@ -19,7 +19,7 @@ from structlog.typing import EventDict, Processor, WrappedLogger
 from ringward.model.current_call import current_call
 from ringward.telemetry.spans import current_span
 
-_MOST_KEPT = 1_000  # events, until they are sent
+_MAX_KEPT = 1_000  # events, until they are sent
 
 
 class LogLevel(IntEnum):
@@ -43,7 +43,7 @@ class LogTap:
     """Passes on copies of the events of the log. Those that come before there is a receiver wait, up to a bound."""
 
     def __init__(self) -> None:
-        self._kept: deque[EventDict] = deque(maxlen=_MOST_KEPT)
+        self._kept: deque[EventDict] = deque(maxlen=_MAX_KEPT)
         self._receive: Callable[[EventDict], None] = self._kept.append
 
     def __call__(self, event: EventDict) -> None:

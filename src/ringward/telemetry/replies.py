@@ -26,7 +26,7 @@ from urllib3.util import Retry
 from ringward.telemetry.destinations import Signal
 from ringward.telemetry.export_queue import NotTaken, RejectedItems
 
-_MOST_BYTES = 64 * 1024  # of a reply over HTTP
+_MAX_BYTES = 64 * 1024  # of a reply over HTTP
 _RETRYABLE_HTTP = frozenset({429, 502, 503, 504})
 _RETRYABLE_GRPC = frozenset({"CANCELLED", "DEADLINE_EXCEEDED", "ABORTED", "OUT_OF_RANGE", "UNAVAILABLE", "DATA_LOSS"})
 _RESPONSES: dict[Signal, tuple[type[Any], str]] = {
@@ -76,7 +76,7 @@ class CollectorSession(requests.Session):
             options["verify"] = system.cafile or system.capath or True
         try:
             with super().request(*args, **{**options, "allow_redirects": False, "stream": True}) as response:
-                body = next(response.iter_content(_MOST_BYTES), b"")
+                body = next(response.iter_content(_MAX_BYTES), b"")
         except OSError as error:  # the base class of the library's errors
             self._reply.fail(str(error), is_retryable=True)
             raise

@@ -16,11 +16,11 @@ from opentelemetry.sdk.trace.sampling import ALWAYS_OFF, ALWAYS_ON, Decision, Pa
 from ringward.telemetry.sampling import Sampled, Sampler, TraceParent
 from ringward.telemetry.spans import Span, SpanAttribute, SpanKind
 
-MOST_SPANS = 500
+MAX_SPANS = 500
 """The most spans of one trace in this process; further ones are dropped."""
 
 _KINDS = {kind: trace.SpanKind[kind.name] for kind in SpanKind}
-_MOST_CHARACTERS = 1_000  # of an attribute or an error's description
+_MAX_CHARACTERS = 1_000  # of an attribute or an error's description
 _NO_PARENT = Context()
 
 
@@ -97,7 +97,7 @@ class _Trace:
     """What the spans of one trace in this process share. room: how many more spans may be recorded."""
 
     tracer: trace.Tracer
-    room: int = MOST_SPANS
+    room: int = MAX_SPANS
 
 
 class _RecordedSpan:
@@ -131,11 +131,11 @@ class _RecordedSpan:
         return self._span.get_span_context().trace_state.to_header()
 
     def set_attribute(self, name: str, value: SpanAttribute) -> None:
-        self._attributes[name] = value[:_MOST_CHARACTERS] if isinstance(value, str) else value
+        self._attributes[name] = value[:_MAX_CHARACTERS] if isinstance(value, str) else value
 
     def set_error(self, description: str) -> None:
         if self._error is None:
-            self._error = description[:_MOST_CHARACTERS]
+            self._error = description[:_MAX_CHARACTERS]
 
     def child(self, name: str, kind: SpanKind) -> Span:
         self._trace.room -= 1

@@ -11,7 +11,7 @@ from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, 
 
 T = TypeVar("T")
 
-_MOST_QUOTED = 100  # characters of a value: one of several lines would hide the message
+_MAX_QUOTED = 100  # characters of a value: one of several lines would hide the message
 
 
 class Field(NamedTuple):
@@ -136,4 +136,4 @@ def _describe(node: YamlNode) -> str:
 
 
 def _clipped(text: str) -> str:
-    return text if len(text) <= _MOST_QUOTED else f"{text[:_MOST_QUOTED]}…"
+    return text if len(text) <= _MAX_QUOTED else f"{text[:_MAX_QUOTED]}…"

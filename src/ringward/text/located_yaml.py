@@ -18,7 +18,7 @@ from ringward.text.limits import MAX_CHARACTERS, MAX_DEPTH, TOO_DEEP
 
 Plain = str | int | float | bool | None | list["Plain"] | dict[str, "Plain"]
 
-_MOST_VALUES = 4_000_000  # far more than files have; stops anchors that multiply each other
+_MAX_VALUES = 4_000_000  # far more than files have; stops anchors that multiply each other
 _MAX_NUMBER_LENGTH = 1000  # converting a number takes quadratic time, and matching 1:2:3… much memory
 _NUMBER = re.compile(r"[-+]?(0[xb][0-9a-fA-F_]++|[0-9][0-9_:]*+(\.[0-9_]*+)?|[0-9_]++(:[0-9]++){500}.*)", re.DOTALL)
 _MERGE = "tag:yaml.org,2002:merge"
@@ -122,8 +122,8 @@ def _is_number(event: yaml.ScalarEvent) -> bool:
 
 
 def _exceeded_limit(*, values: int, characters: int, depth: int) -> str:
-    if values > _MOST_VALUES:
-        return f"more than {_MOST_VALUES} values; do anchors repeat each other?"
+    if values > _MAX_VALUES:
+        return f"more than {_MAX_VALUES} values; do anchors repeat each other?"
     if characters > MAX_CHARACTERS:
         return f"more than {MAX_CHARACTERS >> 20} MiB of text; do anchors repeat each other?"
     return TOO_DEEP if depth > MAX_DEPTH else ""

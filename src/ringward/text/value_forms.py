@@ -15,8 +15,8 @@ from pathlib import Path
 
 from ringward.model.attributes import BOOLEANS
 
-_MOST_INTEGER = 2**63 - 1
-_MOST_SECONDS = _MOST_INTEGER // 10**9
+_MAX_INTEGER = 2**63 - 1
+_MAX_SECONDS = _MAX_INTEGER // 10**9
 
 _SECONDS_PER_UNIT = {
     "h": Decimal(3600),
@@ -61,7 +61,7 @@ def parse_duration(text: str) -> float:
         raise ValueError("expected a duration with units, such as 30s, 15m or 1h30m, not negative")
     parts = _DURATION_PART.findall(text)
     seconds = sum(Decimal(number) * _SECONDS_PER_UNIT[unit] for number, unit in parts)
-    if seconds > _MOST_SECONDS:
+    if seconds > _MAX_SECONDS:
         raise ValueError("expected a duration of at most 290 years")
     return float(seconds)
 
@@ -87,7 +87,7 @@ def parse_size(text: str) -> int:
     if match is None or match[2].lower() not in _BYTES_PER_UNIT:
         raise ValueError("expected a size such as 10MiB, 512kB, a number of bytes, or 5% of the memory")
     size_bytes = int(Decimal(match[1]) * _BYTES_PER_UNIT[match[2].lower()])
-    if size_bytes > _MOST_INTEGER:
+    if size_bytes > _MAX_INTEGER:
         raise ValueError("expected a size below 8 EiB")
     return size_bytes
 
@@ -103,7 +103,7 @@ def print_size(size_bytes: int) -> str:
 
 def parse_integer(text: str) -> int:
     """A whole number in decimal; underscores may group its digits."""
-    if re.fullmatch(r"[+-]?\d+(_\d+)*", text, re.ASCII) and len(text) <= 30 and abs(int(text)) <= _MOST_INTEGER:
+    if re.fullmatch(r"[+-]?\d+(_\d+)*", text, re.ASCII) and len(text) <= 30 and abs(int(text)) <= _MAX_INTEGER:
         return int(text)
     raise ValueError("expected a whole number of at most 64 bits")
 

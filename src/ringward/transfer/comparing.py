@@ -14,7 +14,7 @@ from ringward.model.attributes import Attribute
 from ringward.node_access.data_text import DataItem
 
 _BUCKETS = 1 << 14
-_MOST_ITEMS = 50_000  # kept of one side
+_MAX_ITEMS = 50_000  # kept of one side
 
 ReadItems = Callable[[], Iterable[DataItem]]
 
@@ -45,8 +45,8 @@ def compare(first: ReadItems, second: ReadItems) -> Comparison:
     if ours == theirs:
         return Comparison(count)
     differing = [bucket for bucket in range(_BUCKETS) if ours[bucket] != theirs[bucket]]
-    most_buckets = max(1, _MOST_ITEMS * _BUCKETS // max(count, count_of_second, 1))
-    chosen = frozenset(differing[:most_buckets])
+    max_buckets = max(1, _MAX_ITEMS * _BUCKETS // max(count, count_of_second, 1))
+    chosen = frozenset(differing[:max_buckets])
     here = _items_in(first(), chosen)
     there = _items_in(second(), chosen)
     return Comparison(

@@ -15,7 +15,7 @@ from ringward.node_access.data_text import DataItem
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 
-_MOST_SHAPES = 10_000  # of relationships whose outcome is kept; a schema admits fewer
+_MAX_SHAPES = 10_000  # of relationships whose outcome is kept; a schema admits fewer
 
 
 class Rejected(NamedTuple):
@@ -115,7 +115,7 @@ class RowRules:
         fault = self._by_shape.get(shape)
         if fault is None:
             fault = self._fault_of_shape(item)
-            if len(self._by_shape) < _MOST_SHAPES:
+            if len(self._by_shape) < _MAX_SHAPES:
                 self._by_shape[shape] = fault
         if fault:
             return fault

@@ -352,18 +352,18 @@ def _texts(metadata: Iterable[tuple[str, str | bytes]] | None) -> dict[str, str]
 
 _UNLIMITED_MS = 2**31 - 1  # Source: gRPC, grpc/impl/channel_arg_names.h
 
-_LEAST_PING_PAUSE_S = 5.0
+_MIN_PING_PAUSE_S = 5.0
 """Clients that ping more often are cut off. Peers ping each ten seconds, and would be cut off by the default."""
 
-_MOST_PENDING_CALLS = 6_000
+_MAX_PENDING_CALLS = 6_000
 """Not yet taken by Python. By default gRPC cancels some at random above 1 000, fewer than a connection may send."""
 
 
 def _server_options(bounds: Bounds) -> list[tuple[str, int]]:
     return [
         ("grpc.max_concurrent_streams", bounds.calls_per_connection),
-        ("grpc.server.max_pending_requests", _MOST_PENDING_CALLS),
-        ("grpc.server.max_pending_requests_hard_limit", _MOST_PENDING_CALLS),
+        ("grpc.server.max_pending_requests", _MAX_PENDING_CALLS),
+        ("grpc.server.max_pending_requests_hard_limit", _MAX_PENDING_CALLS),
         ("grpc.max_metadata_size", bounds.metadata_bytes),
         ("grpc.absolute_max_metadata_size", bounds.metadata_bytes),
         ("grpc.keepalive_time_ms", round(bounds.ping_s * 1000)),
@@ -371,7 +371,7 @@ def _server_options(bounds: Bounds) -> list[tuple[str, int]]:
         ("grpc.keepalive_permit_without_calls", 1),
         ("grpc.max_connection_age_ms", _milliseconds(bounds.age_s)),  # give or take a tenth, at random
         ("grpc.max_connection_age_grace_ms", _milliseconds(bounds.age_grace_s)),
-        ("grpc.http2.min_ping_interval_without_data_ms", round(_LEAST_PING_PAUSE_S * 1000)),
+        ("grpc.http2.min_ping_interval_without_data_ms", round(_MIN_PING_PAUSE_S * 1000)),
         ("grpc.max_receive_message_length", bounds.message_bytes),
         ("grpc.max_send_message_length", -1),
         ("grpc.so_reuseport", 0),  # two nodes on one port would each get half of the clients

@@ -22,7 +22,7 @@ CHECK_HEALTH = f"/{HEALTH_SERVICE}/Check"
 WATCH_HEALTH = f"/{HEALTH_SERVICE}/Watch"
 
 _WATCH_INTERVAL_S = 1.0
-_MOST_QUOTED = 100
+_MAX_QUOTED = 100
 
 V = TypeVar("V")
 
@@ -46,7 +46,7 @@ class HealthService:
         """Reply with the status now. Raises NotFound for a service that is not served here, InvalidRequest."""
         service = _requested_service(call)
         if service not in self._services:
-            raise NotFound(f"no service {service[:_MOST_QUOTED]!r} is served here")
+            raise NotFound(f"no service {service[:_MAX_QUOTED]!r} is served here")
         call.reply(_response(is_serving=await self._is_serving()))
 
     async def watch(self, call: Call) -> None:

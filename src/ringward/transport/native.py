@@ -25,13 +25,13 @@ from ringward.model import turns
 from ringward.model.errors import Unavailable
 from ringward.transport.calls import BatchHandler, Bounds, Handle, Metadata, Method, MethodKind, StatusError
 from ringward.transport.native_calls import NativeCall, NativeClientCall
-from ringward.transport.open_files import most_open_files
+from ringward.transport.open_files import max_open_files
 
 log = structlog.get_logger(__name__)
 
 _CLOSING_S = 1.0  # for the last responses to leave, once no call is in progress
 _DRAIN_POLL_S = 0.005
-_MOST_HOLD_S = 0.005  # a hanging head read must not delay calls that accept an older head
+_MAX_HOLD_S = 0.005  # a hanging head read must not delay calls that accept an older head
 
 _TAKES = {
     MethodKind.UNARY: native.ONE,
@@ -107,7 +107,7 @@ class NativeTransport:
             (method.name, number, _TAKES[method.kind], method.max_message_bytes)
             for number, method in zip(numbers, methods, strict=True)
         ]
-        bounded = replace(bounds, connections=min(bounds.connections, most_open_files() * 3 // 4))
+        bounded = replace(bounds, connections=min(bounds.connections, max_open_files() * 3 // 4))
         listener = NativeListener(self, self._native.listener(described, bounded), numbers)
         self._listeners[listener.native.id] = listener
         return listener
@@ -183,7 +183,7 @@ class NativeTransport:
         calls: how many share the round trip that is waited for, which tells the transport of bursts.
         """
         if self._hold is None:
-            self._hold = asyncio.get_running_loop().call_later(_MOST_HOLD_S, self.release_known)
+            self._hold = asyncio.get_running_loop().call_later(_MAX_HOLD_S, self.release_known)
         self._native.hold(calls)
 
     def release_known(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 
-def most_open_files() -> int:
+def max_open_files() -> int:
     """The limit that holds now, or ``sys.maxsize`` if there is none."""
     if sys.platform == "win32":
         return sys.maxsize

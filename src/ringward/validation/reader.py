@@ -37,7 +37,7 @@ from ringward.validation.file import (
 from ringward.validation.schema_files import read_schema_files
 
 DEFAULT_DEPTH = 100
-LEAST_DEPTH = 3
+MIN_DEPTH = 3
 _MAX_DEPTH = 1 << 30  # fits into a request, and no check gets that deep
 
 _SECTIONS = ("tenant_id", "schema", "relationships", "attributes", "scenarios")
@@ -285,8 +285,8 @@ class _ValidationFileReader:
 
     def _depth(self, field: Field | None) -> int:
         depth = self._fields.integer(field) if field is not None else 0
-        if field is not None and depth is not None and depth != 0 and depth < LEAST_DEPTH:
-            self._fields.complain(field, f"expected 0 (meaning {DEFAULT_DEPTH}) or at least {LEAST_DEPTH}, got {depth}")
+        if field is not None and depth is not None and depth != 0 and depth < MIN_DEPTH:
+            self._fields.complain(field, f"expected 0 (meaning {DEFAULT_DEPTH}) or at least {MIN_DEPTH}, got {depth}")
         return min(depth or DEFAULT_DEPTH, _MAX_DEPTH)
 
     def _context(self, field: Field | None) -> Context:

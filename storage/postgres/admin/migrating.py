@@ -88,13 +88,13 @@ class Migrations:
         async with self._transaction() as connection:
             return await connection.run_sync(self._steps)
 
-    async def wait(self, most_s: float, *, pause_s: float = 1.0) -> None:
+    async def wait(self, max_s: float, *, pause_s: float = 1.0) -> None:
         """Return once all steps are applied, by any node; changes nothing.
 
         Raises Unavailable if the database cannot be reached for so long, StorageFailed if steps are missing for so long
         or, at once, if the database is newer than this version.
         """
-        end_s = asyncio.get_running_loop().time() + most_s
+        end_s = asyncio.get_running_loop().time() + max_s
         while True:
             late: AuthzError
             try:

@@ -3,7 +3,7 @@
 This happens after a dump was restored, and after a switch to a server that was filled by logical replication. Rows
 carry the ids of the transactions that created them. Rows whose ids the server has not given yet are invisible.
 
-A gap of up to ``MOST_USED_UP`` ids is closed by using them up, in transactions that do nothing; the data is not
+A gap of up to ``MAX_USED_UP`` ids is closed by using them up, in transactions that do nothing; the data is not
 changed. A wider gap is closed by lowering the stored ids (``lowering.py``). For that the server must have given as many
 ids as the kept row versions take. A new server has not, so some are used up first, at most as many again. Older
 versions are lost: what was replaced or deleted more transactions ago, and the snap tokens from that time.
@@ -35,7 +35,7 @@ from ringward.storage.postgres.truncation import ADD_TRIGGERS, LACKING_TRIGGERS
 MARGIN = 1000
 """How far beyond the newest id the counter is brought; tokens that clients hold may lie a little ahead of it."""
 
-MOST_USED_UP = 10_000_000
+MAX_USED_UP = 10_000_000
 """How many ids are used up at most, at some 10 µs each. More keeps older snapshots on a new server, but is slower."""
 
 LIMIT_S = 1800.0
@@ -75,14 +75,14 @@ class Counter(NamedTuple):
     """How the server counts, and what is stored.
 
     next_id: what the server gives to the next transaction. newest_id: the newest one stored. running_from: all
-    transactions below have ended. kept_from: the horizon sees all below. most_used_up: how many ids may be used up.
+    transactions below have ended. kept_from: the horizon sees all below. max_used_up: how many ids may be used up.
     """
 
     next_id: int
     newest_id: int
     running_from: int
     kept_from: int
-    most_used_up: int = MOST_USED_UP
+    max_used_up: int = MAX_USED_UP
 
     @property
     def is_behind(self) -> bool:
@@ -97,14 +97,14 @@ class Counter(NamedTuple):
     @property
     def is_lowering(self) -> bool:
         """True if the gap is too wide to use up ids, so that the stored ones are lowered."""
-        return self.missing > self.most_used_up
+        return self.missing > self.max_used_up
 
     @property
     def goal(self) -> int:
         """The id the server has to reach by using up ids."""
         if not self.is_lowering:
             return self.newest_id + MARGIN + 1
-        return min(self.newest_id - self.kept_from, self.most_used_up) + 2 * MARGIN + LOWEST + 2
+        return min(self.newest_id - self.kept_from, self.max_used_up) + 2 * MARGIN + LOWEST + 2
 
     @property
     def to_use_up(self) -> int:
@@ -126,7 +126,7 @@ class Repair:
     """The repair of one database, over one connection at a time.
 
     batch_size: ids used up by one statement; larger saves round trips, smaller reports more often. retries: how often
-    a lost connection is opened again. most_used_up: see ``MOST_USED_UP``.
+    a lost connection is opened again. max_used_up: see ``MAX_USED_UP``.
     """
 
     def __init__(
@@ -135,13 +135,13 @@ class Repair:
         *,
         batch_size: int = 100_000,
         retries: int = 3,
-        most_used_up: int = MOST_USED_UP,
+        max_used_up: int = MAX_USED_UP,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._settings = settings
         self._batch_size = batch_size
         self._retries = retries
-        self._most_used_up = most_used_up
+        self._max_used_up = max_used_up
         self._clock = clock
 
     async def examine(self) -> Counter:
@@ -252,7 +252,7 @@ class Repair:
     async def _counter(self, connection: PooledConnection) -> Counter:
         (row,) = await connection.fetch(_COUNTER)
         next_id, newest_id, running_from, kept_from = map(int, row)
-        return Counter(next_id, newest_id, running_from, kept_from, self._most_used_up)
+        return Counter(next_id, newest_id, running_from, kept_from, self._max_used_up)
 
     @asynccontextmanager
     async def _connection(self) -> AsyncIterator[PooledConnection]:

@@ -76,7 +76,7 @@ class IdleConnections:
 
     def for_monitoring(self) -> IdleConnections:
         """Return a separate set of ``MONITORING`` sessions at the same address, which are kept only briefly."""
-        settings = replace(self._settings, least_connections=0, most_connections=4, idle_s=5.0)
+        settings = replace(self._settings, min_connections=0, max_connections=4, idle_s=5.0)
         return IdleConnections(self._uri, settings, may_be_standby=True, kind=MONITORING)
 
     async def take(self) -> PooledConnection:
@@ -188,7 +188,7 @@ class IdleConnections:
         if loop.time() < self._full_until and (self.in_use or self._attempts):
             return
         recent = sum(loop.time() - began_at < _ATTEMPTS_APART_S for began_at in self._attempts.values())
-        room = self._settings.most_connections - len(self.in_use) - len(self._idle) - len(self._attempts)
+        room = self._settings.max_connections - len(self.in_use) - len(self._idle) - len(self._attempts)
         for _ in range(min(len(self._waiters) - recent, room)):
             attempt = loop.create_task(self._opener.open(), context=Context())
             self._attempts[attempt] = loop.time()
@@ -223,10 +223,10 @@ class IdleConnections:
     def _close_unused(self) -> None:
         """Close the connections that were idle for the whole time, those idle for the longest time first."""
         unused_since = self._loop.time() - self._settings.idle_s
-        while len(self._idle) + self.taken > self._settings.least_connections and self._idle:
+        while len(self._idle) + self.taken > self._settings.min_connections and self._idle:
             if self._idle[0].idle_since > unused_since and not self._idle[0].is_closed():
                 break
             self._idle.pop(0).terminate()
         self._timer = None
-        if len(self._idle) + self.taken > self._settings.least_connections and self._idle:
+        if len(self._idle) + self.taken > self._settings.min_connections and self._idle:
             self._set_timer()

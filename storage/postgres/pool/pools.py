@@ -74,7 +74,7 @@ class Pool:
             POOLED.begin(mode, statement_timeout=statement_ms, idle_in_transaction_session_timeout=_IDLE_MS)
             for mode in ("READ COMMITTED", "REPEATABLE READ READ ONLY")
         )
-        self._places = asyncio.Semaphore(settings.most_connections)
+        self._places = asyncio.Semaphore(settings.max_connections)
         self._waiting = 0
         self._uses = self._waits = self._refused = 0
         self._waited_s = 0.0
@@ -99,7 +99,7 @@ class Pool:
 
     async def open_least(self) -> None:
         """Open the least number of connections. Raises as ``open``."""
-        least = max(1, min(self._settings.least_connections, self._settings.most_connections))
+        least = max(1, min(self._settings.min_connections, self._settings.max_connections))
         taken: list[PooledConnection] = []
         try:
             for _ in range(least):
@@ -156,7 +156,7 @@ class Pool:
         async with self._closing:  # two callers that each take some places would wait for each other
             taken = 0
             try:
-                for _ in range(self._settings.most_connections):
+                for _ in range(self._settings.max_connections):
                     await self._places.acquire()
                     taken += 1
             finally:
@@ -173,7 +173,7 @@ class Pool:
         return PoolCounts(
             used=connections.taken,
             idle=connections.idle,
-            most=self._settings.most_connections,
+            most=self._settings.max_connections,
             waiting=self._waiting,
             opened=connections.opened,
             uses=self._uses,
@@ -300,7 +300,7 @@ class Pool:
             connection.commit = None
 
     async def _wait_for_place(self, code: ErrorCode) -> None:
-        if self._waiting >= self._settings.most_waiting:
+        if self._waiting >= self._settings.max_waiting:
             self._refused += 1
             raise LimitExceeded(
                 f"{self._waiting} requests are waiting for the database already", retry_after_s=_RETRY_AFTER_S

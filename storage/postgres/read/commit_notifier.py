@@ -47,7 +47,7 @@ FROM unnest($1::text[], $2::pg_snapshot[]) WITH ORDINALITY AS waiting (tenant, s
 _NOTIFY_INTERVAL_S = 0.02
 _POLL_S = 1.0
 _HEARTBEAT_S = 5.0  # on the connection for notifications; the answer may take twice as long
-_LONGEST_PAUSE_S = 30.0
+_MAX_PAUSE_S = 30.0
 
 
 @dataclass(eq=False, slots=True)
@@ -192,7 +192,7 @@ class PostgresCommitNotifier:
             except (AuthzError, *DRIVER_ERRORS) as error:
                 failures += 1
                 log.warning("no notifications of changes, polling meanwhile", reason=cause_of(error), failures=failures)
-            await asyncio.sleep(Backoff(self._poll_s, _LONGEST_PAUSE_S).pause_s(failures))
+            await asyncio.sleep(Backoff(self._poll_s, _MAX_PAUSE_S).pause_s(failures))
 
     async def _listen_once(self) -> None:
         """Listen until the connection is lost. Raises TimeoutError if it has gone silent."""

@@ -30,7 +30,7 @@ from ringward.storage.statement_batcher import KeyedStatementBatcher
 _MEMBERSHIP, _USERSET, _SUBJECT, _ATTRIBUTE = range(4)
 _LISTED = {_USERSET, _SUBJECT}
 
-MOST_ROWS = 2000  # what the driver decodes in two or three milliseconds, all at once
+MAX_ROWS = 2000  # what the driver decodes in two or three milliseconds, all at once
 
 # Parameters: $2 tenant, $3 entity types, $4 entity ids, $5 all the names, each Wanted's in a row; from $6 on, for each
 # read, where the names of the first kind begin, where those of the next kind begin, … and where the last end; then the
@@ -127,11 +127,11 @@ class PostgresEntityReader:
         sorts, arguments = _arguments_of(reads)
         if sorts:
             is_partial = all(one.is_partial for one in {read.wanted for read in reads} if one.usersets or one.subjects)
-            statement = statement_of(sorts, FIRST_SUBJECTS if is_partial else MOST_ROWS)
+            statement = statement_of(sorts, FIRST_SUBJECTS if is_partial else MAX_ROWS)
             rows = await self._reads.fetch_at_time(snapshot, statement, tenant, *arguments)
         else:
             rows = await self._reads.fetch(snapshot, statement_of(sorts))
-        if len(rows) >= MOST_ROWS and not _LISTED.isdisjoint(sorts):
+        if len(rows) >= MAX_ROWS and not _LISTED.isdisjoint(sorts):
             return None
         return _facts_in(rows, len(reads))
 
@@ -151,15 +151,15 @@ class PostgresEntityReader:
         found: list[SubjectRef] = []
         scope = (tenant, read.entity_type, read.entity_id, relation)
         while True:
-            rows = await self._reads.fetch_at_time(snapshot, MORE_SUBJECTS, *scope, *after, MOST_ROWS)
+            rows = await self._reads.fetch_at_time(snapshot, MORE_SUBJECTS, *scope, *after, MAX_ROWS)
             found += [SubjectRef(row[0], row[1], row[2]) for row in rows]
-            if len(rows) < MOST_ROWS:
+            if len(rows) < MAX_ROWS:
                 return found
             after = _place_in_order(found[-1])
 
 
 @lru_cache(maxsize=32)
-def statement_of(sorts: tuple[int, ...], most: int = MOST_ROWS) -> str:
+def statement_of(sorts: tuple[int, ...], most: int = MAX_ROWS) -> str:
     """Return the statement that reads these kinds of facts, and the most subjects of each relation."""
     if not sorts:
         return NO_ROWS
@@ -171,7 +171,7 @@ def statement_of(sorts: tuple[int, ...], most: int = MOST_ROWS) -> str:
         arrays = ", ".join([*columns.values(), f"${bound}::int4[]", f"${bound + 1}::int4[]"])
         lines = _LINES.replace("{columns}", ", ".join(columns)).replace("{arrays}", arrays)
         parts.append(_PARTS[sort].replace("{sort}", str(sort)).replace("{lines}", lines))
-    limit = f" LIMIT {MOST_ROWS}" if not _LISTED.isdisjoint(sorts) else ""
+    limit = f" LIMIT {MAX_ROWS}" if not _LISTED.isdisjoint(sorts) else ""
     return " UNION ALL ".join(parts).replace("{most}", str(most)) + limit
 
 

@@ -48,7 +48,7 @@ _BUSY_MOVES = 3  # after so many reads in a row have found a new head, the next 
 _MAX_KNOWN_TENANTS = 10_000
 _NO_CHANGES = Versions()
 
-_MOST_QUESTIONS = 10_000  # in one statement; each is some descents into an index
+_MAX_QUESTIONS = 10_000  # in one statement; each is some descents into an index
 _SERVING_S = 5.0  # for so long after a head read, a full queue is overload and no outage
 _RECENT_S = 0.1  # for writes of schemas, tenants and bundles; data writes check the counter themselves
 
@@ -68,7 +68,7 @@ class HeadReader:
         self.reads = 0
         self.reads_s = 0.0
         self._writer = writer
-        self._joint = StatementBatcher(self._read_tenants, at_once=1, most=_MOST_QUESTIONS)
+        self._joint = StatementBatcher(self._read_tenants, at_once=1, most=_MAX_QUESTIONS)
         self._read_at = -inf  # when the writer was last found usable
         self._head: StoreHead | None = None  # the last one that read_head returned
         self._unchanged: dict[str, TenantUpdate] = {}  # for callers that know a tenant at that head

@@ -105,9 +105,9 @@ OWNERS = _leaping("entity_id", "attributes", "entity_type = run.key")
 SUBJECTS = _leaping("subject_id", "tuples", "subject_type = run.key")
 SUBJECTS_OF_RELATION = _leaping("subject_id", "tuples", "subject_type = run.key AND subject_relation = line.a")
 
-_MOST_IDS = 2000  # of one caller in a statement, within half a millisecond of the driver and the merge
-_MOST_IDS_JOINTLY = 16_000  # rarely are there half as many
-_LEAST_PORTION = 8
+_MAX_IDS = 2000  # of one caller in a statement, within half a millisecond of the driver and the merge
+_MAX_IDS_JOINTLY = 16_000  # rarely are there half as many
+_MIN_PORTION = 8
 _STATEMENTS_AT_ONCE = 2
 
 
@@ -138,7 +138,7 @@ class _Line(NamedTuple):
         return self.query.statement
 
     @property
-    def most_ids(self) -> int:
+    def max_ids(self) -> int:
         """How many ids it returns at most."""
         return self.portion * len(self.runs)
 
@@ -157,7 +157,7 @@ class PostgresListReader:
     def __init__(self, reads: SnapshotReads) -> None:
         self._reads = reads
         self._joint = KeyedStatementBatcher(
-            self._read, at_once=_STATEMENTS_AT_ONCE, most=_MOST_IDS_JOINTLY, size_of=_size_of
+            self._read, at_once=_STATEMENTS_AT_ONCE, most=_MAX_IDS_JOINTLY, size_of=_size_of
         )
 
     async def list_ids(
@@ -169,8 +169,8 @@ class PostgresListReader:
         """
         ask = self._joint.ask if is_searchable(beyond) else self._read
         runs = [_runs_of(listing, beyond) for listing in listings]
-        first = max(_LEAST_PORTION, _MOST_IDS // max(1, sum(map(len, runs))))  # most lists need one statement
-        merges = [Merge(of_listing, about, most=_MOST_IDS, first=first) for of_listing in runs]
+        first = max(_MIN_PORTION, _MAX_IDS // max(1, sum(map(len, runs))))  # most lists need one statement
+        merges = [Merge(of_listing, about, most=_MAX_IDS, first=first) for of_listing in runs]
         if not any(merge.pending for merge in merges):
             await self._reads.fetch(snapshot, NO_ROWS)
         while holding := [merge for merge in merges if merge.pending]:
@@ -199,7 +199,7 @@ class PostgresListReader:
 
 
 def _size_of(lines: Sequence[_Line]) -> int:
-    return sum(line.most_ids for line in lines)
+    return sum(line.max_ids for line in lines)
 
 
 def _lines_of(merge: Merge[RunQuery], beyond: str) -> Iterator[_Line]:
@@ -212,17 +212,17 @@ def _statements(lines: Iterable[_Line]) -> Iterator[Sequence[_Line]]:
     by_statement = attrgetter("statement")
     for _, alike in groupby(sorted(lines, key=by_statement), key=by_statement):
         together: list[_Line] = []
-        room = _MOST_IDS
+        room = _MAX_IDS
         for line in alike:
             runs = line.runs
             while runs:
                 if room < line.portion and together:
                     yield together
-                    together, room = [], _MOST_IDS
+                    together, room = [], _MAX_IDS
                 fitting = max(1, room // line.portion)
                 part = line._replace(runs=runs[:fitting])
                 together.append(part)
-                room -= part.most_ids
+                room -= part.max_ids
                 runs = runs[fitting:]
         yield together
 

@@ -28,8 +28,8 @@ T = TypeVar("T")
 
 _LED_ROWS = 5000  # index entries looked at by one statement, some 10 ms; more are scanned in steps
 _IDS_PER_STATEMENT = 1000
-_MOST_ROWS = 2000  # what the driver decodes in two or three milliseconds, all at once
-_MAX_STEP = 8000  # by id; a step of an index has a quarter, so it returns at most _MOST_ROWS
+_MAX_ROWS = 2000  # what the driver decodes in two or three milliseconds, all at once
+_MAX_STEP = 8000  # by id; a step of an index has a quarter, so it returns at most _MAX_ROWS
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +109,7 @@ class _PostgresPager:
                 return found
         if self._selection.sorted_rows and (few := await self._selection.sorted_rows()) is not None:
             return [row for row in few if row[0] >= first][:limit]
-        table, max_step = self._selection.table, _MAX_STEP if self._restriction else _MOST_ROWS
+        table, max_step = self._selection.table, _MAX_STEP if self._restriction else _MAX_ROWS
         return await scan_page(
             self._step, table=table, restriction=self._restriction, first=first, limit=limit, max_step=max_step
         )
@@ -130,7 +130,7 @@ class _PostgresPager:
 
     async def _step(self, step: ScanStep) -> tuple[Sequence[PageRow], tuple[object, ...] | None]:
         statement = _step_statement(self._selection.table, step.scan, tuple(self._restriction))
-        limit = min(step.limit, _MOST_ROWS)
+        limit = min(step.limit, _MAX_ROWS)
         rows = await self._fetch(statement, step.first, limit, self._restriction, step.size, *step.after)
         found = list(self._rows_in(rows))
         if not step.scan.fixed and len(found) == limit:

@@ -202,7 +202,7 @@ class ReplicaReader:
         self.trouble = reason
 
 
-_MOST_NOTED = 1000  # heads; those that come while so many wait are not noted
+_MAX_NOTED = 1000  # heads; those that come while so many wait are not noted
 
 
 class ReplicaLag:
@@ -230,7 +230,7 @@ class ReplicaLag:
         """
         head = (await self._heads.read("")).snapshot
         is_new = not self._noted or self._noted[-1][1] != head
-        if is_new and len(self._noted) < _MOST_NOTED:
+        if is_new and len(self._noted) < _MAX_NOTED:
             self._noted.append((self._clock(), head))
         try:
             view = await self._replica.shown()

@@ -35,7 +35,7 @@ from ringward.storage.postgres.write.changes import (
 )
 from ringward.storage.postgres.write.filters import have_matches, read_matches
 from ringward.storage.postgres.write.history import authors_setting
-from ringward.storage.postgres.write.locks import MOST_STRIPES, locks_on_change, locks_on_tenant
+from ringward.storage.postgres.write.locks import MAX_STRIPES, locks_on_change, locks_on_tenant
 from ringward.storage.postgres.write.schedule import (
     FENCE,
     WITH_TIMES,
@@ -68,10 +68,10 @@ class GroupCommitter:
     def __init__(self, writer: PostgresWriter, settings: PostgresSettings) -> None:
         self._writer = writer
         limits = QueueLimits(
-            settings.most_waiting, settings.statement_timeout_s, max_running=2, parallel_rows=MOST_STRIPES
+            settings.max_waiting, settings.statement_timeout_s, max_running=2, parallel_rows=MAX_STRIPES
         )
         if not settings.group_commit:
-            limits = limits._replace(max_group_size=1, max_running=max(1, settings.most_connections // 2))
+            limits = limits._replace(max_group_size=1, max_running=max(1, settings.max_connections // 2))
         self.queue = WriteQueue(self._commit, limits)
 
     async def apply_due(self, tenant: str) -> None:

@@ -24,7 +24,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.reads import AttributeFilter
 
-MOST_STRIPES = 32
+MAX_STRIPES = 32
 """A write of more keys locks its whole tenant. PostgreSQL makes room for 64 locks per connection, tables included."""
 
 _STRIPES = 1000
@@ -45,7 +45,7 @@ NO_LOCKS = Locks((), ())
 def locks_on_keys(tenant: str, changesets: Sequence[Changeset]) -> Locks:
     """Return the locks for a write of these changesets."""
     keys = [key for changes in changesets for key in changes.keys]
-    if len(keys) > MOST_STRIPES:
+    if len(keys) > MAX_STRIPES:
         return locks_on_tenant(tenant)
     stripes = sorted(set(map(_stripe_of, keys)))
     first = _first_number(tenant)
@@ -60,7 +60,7 @@ def locks_on_change(tenant: str, change: AtomicChange) -> Locks:
         for where in change.deletes
         if isinstance(where, AttributeFilter)
         and where.entity_type
-        and 0 < len(where.entity_ids) * len(where.names) <= MOST_STRIPES
+        and 0 < len(where.entity_ids) * len(where.names) <= MAX_STRIPES
     ]
     if change.preconditions or len(tuples) + len(named) < len(change.deletes):
         return locks_on_tenant(tenant)

@@ -56,10 +56,10 @@ class WriteTurns:
     def __init__(self, pool: Pool, settings: PostgresSettings) -> None:
         self._stalled = StalledSessions(Opener(settings.writer_uri, settings, MONITORING).open)
         self._pool = pool
-        self._most_waiting = settings.most_waiting
+        self._max_waiting = settings.max_waiting
         self._patience_s = settings.statement_timeout_s
-        self._turns = asyncio.Semaphore(max(1, settings.most_connections // 2))
-        self._long_turns = asyncio.Semaphore(max(1, settings.most_connections // 4))
+        self._turns = asyncio.Semaphore(max(1, settings.max_connections // 2))
+        self._long_turns = asyncio.Semaphore(max(1, settings.max_connections // 4))
         self._waiting = 0
         self.close = self._stalled.close
 
@@ -124,7 +124,7 @@ class WriteTurns:
             return await _acquire(self._long_turns, within_s)
 
     async def _take_turn(self) -> None:
-        if self._turns.locked() and self._waiting >= self._most_waiting:
+        if self._turns.locked() and self._waiting >= self._max_waiting:
             raise queue_full(self._waiting)
         self._waiting += 1
         try:

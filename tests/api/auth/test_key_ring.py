@@ -144,7 +144,7 @@ async def test_cancelled_caller_does_not_cancel_the_shared_fetch() -> None:
 
 
 async def test_number_of_waiters_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(key_ring, "_MOST_WAITING", 1)
+    monkeypatch.setattr(key_ring, "_MAX_WAITING", 1)
     source = Source()
     source.may_answer.clear()
     async with ring_of(source) as ring, asyncio.TaskGroup() as group:

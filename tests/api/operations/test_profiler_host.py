@@ -262,4 +262,4 @@ async def test_port_in_use_error_names_the_setting() -> None:
 
 
 def test_index_states_the_maximum_duration() -> None:
-    assert f"1 to {profiler_host.MOST_S}" in profiler_host._INDEX
+    assert f"1 to {profiler_host.MAX_S}" in profiler_host._INDEX

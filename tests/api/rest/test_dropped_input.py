@@ -231,9 +231,9 @@ async def test_an_unknown_header_of_a_grpc_write_is_logged(channel):
 
 def test_warnings_are_limited_for_an_hour_and_show_no_values(monkeypatch):
     with capture_logs() as logs:
-        for number in range(3 * ignored_input.MOST_WARNINGS):
+        for number in range(3 * ignored_input.MAX_WARNINGS):
             parse("Schema/List", {f"extra_{number}" + "x" * 999: "secret"})
-    assert len(logs) == ignored_input.MOST_WARNINGS + 1
+    assert len(logs) == ignored_input.MAX_WARNINGS + 1
     assert max(map(len, ignored(logs))) < 200
     assert "secret" not in str(logs)
     monkeypatch.setattr(ignored_input, "monotonic", lambda: float("inf"))

@@ -67,7 +67,7 @@ class Wire:
 
 @asynccontextmanager
 async def serving(app: App, context: ssl.SSLContext | None = None) -> AsyncIterator[HttpServer]:
-    server = HttpServer(asgi_handler(app), host="127.0.0.1", port=0, ssl_context=context, most_connections=MOST)
+    server = HttpServer(asgi_handler(app), host="127.0.0.1", port=0, ssl_context=context, max_connections=MOST)
     await server.start()
     try:
         yield server

@@ -30,7 +30,7 @@ async def test_written_data_is_read_back_in_pages(client: Client) -> None:
 
 
 async def test_page_size_is_capped_and_paging_continues(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pages, "MOST_ITEMS", 5)
+    monkeypatch.setattr(pages, "MAX_ITEMS", 5)
     rows = [f"doc:d{n}#owner@user:ann" for n in range(7)]
     await client.write(*rows)
     first = await _read(client, page_size=1_000_000)

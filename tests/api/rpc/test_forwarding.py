@@ -270,7 +270,7 @@ async def test_a_read_stays_on_a_node_that_holds_its_tenant(node, name, asked):
 async def test_stream_is_fetched_in_parts_and_continues_locally_if_the_peer_fails(
     node, monkeypatch, size, answered_parts
 ):
-    monkeypatch.setattr(permission, "MOST_ITEMS", 2)
+    monkeypatch.setattr(permission, "MAX_ITEMS", 2)
     asked = pb.PermissionLookupEntityRequest(
         tenant_id="t1",
         metadata={"depth": 20},

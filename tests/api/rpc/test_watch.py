@@ -350,7 +350,7 @@ async def test_shutdown_ends_streams_with_a_token_to_resume_from(node_settings: 
 async def test_stream_ends_with_a_token_before_the_connection_age(
     node_settings: NodeSettings,
 ) -> None:
-    watch = WatchSettings(enabled=True, most_s=0.5)
+    watch = WatchSettings(enabled=True, max_s=0.5)
     async with (
         open_node(replace(node_settings, watch=watch)) as node,
         grpc.aio.insecure_channel(node.grpc_address) as channel,

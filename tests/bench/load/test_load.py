@@ -67,7 +67,7 @@ class StubConnection:
     ) -> None:
         self.seen: list[bytes] = []
         self.is_called = asyncio.Event()
-        self.open = self.most_open = 0
+        self.open = self.max_open = 0
         self._takes_s, self._stall, self._failing, self._never = takes_s, stall, failing, never
         self._first_s: float | None = None
 
@@ -76,7 +76,7 @@ class StubConnection:
         self.seen.append(request.body)
         self.is_called.set()
         self.open += 1
-        self.most_open = max(self.open, self.most_open)
+        self.max_open = max(self.open, self.max_open)
         try:
             begins_s, lasts_s = self._stall
             into_s = now_s() - self._first_s - begins_s
@@ -158,11 +158,11 @@ def test_requests_start_on_time(on_virtual_time) -> None:
 
 async def test_an_open_loop_drops_requests_while_too_many_are_unanswered() -> None:
     connection = StubConnection(takes_s=10)
-    schedule = Schedule(0.2, rate_per_s=100, arrivals="constant", most_open=5)
+    schedule = Schedule(0.2, rate_per_s=100, arrivals="constant", max_open=5)
     result = await load(connection, calls(), schedule, answer_timeout_s=0.1)
     assert (result.sent, result.dropped, result.completed) == (20, 15, 0)
     assert result.errors == {UNANSWERED: 5}
-    assert (connection.most_open, connection.open) == (5, 0)
+    assert (connection.max_open, connection.open) == (5, 0)
 
 
 async def test_a_number_of_requests_is_sent_however_long_it_takes() -> None:
@@ -211,7 +211,7 @@ async def test_only_errors_of_background_writes_count() -> None:
 def test_a_closed_loop_has_one_open_request_for_each_caller_and_ends_on_time(on_virtual_time) -> None:
     connection = StubConnection(takes_s=0.01)
     result = on_virtual_time(load(connection, calls(), Schedule(0.3, callers=3)))
-    assert connection.most_open == 3
+    assert connection.max_open == 3
     assert 0.3 <= result.ended_s - result.began_s < 0.4
     assert result.sent == result.completed <= 3 * 31
 
@@ -280,7 +280,7 @@ async def test_processes_share_a_schedule(schedule: Schedule, sent: int) -> None
 
 def test_with_a_deadline_no_request_is_dropped_and_late_ones_time_out(on_virtual_time) -> None:
     connection = StubConnection(stall=(0, 1.45), failing=frozenset({b"19"}))
-    schedule = Schedule(2, rate_per_s=10, arrivals="constant", most_open=1, deadline_s=1)
+    schedule = Schedule(2, rate_per_s=10, arrivals="constant", max_open=1, deadline_s=1)
     result = on_virtual_time(load(connection, calls(), schedule))
     assert (result.sent, result.dropped, result.completed) == (20, 0, 14)
     assert [call.error for call in sorted(result.calls)] == ["DEADLINE_EXCEEDED"] * 5 + [""] * 14 + ["UNAVAILABLE"]

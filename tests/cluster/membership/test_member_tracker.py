@@ -63,12 +63,12 @@ class ScriptedPeers:
         self.answers: dict[str, Answer | Exception] = {}
         self.takes_s = 0.0
         self.asked: list[str] = []
-        self.at_once = self.most_at_once = 0
+        self.at_once = self.max_at_once = 0
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
         self.asked.append(address)
         self.at_once += 1
-        self.most_at_once = max(self.most_at_once, self.at_once)
+        self.max_at_once = max(self.max_at_once, self.at_once)
         try:
             await asyncio.sleep(self.takes_s)
         finally:
@@ -366,7 +366,7 @@ def test_concurrent_probes_are_limited() -> None:
         scene.engine.tell(*names)
         await asyncio.sleep(5.0)
         assert len(scene.tracker.ring) == 81
-        assert scene.peers.most_at_once == 32
+        assert scene.peers.max_at_once == 32
 
     played(story)
 

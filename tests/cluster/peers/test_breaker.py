@@ -8,7 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from ringward.cluster.peers.breaker import Avoidance, Breaker, BreakerSettings, BreakerState
 
-SETTINGS = BreakerSettings(silence_s=0.1, strikes=3, answers_per_strike=4, first_pause_s=1.0, most_pause_s=5.0)
+SETTINGS = BreakerSettings(silence_s=0.1, strikes=3, answers_per_strike=4, first_pause_s=1.0, max_pause_s=5.0)
 
 
 def opened() -> Breaker:

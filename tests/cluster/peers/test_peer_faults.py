@@ -183,7 +183,7 @@ async def test_calls_resume_after_packet_loss() -> None:
 async def test_paused_peer_costs_little_memory() -> None:
     """Each ask has 100 kB. What is not sent is bounded and goes when nobody waits for it any more."""
     settings = replace(
-        QUICK, most_waiting_bytes=5_000_000, breaker=replace(QUICK.breaker, silence_s=60.0, strikes=10**9)
+        QUICK, max_waiting_bytes=5_000_000, breaker=replace(QUICK.breaker, silence_s=60.0, strikes=10**9)
     )
     with peer_process() as there:
         async with asking(settings=settings) as peers:
@@ -204,7 +204,7 @@ async def test_paused_peer_costs_little_memory() -> None:
 
 async def test_caller_that_does_not_read_gets_backpressure() -> None:
     """It asks for answers of 10 kB, some of which gRPC takes before its window is full."""
-    settings = replace(QUICK, most_asks=64)
+    settings = replace(QUICK, max_asks=64)
     sent = 0
 
     async def keep_asking(stream: BidiStream) -> None:
@@ -238,7 +238,7 @@ async def test_caller_that_does_not_read_gets_backpressure() -> None:
         rude = asyncio.ensure_future(keep_asking(rude_stream))
         await eventually(is_stuck)
         (answering,) = (each for each in there.service._open if each._ready)
-        assert len(answering._ready) <= 3 * settings.most_asks
+        assert len(answering._ready) <= 3 * settings.max_asks
         rude.cancel()
         with pytest.raises(asyncio.CancelledError):
             await rude

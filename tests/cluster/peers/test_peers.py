@@ -341,7 +341,7 @@ async def test_a_foreign_node_is_refused_with_a_reason_at_both_ends(
                 await peers.fetch_node_info(there.address)
             with pytest.raises(NoAnswer, match=f"{there.address} refuses us: {reason}"):
                 await ask(peers, there.address)
-            await asyncio.sleep(3 * QUICK.breaker.most_pause_s)
+            await asyncio.sleep(3 * QUICK.breaker.max_pause_s)
             with pytest.raises(NoAnswer, match="is not asked now"):
                 await ask(peers, there.address)
         assert [entry["event"] for entry in logs] == ["a peer was refused", "a peer cannot be asked"]
@@ -464,7 +464,7 @@ async def test_an_idle_peer_that_is_connected_lets_the_other_stop_at_once() -> N
 
 
 async def test_huge_asks_travel_up_to_a_bound_and_break_nothing_beyond() -> None:
-    settings = replace(QUICK, most_message_bytes=1024 * 1024)
+    settings = replace(QUICK, max_message_bytes=1024 * 1024)
     async with serving(FakeOwn(), settings=settings) as there, asking(settings=settings) as peers:
         large = request(entity_id="x" * 1_000_000)
         assert await ask(peers, there.address, large) == answered(large)
@@ -477,7 +477,7 @@ async def test_huge_asks_travel_up_to_a_bound_and_break_nothing_beyond() -> None
 
 
 async def test_an_oversized_frame_fails_with_resource_exhausted() -> None:
-    narrow = replace(QUICK, most_message_bytes=1, most_frame_bytes=1)
+    narrow = replace(QUICK, max_message_bytes=1, max_frame_bytes=1)
     async with serving(FakeOwn(), settings=narrow) as there, asking() as peers:
         with pytest.raises(NoAnswer, match="RESOURCE_EXHAUSTED"):
             await ask(peers, there.address, request(entity_id="x" * 100_000))

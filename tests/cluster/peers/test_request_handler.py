@@ -15,7 +15,7 @@ from tests.cluster.peers.wire import Wire, turns
 from tests.support.patience import PATIENCE_S
 from tests.support.peers import FakeOwn, answered, request
 
-SETTINGS = PeerSettings(most_asks=8, most_asks_per_frame=4)
+SETTINGS = PeerSettings(max_asks=8, max_asks_per_frame=4)
 
 
 class Answering:
@@ -90,7 +90,7 @@ async def test_heartbeats_are_sent_only_while_calls_are_pending():
         assert node.wire.written.empty()
 
 
-@pytest.mark.parametrize(("settings", "sizes"), [({}, [4, 2]), ({"most_frame_bytes": 1}, [1] * 6)])
+@pytest.mark.parametrize(("settings", "sizes"), [({}, [4, 2]), ({"max_frame_bytes": 1}, [1] * 6)])
 async def test_a_frame_is_bounded_in_answers_and_in_bytes(settings, sizes):
     async with Answering(**settings).connected() as node:
         node.ask(*["view"] * 6)
@@ -127,7 +127,7 @@ async def test_a_peer_that_does_not_read_gets_backpressure():
         for _ in range(100):
             node.ask("view", "view")
         await turns(500)
-        assert len(node.handler._ready) <= 2 * SETTINGS.most_asks
+        assert len(node.handler._ready) <= 2 * SETTINGS.max_asks
         assert node.wire.coming.qsize() > 80
         node.wire.may_write.set()
         answers = 0
@@ -136,7 +136,7 @@ async def test_a_peer_that_does_not_read_gets_backpressure():
 
 
 async def test_an_answer_that_is_too_large_is_refused():
-    async with Answering(most_message_bytes=10).connected() as node:
+    async with Answering(max_message_bytes=10).connected() as node:
         node.ask("view")
         frame = await node.frame()
     assert (frame.responses, frame.details[0].refusal) == ([b""], "an answer of 32 bytes is too large to travel")

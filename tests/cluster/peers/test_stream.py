@@ -16,7 +16,7 @@ from tests.cluster.peers.wire import Wire, turns
 from tests.support.eventually import wait_until
 from tests.support.leaping_loop import leaping
 
-SETTINGS = PeerSettings(most_asks=1000, most_asks_per_frame=4)
+SETTINGS = PeerSettings(max_asks=1000, max_asks_per_frame=4)
 
 
 class Asking:
@@ -77,7 +77,7 @@ async def test_options_name_their_call():
 
 
 async def test_a_frame_is_bounded_in_calls_and_bytes_and_takes_at_least_one():
-    async with Asking(most_frame_bytes=500).connected() as asking:
+    async with Asking(max_frame_bytes=500).connected() as asking:
         asking.put(6)
         assert await asking.sizes(2) == [4, 2]
         asking.put(3, padding=200)
@@ -98,13 +98,13 @@ async def test_answers_find_their_calls_in_any_order():
 
 
 async def test_calls_and_bytes_in_flight_are_bounded():
-    asking = Asking(most_asks=3)
+    asking = Asking(max_asks=3)
     asks = asking.put(3)
     with pytest.raises(NoAnswer, match="3 calls are in flight already"):
         asking.put()
     asking.stream.give_up(asks[1])
     asking.put()
-    wide = Asking(most_waiting_bytes=2_500, most_message_bytes=2_000)
+    wide = Asking(max_waiting_bytes=2_500, max_message_bytes=2_000)
     with pytest.raises(NoAnswer, match="2001 bytes is too large to travel"):
         wide.put(padding=2_000)
     wide.put(2, padding=1_000)
@@ -187,7 +187,7 @@ async def test_nothing_piles_up_for_a_peer_that_does_not_read():
             await turns(3)
             asking.stream.give_up(ask)
         stream = asking.stream
-        assert len(stream._cancellations) <= SETTINGS.most_asks_per_frame
+        assert len(stream._cancellations) <= SETTINGS.max_asks_per_frame
         assert (stream.in_flight, stream._waiting_bytes) == (0, 0)
 
 

@@ -132,14 +132,14 @@ async def test_old_token_catches_up_from_the_store_then_follows_the_tail(
         assert storage.commits_read.count(11) == 1
 
 
-@pytest.mark.parametrize(("rows", "most_at_once"), [(1, 32), (19, 10), (300, 1)])
-async def test_a_follower_catches_up_with_many_small_commits_in_each_read(storage, tails, rows, most_at_once):
-    count = 2 * most_at_once + 10
+@pytest.mark.parametrize(("rows", "max_at_once"), [(1, 32), (19, 10), (300, 1)])
+async def test_a_follower_catches_up_with_many_small_commits_in_each_read(storage, tails, rows, max_at_once):
+    count = 2 * max_at_once + 10
     for number in range(count):
         await write_to(storage, "t1", [Changeset(tuples(*(f"doc:{number}#viewer@user:{n}" for n in range(rows))))])
     async with tails.following("t1", Snapshot.at_commit(0)) as cursor:
         assert await take(cursor, count) == [*range(1, count + 1)]
-    assert max(storage.sizes_read) == most_at_once
+    assert max(storage.sizes_read) == max_at_once
 
 
 async def test_follower_behind_the_tail_misses_nothing(storage: CountingStorage, tails: Tails[int]) -> None:

@@ -270,7 +270,7 @@ class TestFailures:
             await _ask(_BrokenReader(), "doc:a#view@user:u")
 
     async def test_a_walk_over_too_many_nodes_is_stopped(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(ringward.engine.check.walk, "MOST_NODES", 50)
+        monkeypatch.setattr(ringward.engine.check.walk, "MAX_NODES", 50)
         with pytest.raises(LimitExceeded, match="50"):
             await _verdict("group:g0#member@user:u", *(f"group:g{n}#member@group:g{n + 1}#member" for n in range(60)))
 
@@ -342,7 +342,7 @@ class TestWork:
 
     async def test_wide_frontiers_are_read_in_bounded_batches(self, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(ringward.engine.check.walk, "NODES_PER_BATCH", 10)
-        monkeypatch.setattr(ringward.engine.check.walk, "MOST_NODES_PER_READ", 30)
+        monkeypatch.setattr(ringward.engine.check.walk, "MAX_NODES_PER_READ", 30)
         rows = [f"doc:a#viewer@group:g{n:03}#member" for n in range(200)]
         reader = MemoryReader(_rows(*rows, "group:g055#member@user:u"))
         assert (await _walk(reader, "doc:a#viewer@user:u")).verdict() is ALLOWED

@@ -13,7 +13,7 @@ from ringward.cluster.invoker.state.invalidation_log import InvalidationLog
 from ringward.engine.check.check import CheckRun
 from ringward.engine.check.pruning import Pruner
 from ringward.engine.check.reads import FactBatcher, Tally
-from ringward.engine.check.reasons import MOST_FACTS
+from ringward.engine.check.reasons import MAX_FACTS
 from ringward.engine.check.walk import walk_question
 from ringward.engine.decisions import ALLOWED, Decision
 from ringward.engine.overlay import overlay_of
@@ -102,7 +102,7 @@ def test_a_reason_proves_the_verdict_and_the_levels_suffice(runner, is_wide, cas
         assert decision.outcome == naive(case).outcome(question)
         for fact in set(decision.reason) - contextual:
             assert invalidates(case, stored(case)[fact], question, decision)
-        if decision.outcome == ALLOWED and " not " not in case.schema and len(decision.reason) < MOST_FACTS:
+        if decision.outcome == ALLOWED and " not " not in case.schema and len(decision.reason) < MAX_FACTS:
             assert naive(only(case, decision.reason)).outcome(question) == ALLOWED
         ((_, alone),) = runner.run(walked(replace(case, questions=(question,)), decision.levels))
         assert is_wide or alone.outcome == decision.outcome

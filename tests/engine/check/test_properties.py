@@ -86,8 +86,8 @@ def test_questions_of_one_sort_are_answered_as_if_asked_alone(runner: asyncio.Ru
 @given(case=cases())
 def test_long_schema_planning_agrees_with_the_naive_evaluator(runner: asyncio.Runner, case: Case) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(ringward.engine.planner, "_MOST_LEAVES", 1)
-        patch.setattr(ringward.engine.plan, "_MOST_PREDICATES_AT_ONCE", 0)
+        patch.setattr(ringward.engine.planner, "_MAX_LEAVES", 1)
+        patch.setattr(ringward.engine.plan, "_MAX_PREDICATES_AT_ONCE", 0)
         patch.setattr(ringward.engine.unions, "_MAX_INLINED", 1)
         assert runner.run(_outcomes(case, DEEP)) == _naive(case, depth=None)
 

@@ -320,7 +320,7 @@ class TestFailures:
             await found(reader, "opened", depth=3)
 
     async def test_traversing_too_many_entities_fails(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(ringward.engine.lookup.entities, "MOST_IDS", 10)
+        monkeypatch.setattr(ringward.engine.lookup.entities, "MAX_IDS", 10)
         reader = store(*(f"folder:{n}#viewer@user:u" for n in range(11)))
         with pytest.raises(LimitExceeded, match="more than 10"):
             await found(reader, "view")

@@ -201,7 +201,7 @@ class TestFailures:
             await found(store("doc:b#owner@user:u"), "read", context=context)
 
     async def test_traversing_too_many_nodes_fails(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(ringward.engine.lookup.equations, "MOST_PLACES", 10)
+        monkeypatch.setattr(ringward.engine.lookup.equations, "MAX_PLACES", 10)
         reader = store(*(f"doc:a#viewer@group:{number}#member" for number in range(11)))
         with pytest.raises(LimitExceeded, match="more than 10"):
             await found(reader, "view")

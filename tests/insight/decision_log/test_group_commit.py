@@ -23,7 +23,7 @@ def test_records_that_arrive_during_a_commit_share_the_next(room: int, groups: l
         written.append("".join(records))
 
     async def story() -> None:
-        commits = GroupCommit("here", write, ExportQueueSettings(most_waiting=room))
+        commits = GroupCommit("here", write, ExportQueueSettings(max_waiting=room))
 
         async def call(record: str, after_s: float) -> None:
             await asyncio.sleep(after_s)

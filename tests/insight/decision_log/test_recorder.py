@@ -48,7 +48,7 @@ def recorder_of(settings: DecisionLogSettings, taken: list[str], chance: float =
     async def take(batch: Sequence[str]) -> None:
         taken.extend(batch)
 
-    queue = ExportQueue("decisions", "here", take, ExportQueueSettings(most_waiting=settings.queue_size))
+    queue = ExportQueue("decisions", "here", take, ExportQueueSettings(max_waiting=settings.queue_size))
     encoder = DecisionEncoder("n", 1)
     return DecisionRecorder(settings, encoder, queue, chance=lambda: chance), queue
 

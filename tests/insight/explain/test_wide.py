@@ -6,13 +6,13 @@ import pytest
 
 from ringward.insight.explain import changes
 from ringward.insight.explain.explanation import Paths
-from ringward.insight.explain.witness import MOST_MEMBERS
+from ringward.insight.explain.witness import MAX_MEMBERS
 from ringward.model.check import Verdict
 from tests.insight.explain.explaining import explained
 from tests.support.width import COMPANY_SCHEMA, company
 
 COMPANY = ["doc:1#viewer@group:g#member", *company(4), "group:g1234#member@user:ann", "doc:1#pardoned@user:ann"]
-UNITS = [f"doc:1#unit@group:{number}" for number in range(MOST_MEMBERS + 1)]
+UNITS = [f"doc:1#unit@group:{number}" for number in range(MAX_MEMBERS + 1)]
 
 
 def explain(question, rows, **options):

@@ -110,13 +110,13 @@ async def test_entities_that_differ_beyond_their_first_subjects_are_not_alike():
 
 async def test_a_batch_that_is_too_large_is_split(reader, monkeypatch):
     whole = await edited(reader, " not banned", "")
-    monkeypatch.setattr(equations, "MOST_PLACES", 10)
+    monkeypatch.setattr(equations, "MAX_PLACES", 10)
     assert await edited(reader, " not banned", "") == whole
 
 
 @pytest.mark.parametrize(
     ("module", "limit"),
-    [(equations, "MOST_PLACES"), (comparison, "MAX_ENTITIES"), (bitsets, "MAX_SUBJECTS"), (lookup, "MAX_BATCH_BYTES")],
+    [(equations, "MAX_PLACES"), (comparison, "MAX_ENTITIES"), (bitsets, "MAX_SUBJECTS"), (lookup, "MAX_BATCH_BYTES")],
 )
 async def test_what_lies_beyond_a_limit_is_unknown(reader, monkeypatch, module, limit):
     monkeypatch.setattr(module, limit, 2)

@@ -123,7 +123,7 @@ def test_damaged_lines_are_an_error_if_nothing_flips(replay: Run, insight_node: 
 def test_of_many_flips_the_first_are_listed_and_all_counted(
     replay: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(summary, "MOST_LISTED", 20)
+    monkeypatch.setattr(summary, "MAX_LISTED", 20)
     file = write(tmp_path / "a.jsonl", *(f"user:{number % 1500}" for number in range(3000)))
     lines = tmp_path / "all.jsonl"
     result = json.loads(replay(file, "--output", "json", "--report", str(lines), code=1).stdout)

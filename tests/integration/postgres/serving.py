@@ -84,7 +84,7 @@ async def _writes_and_answers(client: Client) -> bool:
 
 def settings_of(server: PostgresServer, reader_uri: str | None = None) -> NodeSettings:
     (port,) = free_ports(1)
-    postgres = PostgresSettings(server.uri(), reader_uri, most_connections=6)
+    postgres = PostgresSettings(server.uri(), reader_uri, max_connections=6)
     database = DatabaseSettings(engine=DatabaseEngine.POSTGRES, postgres=postgres)
     operations = OperationsSettings(port=port)
     return NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, database=database, operations=operations)

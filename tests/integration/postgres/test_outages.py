@@ -18,7 +18,7 @@ _OURS = "FROM pg_stat_activity WHERE application_name = 'ringward'"
 
 def settings_of(server: PostgresServer) -> PostgresSettings:
     """What fits a server of twelve connections."""
-    return PostgresSettings(server.uri(), most_connections=6)
+    return PostgresSettings(server.uri(), max_connections=6)
 
 
 @pytest.mark.slow

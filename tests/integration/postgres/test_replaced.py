@@ -41,9 +41,9 @@ def ignored(_: Counter) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("most_used_up", [10 * IDS_BEFORE, 100], ids=["ids used up", "stored ids lowered"])
+@pytest.mark.parametrize("max_used_up", [10 * IDS_BEFORE, 100], ids=["ids used up", "stored ids lowered"])
 async def test_a_running_node_refuses_until_the_repair_and_goes_on_after_it(
-    most_used_up: int, capsys: pytest.CaptureFixture[str]
+    max_used_up: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with postgres_server() as server:
         server.execute(
@@ -63,7 +63,7 @@ async def test_a_running_node_refuses_until_the_repair_and_goes_on_after_it(
                 ):
                     assert await failure_of(call) is grpc.StatusCode.INTERNAL
                 assert "run `ringward repair datastore`" in capsys.readouterr().out
-                await Repair(PostgresSettings(server.uri()), most_used_up=most_used_up).run(ignored)
+                await Repair(PostgresSettings(server.uri()), max_used_up=max_used_up).run(ignored)
                 await until_serving(client)
                 assert await client.can("doc:1#view@user:1", **pinned)
                 later = await client.write("doc:1#viewer@user:2")

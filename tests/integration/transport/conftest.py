@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 import grpc
 import pytest
 
-from tests.integration.transport.victim import MOST_GROWTH_MB, Victim
+from tests.integration.transport.victim import MAX_GROWTH_MB, Victim
 from tests.support.api import SCHEMA
 from tests.support.client import Client
 from tests.support.patience import PATIENCE_S
@@ -35,5 +35,5 @@ async def victim(node: Victim) -> AsyncIterator[Victim]:
         before_mb, files = node.memory_mb, node.open_files
         yield node
         assert await client.within(5).can("doc:1#view@user:1")
-        assert node.memory_mb - before_mb < MOST_GROWTH_MB
+        assert node.memory_mb - before_mb < MAX_GROWTH_MB
         assert node.open_files < files + 100

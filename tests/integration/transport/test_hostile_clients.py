@@ -16,7 +16,7 @@ import trustme
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.integration.transport.victim import MOST_GROWTH_MB, Victim
+from tests.integration.transport.victim import MAX_GROWTH_MB, Victim
 from tests.support import http2
 from tests.support.certificates import Files, issue
 from tests.support.http2 import END_HEADERS, Kind, Wire, connected
@@ -25,7 +25,7 @@ from tests.support.programs import read_until, started
 
 LIST = "/base.v1.Tenancy/List"
 WELL_BEGUN = http2.opened() + http2.head(1, http2.request(LIST))
-IDLE = 4_000  # of 21 kB each: the allocator may keep that, and the node may have grown by MOST_GROWTH_MB at the end
+IDLE = 4_000  # of 21 kB each: the allocator may keep that, and the node may have grown by MAX_GROWTH_MB at the end
 REFUSALS = (grpc.StatusCode.INTERNAL, grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.UNIMPLEMENTED)
 
 frames = settings(
@@ -221,7 +221,7 @@ async def pour_without_end(victim: Victim, before_mb: float) -> None:
 async def forgotten(victim: Victim, before_mb: float) -> None:
     """Return once the memory of clients that have gone is given back."""
     async with asyncio.timeout(PATIENCE_S):
-        while victim.memory_mb - before_mb > MOST_GROWTH_MB / 2:  # noqa: ASYNC110 - another process's
+        while victim.memory_mb - before_mb > MAX_GROWTH_MB / 2:  # noqa: ASYNC110 - another process's
             await asyncio.sleep(0.05)
 
 

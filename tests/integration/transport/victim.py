@@ -6,7 +6,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-MOST_GROWTH_MB = 100.0
+MAX_GROWTH_MB = 100.0
 
 
 @dataclass(frozen=True, slots=True)

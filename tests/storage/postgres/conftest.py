@@ -30,8 +30,8 @@ async def pool(database: str, acquire_timeout_s: float, statement_timeout_s: flo
     """Five connections at most, three may wait."""
     settings = PostgresSettings(
         database,
-        most_connections=5,
-        most_waiting=3,
+        max_connections=5,
+        max_waiting=3,
         acquire_timeout_s=acquire_timeout_s,
         statement_timeout_s=statement_timeout_s,
     )

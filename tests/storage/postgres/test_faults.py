@@ -59,7 +59,7 @@ async def test_stopped_and_started_again_the_store_goes_on(own_server: PostgresS
 
 
 async def test_a_restart_while_idle_fails_no_read(own_server: PostgresServer) -> None:
-    async with opened(PostgresSettings(own_server.uri(), least_connections=4)) as store:
+    async with opened(PostgresSettings(own_server.uri(), min_connections=4)) as store:
         written = await write_to(store, "t1", [Changeset(tuples(ANN))])
         own_server.stop()  # blocks the loop: the store hears of neither
         own_server.start()
@@ -71,7 +71,7 @@ async def test_crashes_under_load_lose_nothing_acknowledged(own_server: Postgres
     own_server.configure(synchronous_commit="on", fsync="on")
     own_server.stop()
     own_server.start()
-    async with opened(PostgresSettings(own_server.uri(), most_connections=6)) as store:
+    async with opened(PostgresSettings(own_server.uri(), max_connections=6)) as store:
         acknowledged: list[str] = []
         is_over = asyncio.Event()
 
@@ -105,7 +105,7 @@ async def test_crashes_under_load_lose_nothing_acknowledged(own_server: Postgres
 
 
 async def test_calls_and_pings_share_one_connection_while_the_server_is_full(own_server: PostgresServer) -> None:
-    async with opened(PostgresSettings(own_server.uri(), least_connections=1, acquire_timeout_s=NEVER_S)) as store:
+    async with opened(PostgresSettings(own_server.uri(), min_connections=1, acquire_timeout_s=NEVER_S)) as store:
         others: list[asyncpg.Connection] = []
         with suppress(asyncpg.TooManyConnectionsError):
             while len(others) < 20:

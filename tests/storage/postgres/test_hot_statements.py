@@ -21,7 +21,7 @@ from tests.support.writes import write_to
 
 pytestmark = pytest.mark.extended
 
-MOST_BLOCKS = 100  # of one statement; the ended or the waiting grants alone take over 300
+MAX_BLOCKS = 100  # of one statement; the ended or the waiting grants alone take over 300
 LATER = 4_000_000_000
 
 # Half of the grants end in 2096. The others are due.
@@ -39,7 +39,7 @@ INSERT INTO ringward.transactions (tenant) VALUES ('waiting'), ('ended')
 """
 _COSTLY = f"""
 SELECT (shared_blks_hit + shared_blks_read) / calls AS blocks, query FROM pg_stat_statements
-WHERE query LIKE '%ringward.%' AND shared_blks_hit + shared_blks_read > {MOST_BLOCKS} * calls
+WHERE query LIKE '%ringward.%' AND shared_blks_hit + shared_blks_read > {MAX_BLOCKS} * calls
 """
 
 
@@ -96,7 +96,7 @@ async def test_hot_statements_read_few_blocks(server, statistics):
     await asyncio.to_thread(migrate, server.uri(name))
     async with AsyncExitStack() as stack:
         admin, foreign = [await asyncpg.connect(server.uri(name)) for _ in range(2)]
-        store = await PostgresStorage.open(PostgresSettings(server.uri(name), most_connections=2))
+        store = await PostgresStorage.open(PostgresSettings(server.uri(name), max_connections=2))
         for opened in (admin, foreign, store):
             stack.push_async_callback(opened.close)
         await admin.execute(f"CREATE EXTENSION pg_stat_statements; {_FILL}")

@@ -96,7 +96,7 @@ async def test_commits_behind_the_horizon_are_forgotten(store: SqliteStorage) ->
 
 
 async def test_writes_beyond_the_bound_are_refused_at_once(path: Path) -> None:
-    store = await SqliteStorage.open(path, SqliteSettings(most_waiting_writes=3))
+    store = await SqliteStorage.open(path, SqliteSettings(max_waiting_writes=3))
     with store._connections.writing_gate:
         waiting = [asyncio.create_task(write_to(store, "t1", [])) for _ in range(3)]
         await asyncio.sleep(0)
@@ -123,7 +123,7 @@ class FailsAtCommit(sqlite3.Connection):
 async def test_an_error_of_the_disk_at_commit_is_reported_and_nothing_published() -> None:
     connection = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False, factory=FailsAtCommit)
     connection.execute("CREATE TABLE numbers (number)")
-    writer = SqliteWriter(connection, gate=Lock(), place="here", most_waiting=10, ensure_in_place=lambda: None)
+    writer = SqliteWriter(connection, gate=Lock(), place="here", max_waiting=10, ensure_in_place=lambda: None)
     published: list[int] = []
 
     def work(using: sqlite3.Connection) -> int:

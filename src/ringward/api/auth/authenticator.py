@@ -8,7 +8,7 @@ from typing import Protocol
 from ringward.model.caller import ANONYMOUS, Caller
 from ringward.model.errors import ErrorCode, Unauthenticated
 
-_LONGEST_TOKEN = 16 * 1024  # characters; gRPC and HTTP take no more of metadata or headers either
+_MAX_TOKEN_LENGTH = 16 * 1024  # characters; gRPC and HTTP take no more of metadata or headers either
 
 
 class Authenticator(Protocol):
@@ -59,8 +59,8 @@ def bearer_token(authorization: str | None) -> str:
     if not token or (scheme != "Bearer" and scheme.lower() != "bearer"):
         text = "expected the header or metadata 'authorization: Bearer <token>'"
         raise Unauthenticated(text, ErrorCode.MISSING_BEARER_TOKEN)
-    if len(token) > _LONGEST_TOKEN:
-        text = f"the bearer token is longer than {_LONGEST_TOKEN} characters"
+    if len(token) > _MAX_TOKEN_LENGTH:
+        text = f"the bearer token is longer than {_MAX_TOKEN_LENGTH} characters"
         raise Unauthenticated(text, ErrorCode.INVALID_BEARER_TOKEN)
     return token
 

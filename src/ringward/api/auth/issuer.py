@@ -29,9 +29,9 @@ from ringward.model.errors import Misconfigured, Unavailable
 
 log = structlog.get_logger(__name__)
 
-_MOST_BYTES = 256 * 1024
-_MOST_KEYS = 100
-_LEAST_RSA_BITS = 2048  # RFC 7518 §3.3
+_MAX_BYTES = 256 * 1024
+_MAX_KEYS = 100
+_MIN_RSA_BITS = 2048  # RFC 7518 §3.3
 
 _METHODS_OF: dict[tuple[object, object], frozenset[str]] = {
     ("RSA", None): frozenset({"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"}),
@@ -122,8 +122,8 @@ async def _fetch(session: aiohttp.ClientSession, url: str) -> bytes:
             body = bytearray()
             async for chunk in response.content.iter_chunked(16 * 1024):
                 body += chunk
-                if len(body) > _MOST_BYTES:
-                    raise Unavailable(f"{url}: the answer is longer than {_MOST_BYTES} bytes")
+                if len(body) > _MAX_BYTES:
+                    raise Unavailable(f"{url}: the answer is longer than {_MAX_BYTES} bytes")
             return bytes(body)
     except TimeoutError as error:
         raise Unavailable(f"{url}: no answer in time") from error
@@ -152,8 +152,8 @@ class IssuerKeys:
         entries = json_object(document).get("keys")
         if not isinstance(entries, list):
             raise ValueError("not a JWK set: no list 'keys'")  # noqa: TRY004 - the text is at fault, not the program
-        if len(entries) > _MOST_KEYS:
-            raise ValueError(f"a JWK set of {len(entries)} keys; at most {_MOST_KEYS} are accepted")
+        if len(entries) > _MAX_KEYS:
+            raise ValueError(f"a JWK set of {len(entries)} keys; at most {_MAX_KEYS} are accepted")
         found: dict[tuple[str, str], AllowedPublicKeys] = {}
         for entry in entries:
             for name, key in _usable(entry):
@@ -187,7 +187,7 @@ def _usable(entry: object) -> Iterator[tuple[tuple[str, str], AllowedPublicKeys]
         key = PyJWK(entry, min(methods)).key
     except (PyJWTError, ValueError, TypeError):
         return
-    if isinstance(key, RSAPublicKey) and key.key_size < _LEAST_RSA_BITS:
+    if isinstance(key, RSAPublicKey) and key.key_size < _MIN_RSA_BITS:
         return
     for method in methods:
         yield (key_id, method), key

@@ -20,7 +20,7 @@ from ringward.model.errors import AuthzError, LimitExceeded, Unavailable
 
 log = structlog.get_logger(__name__)
 
-_MOST_WAITING = 1_000  # calls
+_MAX_WAITING = 1_000  # calls
 
 
 class KeySource(Protocol):
@@ -123,7 +123,7 @@ class KeyRing:
 
     async def _next_fetch(self) -> None:
         assert self._fetched is not None
-        if self._waiting >= _MOST_WAITING:
+        if self._waiting >= _MAX_WAITING:
             raise LimitExceeded("too many calls wait for the keys of the token issuer", retry_after_s=1.0)
         self._waiting += 1
         try:

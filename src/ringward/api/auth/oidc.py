@@ -22,9 +22,9 @@ from ringward.api.settings import OidcSettings
 from ringward.model.caller import Caller
 from ringward.model.errors import ErrorCode, Unauthenticated
 
-_MOST_REMEMBERED = 10_000  # tokens, about 1 kB each
+_MAX_REMEMBERED = 10_000  # tokens, about 1 kB each
 _TENANTS_PER_ENTRY = 8  # so many tenants of a token take as much memory as a token
-_LONGEST_KEY_ID = 1_000  # characters
+_MAX_KEY_ID_LENGTH = 1_000  # characters
 _JWS = PyJWS()
 
 
@@ -104,7 +104,7 @@ def signer_of(token: str, methods: Collection[str]) -> tuple[str, str]:
     if header is None or "crit" in header or "=" in token:  # PyJWT accepts an extension and padding that we don't
         raise _invalid("the bearer token is not a signed JSON web token")
     key_id, method = header.get("kid"), header.get("alg")
-    if not key_id or len(key_id) > _LONGEST_KEY_ID:
+    if not key_id or len(key_id) > _MAX_KEY_ID_LENGTH:
         raise _invalid("the token does not name its key (kid)")
     if not isinstance(method, str) or method not in methods:
         raise _invalid(f"the token must be signed by one of {', '.join(sorted(methods))}")
@@ -125,7 +125,7 @@ def verified_payload(token: str, keys: IssuerKeys, key_id: str, method: str) -> 
 class GoodTokens:
     """Caches the callers of valid tokens by digest, until the token expires or the issuer's keys change."""
 
-    def __init__(self, most: int = _MOST_REMEMBERED) -> None:
+    def __init__(self, most: int = _MAX_REMEMBERED) -> None:
         self._most = most
         self._entries: dict[bytes, tuple[float, Caller]] = {}
         self._keys: IssuerKeys | None = None

@@ -16,7 +16,7 @@ from ringward.model.caller import (
 )
 
 _SCOPE = "scope"
-_LONGEST_NAME = 200
+_MAX_NAME_LENGTH = 200
 
 Claims = Mapping[str, object]
 
@@ -35,7 +35,9 @@ class TokenRights:
         name = claims.get("sub") or claims.get("client_id")
         tenants = self._tenants(claims)
         caller = Caller(
-            name[:_LONGEST_NAME] if isinstance(name, str) else "", roles=self._roles(claims, tenants), tenants=tenants
+            name[:_MAX_NAME_LENGTH] if isinstance(name, str) else "",
+            roles=self._roles(claims, tenants),
+            tenants=tenants,
         )
         caller.roles_hint = _hint(claims, self.roles_claim, "roles")
         caller.tenants_hint = _hint(claims, self.tenants_claim, "tenants")

@@ -24,7 +24,7 @@ from ringward.api.limits.admission import flow_of, tenant_in
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.observation.observation import CallRecord
-from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, ParsedRequest
+from ringward.api.services import MAX_BYTES_REMEMBERED, REMEMBERED, ParsedRequest
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest
@@ -150,7 +150,7 @@ class _GrpcCheck(ClientCheck):
 
     def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
         answers, handler, request = self._checks.answers, self._route.handler, self._request
-        if answers is None or len(self._message) > MOST_BYTES_REMEMBERED:
+        if answers is None or len(self._message) > MAX_BYTES_REMEMBERED:
             return
         if (revision := handler.pipeline.revision(request.tenant, arrived)) is not None:
             mark = request if handler.recorder is None else (request, results)

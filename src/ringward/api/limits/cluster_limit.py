@@ -44,7 +44,7 @@ PAUSE_S = 0.005
 _TRIP_S = 0.05
 _CONNECT_S = 1.0
 
-_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1.0, 30.0
+_FIRST_PAUSE_S, _MAX_PAUSE_S = 1.0, 30.0
 
 # KEYS: the bucket. ARGV: tokens per second, which is also how many it holds; how many are wanted. Time is Redis' own;
 # should it go backwards, none has passed. A bucket that has not been asked until it is full is as good as none.
@@ -91,7 +91,7 @@ class ClusterLimit:
         self._per_s = per_s
         self._clock = clock
         self._trip_s = trip_s
-        self._backoff = Backoff(pause_s, _LONGEST_PAUSE_S, jitter=(0.75, 1.25))
+        self._backoff = Backoff(pause_s, _MAX_PAUSE_S, jitter=(0.75, 1.25))
         self._lease = TokenLease(per_s, clock())
         self._waiting: deque[asyncio.Future[float]] = deque()  # each is told for how long it is refused, 0 for not
         self._is_needed = asyncio.Event()

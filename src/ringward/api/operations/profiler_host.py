@@ -30,7 +30,7 @@ from ringward.api.rest.asgi import asgi_handler
 from ringward.api.rest.server import HttpServer
 from ringward.api.settings import ProfilerSettings
 
-MOST_S = 120
+MAX_S = 120
 _LOOPBACK = "127.0.0.1"
 _NAMES_OF_LOOPBACK = ("127.0.0.1", "localhost")
 _INDEX = """<!doctype html><meta charset="utf-8"><title>profiles</title>
@@ -91,8 +91,8 @@ class ProfilerHost(HttpServer):
     def _one_at_a_time(self, usual_s: int, make: Make) -> Callable[[Request], Awaitable[Response]]:
         async def answer(request: Request) -> Response:
             text = request.query_params.get("seconds", str(usual_s))
-            if not text.isascii() or not text.isdigit() or not 1 <= int(text) <= MOST_S:
-                return PlainTextResponse(f"seconds: expected 1 to {MOST_S}, got {text[:20]!r}\n", 400)
+            if not text.isascii() or not text.isdigit() or not 1 <= int(text) <= MAX_S:
+                return PlainTextResponse(f"seconds: expected 1 to {MAX_S}, got {text[:20]!r}\n", 400)
             if self._making.locked():
                 return PlainTextResponse("another profile is being made; try again when it is done\n", 409)
             async with self._making:

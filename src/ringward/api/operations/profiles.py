@@ -46,7 +46,7 @@ _APART_S = 0.002
 _CPU = SampleType("cpu", "nanoseconds")
 _STACK_DEPTH = 32  # calls of a stack, the innermost
 _SPACE = SampleType("inuse_space", "bytes")
-_MOST_AWAITED = 100
+_MAX_AWAITED = 100
 
 
 @contextmanager
@@ -145,7 +145,7 @@ def _others(count: int) -> str:
 
 def _awaited(awaitable: Any) -> Iterator[str]:
     """Where a coroutine waits, the outermost first: coroutines, generators and asynchronous generators in a chain."""
-    for _ in range(_MOST_AWAITED):
+    for _ in range(_MAX_AWAITED):
         frame = _first(awaitable, "cr_frame", "gi_frame", "ag_frame")
         if frame is None:
             return

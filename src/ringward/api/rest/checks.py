@@ -18,13 +18,13 @@ from ringward.api.rest.calls import Binding, HttpCall, HttpCallContext, UnaryCal
 from ringward.api.rest.dropped_input import warn_of_head
 from ringward.api.rest.exchange import Exchange, PathFields
 from ringward.api.rest.json_form import to_json
-from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED, UnaryEndpoint
+from ringward.api.services import MAX_BYTES_REMEMBERED, REMEMBERED, UnaryEndpoint
 from ringward.model.check import CheckRequest
 from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import Metadata
 
 _RESPONSES_REMEMBERED = 256  # those of Check differ only in verdict and count
-_MOST_NESTED = 16  # objects and lists in a cached request: two bytes of JSON each, but a hundred of memory
+_MAX_NESTED = 16  # objects and lists in a cached request: two bytes of JSON each, but a hundred of memory
 
 
 class RestChecks:
@@ -47,7 +47,7 @@ class RestChecks:
         self.json_of = json_of
         self._route = route
         self._in_task = in_task
-        self._most_bytes = min(SMALL_REQUEST_BYTES, context.max_message_bytes)
+        self._max_bytes = min(SMALL_REQUEST_BYTES, context.max_message_bytes)
         self._parse = parse
         self._parse_cached = lru_cache(REMEMBERED)(parse)
 
@@ -74,7 +74,7 @@ class RestChecks:
         request = exchange.request
         if (
             not request.is_complete
-            or len(request.body) > self._most_bytes
+            or len(request.body) > self._max_bytes
             or self.limits.is_over
             or (caller := self._route.admission.known_caller(request)) is None
         ):
@@ -95,8 +95,8 @@ class RestChecks:
         """Parse and validate a request; small ones are cached, as in ``RequestReader``. Raises InvalidRequest."""
         warn_of_head(self._route.rpc, exchange.request)
         body, fields = bytes(exchange.request.body), exchange.path_fields
-        is_small = len(body) <= MOST_BYTES_REMEMBERED // 2 or (
-            len(body) <= MOST_BYTES_REMEMBERED and body.count(b"{") + body.count(b"[") <= _MOST_NESTED
+        is_small = len(body) <= MAX_BYTES_REMEMBERED // 2 or (
+            len(body) <= MAX_BYTES_REMEMBERED and body.count(b"{") + body.count(b"[") <= _MAX_NESTED
         )
         return self._parse_cached(body, fields) if is_small else self._parse(body, fields)
 

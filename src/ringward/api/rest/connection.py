@@ -32,7 +32,7 @@ CLOSING_TIMEOUT_S = 2.0
 MAX_LINGER_S = 30.0
 """How long a client may go on sending after the last response."""
 
-_MOST_UNREAD_BYTES = 64 * 1024  # of a body, before reading pauses
+_MAX_UNREAD_BYTES = 64 * 1024  # of a body, before reading pauses
 _MIN_POLL_S = 0.001
 
 
@@ -172,7 +172,7 @@ class HttpConnection(asyncio.Protocol):
         wanted = (
             not self._queued
             and self._refusal is None
-            and (receiving is None or len(receiving.body) <= _MOST_UNREAD_BYTES)
+            and (receiving is None or len(receiving.body) <= _MAX_UNREAD_BYTES)
         )
         if wanted != self._is_reading and not self.transport.is_closing():
             self._is_reading = wanted

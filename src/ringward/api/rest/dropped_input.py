@@ -21,9 +21,9 @@ from ringward.api.rest.filter_names import RESTRICTIONS, WRAPPERS, Restriction, 
 from ringward.api.rest.request import HttpRequest
 from ringward.model.errors import InvalidRequest
 
-_MOST_LOGGED = 10  # of one request, so that it cannot use up the log's limit
-_LONGEST_PATH = 100  # no restriction has a longer name
-_MOST_LEVELS = 4  # of a dropped value that are examined
+_MAX_LOGGED = 10  # of one request, so that it cannot use up the log's limit
+_MAX_PATH_LENGTH = 100  # no restriction has a longer name
+_MAX_LEVELS = 4  # of a dropped value that are examined
 _INDEX = re.compile(r"\[.*?\]")
 
 
@@ -47,8 +47,8 @@ def refuse_filters_in_query(rpc: str, query: bytes, request: Message) -> None:
 
 def warn_of_fields(rpc: str, dropped: Sequence[DroppedField]) -> None:
     """Log the dropped fields of a body that was accepted."""
-    by_name = {_INDEX.sub("", field.path[:_LONGEST_PATH]): field for field in dropped if not _is_empty(field.value)}
-    for name, field in islice(by_name.items(), _MOST_LOGGED):
+    by_name = {_INDEX.sub("", field.path[:_MAX_PATH_LENGTH]): field for field in dropped if not _is_empty(field.value)}
+    for name, field in islice(by_name.items(), _MAX_LOGGED):
         if field.choices:
             warn_ignored(rpc, "the value of", f"use one of {', '.join(field.choices)}", name=name)
         else:
@@ -60,7 +60,7 @@ def warn_of_head(call: str, request: HttpRequest) -> None:
     """Log the query parameters of a request that was accepted, and its unknown headers."""
     warn_of_headers(request.headers)
     if request.query:
-        for name, _ in _parameters(request.query)[:_MOST_LOGGED]:
+        for name, _ in _parameters(request.query)[:_MAX_LOGGED]:
             warn_ignored(call, "the query parameter", "send fields in the JSON body", name=name)
 
 
@@ -73,14 +73,14 @@ def _refuse_keys_in_filter(rpc: str, dropped: Iterable[DroppedField], request: M
             if _is_redundant(rpc, path, request):
                 continue
             raise InvalidRequest(
-                f"{request.DESCRIPTOR.name} has no field {path[:_LONGEST_PATH]!r}, so it cannot filter by it;"
+                f"{request.DESCRIPTOR.name} has no field {path[:_MAX_PATH_LENGTH]!r}, so it cannot filter by it;"
                 " the API reference lists the fields of each call"
             )
 
 
 def _is_redundant(rpc: str, path: str, request: Message) -> bool:
     """Whether the right field is set too. That proves nothing for an object, such as a subject with only its type."""
-    known = restriction_named(rpc, path) if rpc in RESTRICTIONS and len(path) <= _LONGEST_PATH else None
+    known = restriction_named(rpc, path) if rpc in RESTRICTIONS and len(path) <= _MAX_PATH_LENGTH else None
     value = _value_at(request, known.field) if known else None
     return bool(value) and not isinstance(value, Message)
 
@@ -89,9 +89,9 @@ def _filter_paths(path: str, value: Any, level: int = 0) -> Iterator[str]:
     """The paths of the values in a part of a filter, without comments. ``false`` and ``0`` can select rows too."""
     if is_comment(path.rpartition(".")[2]):
         return
-    if isinstance(value, dict) and level < _MOST_LEVELS:
+    if isinstance(value, dict) and level < _MAX_LEVELS:
         for name, member in value.items():
-            yield from _filter_paths(f"{path[:_LONGEST_PATH]}.{name}", member, level + 1)
+            yield from _filter_paths(f"{path[:_MAX_PATH_LENGTH]}.{name}", member, level + 1)
     elif value not in (None, "", [], {}):
         yield path
 
@@ -116,10 +116,10 @@ def _parameters(query: bytes) -> list[tuple[str, str]]:
 
 def _paths_with_values(path: str, value: Any, level: int = 0) -> Iterator[str]:
     """The path of a dropped field, or those of its members if it only groups them. Empty values restrict nothing."""
-    if len(path) > _LONGEST_PATH or path.startswith("context.") or _is_empty(value):
+    if len(path) > _MAX_PATH_LENGTH or path.startswith("context.") or _is_empty(value):
         return
     key = key_of(path)
-    if key not in WRAPPERS or not isinstance(value, dict) or level == _MOST_LEVELS:
+    if key not in WRAPPERS or not isinstance(value, dict) or level == _MAX_LEVELS:
         yield path
         return
     for name, member in value.items():
@@ -129,14 +129,14 @@ def _paths_with_values(path: str, value: Any, level: int = 0) -> Iterator[str]:
 
 
 def _is_empty(value: Any, level: int = 0) -> bool:
-    if isinstance(value, dict) and level < _MOST_LEVELS:
+    if isinstance(value, dict) and level < _MAX_LEVELS:
         return all(_is_empty(member, level + 1) for member in value.values())
     return not value
 
 
 def _lost_restriction(rpc: str, path: str, request: Message) -> Restriction | None:
     """The restriction that a name stands for, unless the request has it."""
-    if len(path) > _LONGEST_PATH:
+    if len(path) > _MAX_PATH_LENGTH:
         return None
     found = restriction_named(rpc, path)
     if found is None or _has_value(request, found.field) or _has_value(request, found.alternative):

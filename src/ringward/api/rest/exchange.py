@@ -19,7 +19,7 @@ from ringward.api.limits.time_limits import parse_timeout
 from ringward.api.observation.observation import CallRecord
 from ringward.api.rest.json_form import print_json, to_object
 from ringward.api.rest.request import HttpRequest, encode_headers
-from ringward.model.current_call import MOST_CHARACTERS, REQUEST_ID, usable_id
+from ringward.model.current_call import MAX_CHARACTERS, REQUEST_ID, usable_id
 from ringward.model.errors import AuthzError, DeadlineExceeded, LimitExceeded, StorageFailed, Unauthenticated
 
 RPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc", "Cache-Control": "no-store"}
@@ -54,27 +54,27 @@ class Exchange:
         header = self.request.headers.get("grpc-timeout")
         return None if header is None else parse_timeout(header)
 
-    async def read_body(self, most_bytes: int, reservation: Reservation) -> bytes:
+    async def read_body(self, max_bytes: int, reservation: Reservation) -> bytes:
         """The whole body. Raises LimitExceeded, without reading further, as soon as it is seen to be longer.
 
         Raises as ``Reservation.receive``, DeadlineExceeded for one that does not arrive in time, and ClientLeft.
         """
-        if self.request.declared_bytes > most_bytes:
-            raise _too_large(most_bytes)
+        if self.request.declared_bytes > max_bytes:
+            raise _too_large(max_bytes)
         if self.request.is_complete:
-            return await self._read_pieces(most_bytes, reservation)
+            return await self._read_pieces(max_bytes, reservation)
         try:
             async with asyncio.timeout(BODY_TIMEOUT_S):
-                return await self._read_pieces(most_bytes, reservation)
+                return await self._read_pieces(max_bytes, reservation)
         except TimeoutError as error:
             raise DeadlineExceeded(f"the body did not arrive within {BODY_TIMEOUT_S:.0f} s") from error
 
-    async def _read_pieces(self, most_bytes: int, reservation: Reservation) -> bytes:
+    async def _read_pieces(self, max_bytes: int, reservation: Reservation) -> bytes:
         body = bytearray()
         while piece := await self.request.read():
             body += piece
-            if len(body) > most_bytes:
-                raise _too_large(most_bytes)
+            if len(body) > max_bytes:
+                raise _too_large(max_bytes)
             reservation.receive(len(piece))
         return bytes(body)
 
@@ -118,14 +118,14 @@ class Exchange:
             if usable_id(given_id):
                 headers = ((REQUEST_ID, given_id), *headers)
             else:
-                hint = f"use up to {MOST_CHARACTERS} printable ASCII characters"
+                hint = f"use up to {MAX_CHARACTERS} printable ASCII characters"
                 warn_ignored("", "the value of the header", hint, name=REQUEST_ID)
         common = _JSON_HEADERS + self._cors_headers
         return common + encode_headers(headers) if headers else common
 
 
-def _too_large(most_bytes: int) -> LimitExceeded:
-    return LimitExceeded(f"the body is larger than {most_bytes} bytes")
+def _too_large(max_bytes: int) -> LimitExceeded:
+    return LimitExceeded(f"the body is larger than {max_bytes} bytes")
 
 
 class ErrorResponse(NamedTuple):

@@ -17,7 +17,7 @@ from ringward.api.rest.misspellings import misspelt_field
 from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import closest_name
 
-_MOST_LISTED = 5
+_MAX_LISTED = 5
 
 
 class DroppedField(NamedTuple):
@@ -107,4 +107,4 @@ def _suggestion(name: str, message: Descriptor) -> str:
     fields = [field.name for field in message.fields]
     if closest := closest_name(name, fields):
         return f"; did you mean {closest!r}?"
-    return f"; its fields are {', '.join(fields)}" if 0 < len(fields) <= _MOST_LISTED else ""
+    return f"; its fields are {', '.join(fields)}" if 0 < len(fields) <= _MAX_LISTED else ""

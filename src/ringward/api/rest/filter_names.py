@@ -21,7 +21,7 @@ is_comment = re.compile(r"comments?|(_+|\$)(comment|note)s?(_\w*|\d+)?|//", re.I
 """Matches the keys that a filter may have besides its fields."""
 
 _PUNCTUATION = str.maketrans(".[]", "   ", "-_")
-_SHORTEST_WITH_TYPOS = 5  # letters; a shorter name is one typo away from too many other words
+_MIN_LENGTH_FOR_TYPOS = 5  # letters; a shorter name is one typo away from too many other words
 
 
 class Restriction(NamedTuple):
@@ -57,7 +57,7 @@ def _pattern(rpc: str) -> re.Pattern[str]:
     """A group for the names of each restriction, then one for the typos of each, so that an exact name wins."""
     keys = [key_of(each.field).removesuffix("s") for each in RESTRICTIONS[rpc]]
     names = [f"{key}|{each.synonyms}" for key, each in zip(keys, RESTRICTIONS[rpc], strict=True)]
-    typos = [typos_of(key) if len(key) >= _SHORTEST_WITH_TYPOS else key for key in keys]
+    typos = [typos_of(key) if len(key) >= _MIN_LENGTH_FOR_TYPOS else key for key in keys]
     groups = "|".join(f"({each})" for each in names + typos)
     return re.compile(f"(?=..)(?:{groups})s?")
 

@@ -39,13 +39,13 @@ from ringward.api.rest.request import HttpRequest, encode_headers
 from ringward.api.rest.server import HttpServer
 from ringward.api.services import StreamEndpoint
 from ringward.api.settings import RestSettings
-from ringward.transport.open_files import most_open_files
+from ringward.transport.open_files import max_open_files
 
 MAX_CONNECTIONS = 20_000
 """At once, where the node may open enough files."""
 
 _PATHS_REMEMBERED = 10_000
-_MOST_PATH_REMEMBERED = 256  # characters
+_MAX_PATH_REMEMBERED = 256  # characters
 _METHODS = ("GET", "POST", "HEAD", "PATCH", "DELETE", "PUT")
 _VARY = b"vary: Origin\r\n"
 _WITHOUT_TENANT = re.compile(r"/v1/(?:tenants/+)?(.+)")
@@ -86,7 +86,7 @@ class RestHost:
             port=settings.port,
             ssl_context=ssl_context,
             keep_alive=KeepAlive(settings.idle_timeout_s, connection_age_s, edge.health.is_leaving),
-            most_connections=min(MAX_CONNECTIONS, most_open_files() // 8),  # gRPC may take three quarters
+            max_connections=min(MAX_CONNECTIONS, max_open_files() // 8),  # gRPC may take three quarters
         )
 
     def __repr__(self) -> str:
@@ -140,7 +140,7 @@ class _Router:
 
     def handle(self, request: HttpRequest) -> Coroutine[Any, Any, None] | None:
         """See ``HttpHandler``."""
-        match = self._match_cached if len(request.path) <= _MOST_PATH_REMEMBERED else self._match
+        match = self._match_cached if len(request.path) <= _MAX_PATH_REMEMBERED else self._match
         found = match(request.method, request.path)
         if found is None:
             return self._handle_other(request)

@@ -20,7 +20,7 @@ HttpHandler = Callable[["HttpRequest"], Coroutine[Any, Any, None] | None]
 
 PLAIN_TEXT = b"content-type: text/plain; charset=utf-8\r\n"
 
-_MOST_SKIPPED_BYTES = 256 * 1024  # of a body that arrives after its response; a new connection is cheaper than more
+_MAX_SKIPPED_BYTES = 256 * 1024  # of a body that arrives after its response; a new connection is cheaper than more
 _PIECE_BYTES = 64 * 1024  # of a long chunk; the transport may copy what it is given
 
 
@@ -186,7 +186,7 @@ class HttpRequest:
 
     def _can_skip_body(self) -> bool:
         """A client that waits for 100 Continue may never send its body. Source: RFC 9110 §10.1.1."""
-        return 0 < self.declared_bytes <= _MOST_SKIPPED_BYTES and not self._expects_continue()
+        return 0 < self.declared_bytes <= _MAX_SKIPPED_BYTES and not self._expects_continue()
 
     def _head(self, status: int, headers: bytes) -> bytes:
         self.has_response = True

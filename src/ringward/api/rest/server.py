@@ -19,7 +19,7 @@ from ringward.api.rest.connection import HttpConnection, KeepAlive
 from ringward.api.rest.listener import BACKLOG, HttpListener, OpenConnections
 from ringward.api.rest.request import HttpHandler, HttpRequest
 from ringward.model.errors import Unavailable
-from ringward.transport.open_files import most_open_files
+from ringward.transport.open_files import max_open_files
 
 LAST_REQUEST_S = 0.5
 """At the stop, how long after its last use a connection waits for one more request, which may be on its way."""
@@ -37,7 +37,7 @@ class HttpServer:
     """Serves one handler, encrypted if ``ssl_context`` is given. ``url`` is known once started.
 
     setting: which gives the port; it is named in errors about the port.
-    most_connections: see ``HttpListener``; 0 for as many as operators need.
+    max_connections: see ``HttpListener``; 0 for as many as operators need.
     """
 
     def __init__(
@@ -49,7 +49,7 @@ class HttpServer:
         ssl_context: ssl.SSLContext | None = None,
         keep_alive: KeepAlive = KeepAlive(),  # noqa: B008 - immutable
         setting: str = "",
-        most_connections: int = 0,
+        max_connections: int = 0,
     ) -> None:
         self._host = host
         self._asked_port = port
@@ -59,7 +59,7 @@ class HttpServer:
         self._ssl_context = ssl_context
         self._keep_alive = keep_alive._replace(is_draining=lambda: self._is_stopping or keep_alive.is_draining())
         self._is_stopping = False
-        self._most_connections = most_connections or min(_OPERATORS_CONNECTIONS, most_open_files() // 32)
+        self._max_connections = max_connections or min(_OPERATORS_CONNECTIONS, max_open_files() // 32)
         self._handler = handler
         self._connections = OpenConnections()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -86,7 +86,7 @@ class HttpServer:
             self._socket,
             lambda: HttpConnection(self._handle, connections=self._connections, keep_alive=self._keep_alive),
             connections=self._connections,
-            most=self._most_connections,
+            most=self._max_connections,
             ssl_context=self._ssl_context,
         )
 

@@ -19,7 +19,7 @@ from ringward.storage.base import Bundle, BundleStore
 
 log = structlog.get_logger(__name__)
 
-_MOST_LOGGED = 200  # characters
+_MAX_LOGGED = 200  # characters
 
 
 class BundleService:
@@ -81,7 +81,7 @@ async def find_bundle(bundles: BundleStore, tenant: str, name: str) -> Bundle:
 def warn_of_lists(tenant: str, bundle: str, lists: Iterable[str]) -> None:
     """Log how a bundle's mistyped lists are read, once: the contract's responses have no field for warnings."""
     if read_as := " ".join(lists):
-        _warn_once(tenant, bundle[:_MOST_LOGGED], read_as[:_MOST_LOGGED])
+        _warn_once(tenant, bundle[:_MAX_LOGGED], read_as[:_MAX_LOGGED])
 
 
 @lru_cache(1024)

@@ -1,6 +1,6 @@
 """Divides long answers into pages.
 
-A page has at most ``MOST_ITEMS`` items, whatever the client asks for: a response is sent in one piece, and
+A page has at most ``MAX_ITEMS`` items, whatever the client asks for: a response is sent in one piece, and
 other calls wait meanwhile. It has at most ``MAX_RESPONSE_BYTES``, since gRPC clients refuse more by default.
 
 The continuous token of a lookup holds the whole position: snapshot, schema version and the last id returned. So pages
@@ -22,7 +22,7 @@ from ringward.model.turns import in_turns
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
-MOST_ITEMS = 10_000
+MAX_ITEMS = 10_000
 MAX_RESPONSE_BYTES = 4_000_000  # of the items; that leaves room for a token below 4 MiB
 ITEM_BYTES = 5  # the tag and the length before an item
 _DEFAULT_ITEMS = 50
@@ -35,7 +35,7 @@ Fill = Callable[[M, T], None]
 
 def page_request(asked: int, token: str) -> PageRequest:
     """The page to read from a store, if so many items were asked for; 0 if that was left open."""
-    return PageRequest(min(asked or _DEFAULT_ITEMS, MOST_ITEMS), token)
+    return PageRequest(min(asked or _DEFAULT_ITEMS, MAX_ITEMS), token)
 
 
 async def permitted_tenants(

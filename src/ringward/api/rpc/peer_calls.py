@@ -23,7 +23,7 @@ from ringward.api.checks.batched_call import BatchedCall
 from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.reads import ReadHandler
-from ringward.api.services import MOST_BYTES_REMEMBERED, REMEMBERED
+from ringward.api.services import MAX_BYTES_REMEMBERED, REMEMBERED
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import OF_THE_REQUEST, CheckResults
 from ringward.cluster.invoker.state.state import State, has_reached
@@ -89,7 +89,7 @@ class PeerCalls:
 
     def read(self, method: int, raw: bytes) -> Any:
         """What the handler of a method takes. Small checks are cached, as in ``RequestReader``."""
-        is_small_check = method == pb.METHOD_CHECK and len(raw) <= MOST_BYTES_REMEMBERED
+        is_small_check = method == pb.METHOD_CHECK and len(raw) <= MAX_BYTES_REMEMBERED
         return self._parse_cached(method, raw) if is_small_check else self._parse(method, raw)
 
     def span_of(self, options: pb.AskOptions) -> Span | None:

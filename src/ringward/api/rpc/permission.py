@@ -14,7 +14,7 @@ from ringward.api.checks.batches import CheckBatches
 from ringward.api.checks.check_handler import BulkCheckHandler, CheckHandler, CheckRecorder, DecideHandler
 from ringward.api.headers import note_state, staleness_bound
 from ringward.api.ignored_input import warn_ignored
-from ringward.api.rpc.pages import MAX_RESPONSE_BYTES, MOST_ITEMS, cursor_of, page_of, tokens_of
+from ringward.api.rpc.pages import MAX_ITEMS, MAX_RESPONSE_BYTES, cursor_of, page_of, tokens_of
 from ringward.api.rpc.reads import ReadHandler, state_request
 from ringward.api.services import parsed_off_loop, takes
 from ringward.cluster.invoker.invoker import Invoker
@@ -229,7 +229,7 @@ class PermissionService:
         """The entities one by one, each as soon as it is known whether another follows: the last has no token."""
         wanted, size = await parsed_off_loop(request, _entities_request, request.ByteSize())
         while holder := self.entity_stream_part.holder_of(wanted):
-            part = await self.entity_stream_part.ask(holder, PageOf(wanted, min(size, MOST_ITEMS)))
+            part = await self.entity_stream_part.ask(holder, PageOf(wanted, min(size, MAX_ITEMS)))
             for response in part.responses:
                 yield response
             size -= len(part.responses)
@@ -261,7 +261,7 @@ class PermissionService:
         """A page of the entities the subject may act on."""
         if request.of.scope:
             _warn_of_scope(request.of, at)
-        size = min(request.size, MOST_ITEMS)
+        size = min(request.size, MAX_ITEMS)
         page = await page_of(self._invoker.lookups.entities(request.of, at, about=size + 1), size)
         return PermissionLookupEntityResponse(entity_ids=page.ids, continuous_token=page.next_token)
 
@@ -276,7 +276,7 @@ class PermissionService:
 
     async def _subjects(self, request: PageOf[SubjectsRequest], at: ResolvedRequest) -> PermissionLookupSubjectResponse:
         """A page of the subjects who may act on the entity."""
-        size = min(request.size, MOST_ITEMS)
+        size = min(request.size, MAX_ITEMS)
         page = await page_of(self._invoker.lookups.subjects(request.of, at, about=size + 1), size)
         return PermissionLookupSubjectResponse(subject_ids=page.ids, continuous_token=page.next_token)
 
@@ -331,7 +331,7 @@ class LookupService:
 
         Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) if the page would differ from those before it in ``everyone``.
         """
-        wanted, size = request.of, min(request.size, MOST_ITEMS)
+        wanted, size = request.of, min(request.size, MAX_ITEMS)
         found, lookup = await self._invoker.lookups.subject_list(wanted, at, about=size + 1)
         if wanted.beyond and not at.state.is_at_token and found.is_everyone != await self._allowed_everyone(wanted):
             message = "a start or an end has changed whether everyone is allowed; begin the list anew"

@@ -79,7 +79,7 @@ class WatchService:
         Heartbeats also go on while a filter leaves out all commits, so that the client's token stays young.
         """
         now_s, interval_s = asyncio.get_running_loop().time, self._settings.heartbeat_interval_s
-        ends_at_s = now_s() + self._settings.most_s * random.uniform(0.7, 0.9)  # noqa: S311 - lest all come back at once
+        ends_at_s = now_s() + self._settings.max_s * random.uniform(0.7, 0.9)  # noqa: S311 - lest all come back at once
         kind = FeedResponse if feed else WatchResponse
         if feed and (start := await feed.start(token)):
             yield start, token

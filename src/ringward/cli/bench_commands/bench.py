@@ -50,7 +50,7 @@ Exit code: 0 if all requests were answered and no answer was wrong, 1 if not, 13
 
 _RUN = "run"
 _DEFAULT_RATE = 1_000.0
-_LEAST_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
+_MIN_CPU_LIMIT = 0.01  # the smallest quota of Linux, 1 ms
 _COMPANY_DEFAULTS = {"systems": ("ringward-postgres",), "runs": 7, "duration": 1.0, "warm_up": 0.2, "generators": 1}
 _LARGE_DEFAULTS = {"systems": ("ringward-postgres",), "tuples": (100_000, 5_000_000, 50_000_000), "runs": 5}
 _JOBS_DEFAULTS = {"systems": ("ringward-postgres", "ringward-cluster"), "nodes": (3,), "tuples": (1_100_000,)}
@@ -218,8 +218,8 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         raise click.UsageError("--jobs excludes --large, --writes, --company, --overload, --scale-out and --cpu-limit")
     if given["keep"] and not given["large"]:
         raise click.UsageError("--keep needs --large")
-    if given["cpu_limit"] and not given["cpu_limit"] >= _LEAST_CPU_LIMIT:
-        raise click.UsageError(f"--cpu-limit must be 0 or at least {_LEAST_CPU_LIMIT}, got {given['cpu_limit']}")
+    if given["cpu_limit"] and not given["cpu_limit"] >= _MIN_CPU_LIMIT:
+        raise click.UsageError(f"--cpu-limit must be 0 or at least {_MIN_CPU_LIMIT}, got {given['cpu_limit']}")
     try:
         from ringward.bench.options import BenchOptions  # noqa: PLC0415 - see above
         from ringward.bench.report import overload, scale_out  # noqa: PLC0415 - see above

@@ -37,7 +37,7 @@ from ringward.bench.systems.system import BenchSystem, NotStarted
 from ringward.bench.workloads.catalogue import choose_workloads, cluster_workloads
 from ringward.bench.workloads.workload import Workload
 from ringward.cli.exit_codes import INTERRUPTED
-from ringward.cli.running import ToldToStop, broken_off_by, run_until_signal
+from ringward.cli.running import ToldToStop, cancel_on, run_until_signal
 from ringward.cli.terminal import TextTable, console, give_up, is_watched, say
 from ringward.local.postgres_server import PostgresMissing
 
@@ -149,7 +149,7 @@ def run_application(*, rows: int, baseline: Path | None) -> int:
         nonlocal is_complete
         figures = application.measure(Path(folder), rows=rows, baseline=baseline)
         with suppress(ToldToStop):
-            async with broken_off_by(stop), aclosing(figures):
+            async with cancel_on(stop), aclosing(figures):
                 async for figure in figures:
                     target = (
                         f"at least {figure.at_least:g}"
@@ -196,7 +196,7 @@ def _measure(
     async def measure(stop: asyncio.Event) -> None:
         nonlocal is_stopped
         try:
-            async with broken_off_by(stop):
+            async with cancel_on(stop):
                 if large := _large_runner(options):
                     await large.run(results, problems, ProgressBar(progress), Path(folder))
                     return

@@ -29,9 +29,9 @@ from ringward.proto.ringward.v1 import inspect_pb2
 
 _USUAL_LIMIT = 20
 _RECONNECT_S = 1.0
-_MOST_ATTEMPTS = 60
+_MAX_ATTEMPTS = 60
 _OVERLAP = timedelta(seconds=5)  # records of other nodes may come so late
-_MOST_REMEMBERED = 50_000
+_MAX_REMEMBERED = 50_000
 _MAX_NODES_NAMED = 10
 _RESULTS = {"allowed": base_pb2.CHECK_RESULT_ALLOWED, "denied": base_pb2.CHECK_RESULT_DENIED}
 _WORDS = {base_pb2.CHECK_RESULT_ALLOWED: "ALLOWED", base_pb2.CHECK_RESULT_DENIED: "DENIED"}
@@ -183,7 +183,7 @@ def _stream(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Decis
 
 def _followed(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Decision]:
     """Records without end. If the connection breaks, it is made again, and goes on a little before where it broke."""
-    recent: deque[str] = deque(maxlen=_MOST_REMEMBERED)
+    recent: deque[str] = deque(maxlen=_MAX_REMEMBERED)
     known: Set[str] = frozenset()
     failures = 0
     while True:
@@ -196,7 +196,7 @@ def _followed(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Dec
                     yield decision
         except CallFailed as error:
             failures += 1
-            if error.code not in TRANSIENT or failures > _MOST_ATTEMPTS or not recent:
+            if error.code not in TRANSIENT or failures > _MAX_ATTEMPTS or not recent:
                 raise
             if failures == 1:
                 say_line(f"{error}; trying again", style="dim", is_error=True)

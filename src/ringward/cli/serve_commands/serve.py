@@ -15,7 +15,7 @@ import structlog
 
 from ringward.cli.running import (
     ToldToStop,
-    broken_off_by,
+    cancel_on,
     open_many_files,
     output_without_waiting,
     run_until_signal,
@@ -134,7 +134,7 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
         log.warning(NO_CEL)
     async with AsyncExitStack() as stack:
         try:
-            async with broken_off_by(stop):
+            async with cancel_on(stop):
                 node = await stack.enter_async_context(open_node(settings, tap))
         except ToldToStop:
             log.info("told to stop before the node was started")

@@ -23,7 +23,7 @@ from ringward.cli.node_commands.command import FAILED
 from ringward.cli.terminal import say, say_line
 from ringward.node_access.connection import connected
 from ringward.shadow.comparing import CallComparer, ComparisonSettings
-from ringward.shadow.observed import MOST_CALL_BYTES
+from ringward.shadow.observed import MAX_CALL_BYTES
 from ringward.shadow.report import AnswerDifference, ComparisonReport
 from ringward.shadow.system import ComparedSystem
 from ringward.text.escapes import printable_json
@@ -69,7 +69,7 @@ def _print_json(value: object) -> None:
 
 async def _items(pipe: asyncio.StreamReader) -> AsyncIterator[Any]:
     """What the relaying process has sent."""
-    unpacker = msgpack.Unpacker(max_buffer_size=8 * MOST_CALL_BYTES)
+    unpacker = msgpack.Unpacker(max_buffer_size=8 * MAX_CALL_BYTES)
     while data := await pipe.read(_READ_BYTES):
         unpacker.feed(data)
         for item in unpacker:

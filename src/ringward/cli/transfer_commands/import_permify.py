@@ -26,10 +26,10 @@ __all__ = ("MirrorOptions", "import_permify")
 DIFFERENT = 1
 """The exit code if rows were rejected, or if the comparison found differences."""
 
-_ROUND_S, _LONGEST_PAUSE_S = 1.0, 10.0
+_ROUND_S, _MAX_PAUSE_S = 1.0, 10.0
 _SHARE_OF_TIME = 0.1  # in which rounds may keep Permify's database busy
 _TELL_EVERY_S = 10.0
-_MOST_LISTED = 1000
+_MAX_LISTED = 1000
 
 
 def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, follow: bool, from_start: bool) -> None:
@@ -64,7 +64,7 @@ def _conclude(mirror: Mirror, reports: Sequence[TenantReport]) -> None:
         say(f"rejected: {count} rows, see {file}", style="yellow", is_error=True)
     verdicts = [_print_report(report) for report in reports]
     if others := mirror.other_tenants():
-        warn(f"tenants that Permify does not have are left as they are: {', '.join(others[:_MOST_LISTED])}")
+        warn(f"tenants that Permify does not have are left as they are: {', '.join(others[:_MAX_LISTED])}")
     if failures := [f"tenant {report.tenant!r}: {report.failure}" for report in reports if report.failure]:
         give_up(*failures, code=FAILED)
     if mirror.rejected or not all(verdicts):
@@ -115,7 +115,7 @@ def _follow(mirror: Mirror, attempts: _Attempts) -> Sequence[TenantReport]:
             begun_s = time.monotonic()
             attempts.make(mirror.update)
             now_s = time.monotonic()
-            pause_s = min(max(_ROUND_S, (now_s - begun_s) / _SHARE_OF_TIME), _LONGEST_PAUSE_S)
+            pause_s = min(max(_ROUND_S, (now_s - begun_s) / _SHARE_OF_TIME), _MAX_PAUSE_S)
             if mirror.changes != told and now_s - told_at_s > _TELL_EVERY_S:
                 told, told_at_s = mirror.changes, now_s
                 _tell_changes(mirror)
@@ -155,7 +155,7 @@ def _print_comparison(tenant: str, found: Comparison) -> bool:
         say_line(f"{tenant}: equal, {found.count} relationships and attributes")
         return True
     for title, items in (("only in Permify", found.missing), ("only here", found.surplus)):
-        for item in items[:_MOST_LISTED]:
+        for item in items[:_MAX_LISTED]:
             say_line(f"{tenant}: {title}: {item}")
     more = "" if found.is_complete else " or more"
     counts = f"{len(found.missing)}{more} only in Permify, {len(found.surplus)}{more} only here"

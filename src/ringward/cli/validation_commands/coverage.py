@@ -81,13 +81,13 @@ class _Threshold(NamedTuple):
     """How much of a kind must be covered, and how much is."""
 
     kind: str
-    least_percent: int
+    min_percent: int
     percent: int
 
     @property
     def is_met(self) -> bool:
         """True if enough is covered."""
-        return self.percent >= self.least_percent
+        return self.percent >= self.min_percent
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ class _CoverageResult:
         broken = sum(outcome.result is not Result.PASSED for outcome in self.outcomes)
         assertions = [f"{broken} of {len(self.outcomes)} assertions do not hold"] if broken else []
         return assertions + [
-            f"{each.kind} coverage < {each.least_percent}%" for each in self.thresholds if not each.is_met
+            f"{each.kind} coverage < {each.min_percent}%" for each in self.thresholds if not each.is_met
         ]
 
 

@@ -30,7 +30,7 @@ class GroupCommit:
     """Commits records while ``run`` runs.
 
     place: the sink, for logs. write: returns once records are on stable storage; raises NotTaken. settings: only
-    ``most_waiting``, ``most_per_batch`` and ``patience_s`` apply. The records of one call are never split, so they may
+    ``max_waiting``, ``max_per_batch`` and ``patience_s`` apply. The records of one call are never split, so they may
     exceed the first two.
     """
 
@@ -55,10 +55,10 @@ class GroupCommit:
         """Return once the records are committed. Raises Unavailable; then, or if cancelled, they still may be."""
         if not records:
             return
-        while self._waiting >= self._settings.most_waiting:
+        while self._waiting >= self._settings.max_waiting:
             self._has_room.clear()
             await self._has_room.wait()
-        if not self._groups or len(self._groups[-1].records) >= self._settings.most_per_batch:
+        if not self._groups or len(self._groups[-1].records) >= self._settings.max_per_batch:
             self._groups.append(_CommitGroup())
             self._has_groups.set()
         group = self._groups[-1]

@@ -25,7 +25,7 @@ from ringward.telemetry.export_queue import ExportQueue
 from ringward.telemetry.sampling import TraceParent
 from ringward.telemetry.spans import current_span
 
-_MOST_AGENT = 200
+_MAX_AGENT = 200
 _ALLOWED = Verdict.ALLOWED  # which takes a while to look up
 
 
@@ -138,7 +138,7 @@ class DecisionRecorder:
     def _call_text(self, call: CallHead, caller: Caller, *, request_id: str = "", trace_id: str = "") -> str:
         """The part of a record that tells of a call. Its own ids count if none are given."""
         header = call.header
-        text = _caller_text(caller.name, getattr(call, "peer", ""), (header("user-agent") or "")[:_MOST_AGENT])
+        text = _caller_text(caller.name, getattr(call, "peer", ""), (header("user-agent") or "")[:_MAX_AGENT])
         if request_id or (request_id := usable_id(header(REQUEST_ID))):
             text += f',"request_id":{quoted(request_id)}'
         if trace_id or (trace_id := _trace_id(header("traceparent"))):

@@ -29,8 +29,8 @@ from ringward.model.decision_log import id_prefix
 from ringward.model.errors import AuthzError, RuleFailed
 from ringward.model.snapshot import Snapshot, encode_snap_token
 
-_MOST_CONTEXT_CHARACTERS = 16 * 1024
-_MOST_CONTEXTUAL = 100
+_MAX_CONTEXT_CHARACTERS = 16 * 1024
+_MAX_CONTEXTUAL = 100
 _REMEMBERED = 4_096  # about 1 kB each
 _MAX_REMEMBERED_CHARACTERS = 2_000
 _MASKED = ',"masked":true'
@@ -149,7 +149,7 @@ def context_text(context: Context, mask: Sequence[str]) -> str:
     whole.
     """
     data, matched = apply_masks(context.data, mask)
-    if len(context.tuples) + len(context.attributes) > _MOST_CONTEXTUAL or _is_long(data):
+    if len(context.tuples) + len(context.attributes) > _MAX_CONTEXTUAL or _is_long(data):
         return _MASKED
     message = context_to_proto(Context(context.tuples, context.attributes, data))
     try:
@@ -157,7 +157,7 @@ def context_text(context: Context, mask: Sequence[str]) -> str:
     except json_format.SerializeToJsonError:  # a number that JSON does not have
         return _MASKED
     text = json.dumps(written, separators=(",", ":"))
-    if len(text) > _MOST_CONTEXT_CHARACTERS:
+    if len(text) > _MAX_CONTEXT_CHARACTERS:
         return _MASKED
     masked = f'{_MASKED},"masked_fields":{_list_text(matched)}' if matched else ""
     return f'{masked},"context":{text}' if written else masked
@@ -172,7 +172,7 @@ def _is_long(data: Mapping[str, Any]) -> bool:
     """True if the data is surely too long as text; stops looking as soon as that is known."""
     characters = 0
     values: list[Any] = [data]
-    while values and characters <= _MOST_CONTEXT_CHARACTERS:
+    while values and characters <= _MAX_CONTEXT_CHARACTERS:
         value = values.pop()
         if isinstance(value, str):
             characters += len(value)
@@ -182,7 +182,7 @@ def _is_long(data: Mapping[str, Any]) -> bool:
         elif isinstance(value, Sequence):
             characters += len(value)
             values += value
-    return characters > _MOST_CONTEXT_CHARACTERS
+    return characters > _MAX_CONTEXT_CHARACTERS
 
 
 def _outcome_text(outcome: Verdict | AuthzError, *, is_masked: bool) -> str:

@@ -24,15 +24,15 @@ from ringward.insight.explain.members import (
 )
 from ringward.insight.explain.rule_values import values_for
 from ringward.insight.explain.search import IMPOSSIBLE, NOTHING_NEEDED, FactSet, Search, Sets
-from ringward.insight.explain.witness import MOST_AT_ONCE, MOST_MEMBERS, exclusions_of
+from ringward.insight.explain.witness import MAX_AT_ONCE, MAX_MEMBERS, exclusions_of
 from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
 from ringward.model.tuples import EntityRef, RelationTuple
 
 Changes = tuple[FactChange, ...]
 
-_MOST_ALTERNATIVES = 6  # for each of the two orders in which candidates are searched
-_MOST_ATTEMPTS = 4  # after which changes that need further changes are given up
+_MAX_ALTERNATIVES = 6  # for each of the two orders in which candidates are searched
+_MAX_ATTEMPTS = 4  # after which changes that need further changes are given up
 _ENOUGH_MEMBERS = 100  # read before the nearest changes are looked for
 _PRIVILEGED_NAME = re.compile("admin|owner|manager|maintainer|super|root", re.IGNORECASE)
 
@@ -108,7 +108,7 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
         return len(permissions), privileged_names_in(changes)
 
     def best(rank: Callable[[FactSet], tuple[object, ...]]) -> list[Changes]:
-        return [*map(_sorted, Search(members.read, reversal, most=_MOST_ALTERNATIVES, rank=rank).solve(place))]
+        return [*map(_sorted, Search(members.read, reversal, most=_MAX_ALTERNATIVES, rank=rank).solve(place))]
 
     distances: dict[EntityRef, int] = {}  # how many entities are nearer
     seen = {place}
@@ -117,14 +117,14 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
         for entity, _ in frontier:
             distances.setdefault(entity, len(distances))
         await members.explore(frontier)
-        waiting = _open(members, frontier, seen) + waiting[MOST_AT_ONCE:]
-        frontier = waiting[:MOST_AT_ONCE]
-        if frontier and len(seen) <= (MOST_MEMBERS if read_all else _ENOUGH_MEMBERS):
+        waiting = _open(members, frontier, seen) + waiting[MAX_AT_ONCE:]
+        frontier = waiting[:MAX_AT_ONCE]
+        if frontier and len(seen) <= (MAX_MEMBERS if read_all else _ENOUGH_MEMBERS):
             continue
         found = best(nearest)
         is_simple = bool(found) and len(found[0]) <= 1 and not breadth_of(found[0], evaluation)
-        if not frontier or is_simple or (len(seen) if found else len(members.read)) > MOST_MEMBERS:
-            return found if len(found) < _MOST_ALTERNATIVES else [*dict.fromkeys(found + best(weakest))]
+        if not frontier or is_simple or (len(seen) if found else len(members.read)) > MAX_MEMBERS:
+            return found if len(found) < _MAX_ALTERNATIVES else [*dict.fromkeys(found + best(weakest))]
 
 
 async def confirmed_changes(evaluation: Evaluation, place: Place, candidates: Sequence[Changes]) -> Sequence[Changes]:
@@ -183,7 +183,7 @@ def _only_add(evaluation: Evaluation, place: Place, changes: Sequence[FactChange
 
 async def _completed(evaluation: Evaluation, place: Place, changes: Changes) -> Sequence[Changes]:
     """The changes with those that they make necessary in turn, if that comes to an end."""
-    for _ in range(_MOST_ATTEMPTS):
+    for _ in range(_MAX_ATTEMPTS):
         further = await candidate_changes(Members(evaluation.changed(changes)), place, read_all=False)
         if not further or set(further[0]) <= set(changes):
             break

@@ -33,8 +33,8 @@ Sets = Sequence[FactSet]
 NOTHING_NEEDED: Sets = (frozenset(),)
 IMPOSSIBLE: Sets = ()
 
-_MOST_ROUNDS = 50
-_MOST_TURNS = 8  # each passes one more exclusion within an exclusion
+_MAX_ROUNDS = 50
+_MAX_TURNS = 8  # each passes one more exclusion within an exclusion
 
 
 _Side = tuple[Place, bool]  # a member, and whether it is to be true or false
@@ -88,7 +88,7 @@ class Search:
         Sets for being false are too hopeful until they have settled, and a cycle of true members would keep such a set.
         """
         false, true = ([one for one in sides if one[1] is wanted] for wanted in (False, True))
-        for _ in range(_MOST_TURNS if false else 1):
+        for _ in range(_MAX_TURNS if false else 1):
             for one in false:
                 self._found.pop(one, None)
             self._settle(false)
@@ -98,7 +98,7 @@ class Search:
     def _settle(self, sides: Sequence[_Side]) -> bool:
         """Update until nothing changes; True if anything did."""
         rounds = 0
-        while rounds < _MOST_ROUNDS and self._update(sides):
+        while rounds < _MAX_ROUNDS and self._update(sides):
             rounds += 1
         return rounds > 0
 

@@ -28,10 +28,10 @@ from ringward.insight.explain.steps import Steps
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
-_MOST_LINKS = 5  # told in a sentence; the steps tell all
-_MOST_NESTED = 5
-_MOST_CAUSES = 3  # of each kind
-_MOST_RELATIONS = 6
+_MAX_LINKS = 5  # told in a sentence; the steps tell all
+_MAX_NESTED = 5
+_MAX_CAUSES = 3  # of each kind
+_MAX_RELATIONS = 6
 
 
 class Sentences:
@@ -90,15 +90,15 @@ class Sentences:
         named = {place[0] for place in causes.relations} - {entity}
         kinds = [
             [self._exclusion(*one) for one in causes.exclusions],
-            [self._missing_relations(causes.relations[:_MOST_RELATIONS])] if causes.relations else [],
+            [self._missing_relations(causes.relations[:_MAX_RELATIONS])] if causes.relations else [],
             [_false_rule(rule, entity) for rule in causes.rules],
             [f"{name} is not set for {_marked(owner)}" for owner, name in causes.attributes],
             [f"{_marked(owner)} has no {name}" for owner, name in causes.links if owner not in named],
             [f"{self._subject} lacks {name} on {_marked(owner)}" for owner, name in causes.unread],
         ]
         kinds = [list(dict.fromkeys(clauses)) for clauses in kinds]
-        is_cut = len(causes.relations) > _MOST_RELATIONS or max(map(len, kinds)) > _MOST_CAUSES
-        text = self._joined(clause for clauses in kinds for clause in clauses[:_MOST_CAUSES])
+        is_cut = len(causes.relations) > _MAX_RELATIONS or max(map(len, kinds)) > _MAX_CAUSES
+        text = self._joined(clause for clauses in kinds for clause in clauses[:_MAX_CAUSES])
         return f"{text} (among others)" if is_cut else text
 
     def _exclusion(self, entity: EntityRef, operand: Formula) -> str:
@@ -187,7 +187,7 @@ class Sentences:
                 return [f"{call.rule.name} holds for {_marked(entity)}"]
             case AllOf((Leaf(formula=RuleResult(entity=entity)), *_)) if names := _complemented(formula):
                 return [f"{self._subject} lacks {name} on {_marked(entity)}" for name in names]
-            case AllOf(operands) if nesting < _MOST_NESTED:
+            case AllOf(operands) if nesting < _MAX_NESTED:
                 needed = (one for one in operands if not isinstance(one, Not))
                 return [reason for one in needed for reason in self._why(one, seen, nesting + 1)]
             case _:
@@ -255,8 +255,8 @@ def _false_rule(rule: RuleResult, entity: EntityRef) -> str:
 def _shortened(way: Sequence[str]) -> Sequence[str]:
     """The links of a way, the nearest to the subject first; without some in the middle if there are many."""
     links = [*reversed(way)]
-    if len(links) > _MOST_LINKS:
-        links[_MOST_LINKS - 2 : -1] = [f"… {links[-1]}"]
+    if len(links) > _MAX_LINKS:
+        links[_MAX_LINKS - 2 : -1] = [f"… {links[-1]}"]
         del links[-1]
     return links
 

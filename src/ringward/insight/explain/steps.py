@@ -25,10 +25,10 @@ from ringward.insight.explain.witness import rank_of_proof
 from ringward.model.check import Verdict
 from ringward.schema.compiled import SourceLine
 
-_MOST_STEPS = 8  # beside each other in a short explanation
-_MOST_STEPS_IN_ALL = 100
-_MOST_UNFOLDED = 1_000  # steps after which what is denied is shown as in a short explanation
-_MOST_LEVELS = 80  # clients read messages in messages up to a hundred levels deep
+_MAX_STEPS = 8  # beside each other in a short explanation
+_MAX_STEPS_IN_ALL = 100
+_MAX_UNFOLDED = 1_000  # steps after which what is denied is shown as in a short explanation
+_MAX_LEVELS = 80  # clients read messages in messages up to a hundred levels deep
 _NO_LINE = SourceLine(0, "")
 
 
@@ -48,7 +48,7 @@ class Steps:
     def __init__(self, members: Members, proofs: Search, *, shows_all: bool, way: Collection[Place] = ()) -> None:
         self._members = members
         self._proofs = proofs
-        self._most = _MOST_STEPS_IN_ALL if shows_all else _MOST_STEPS
+        self._most = _MAX_STEPS_IN_ALL if shows_all else _MAX_STEPS
         self._shows_all = shows_all
         self._way = way
         self._lines = members.evaluation.plan.schema.lines
@@ -67,7 +67,7 @@ class Steps:
         line = self._lines.get((entity.type, member_name), _NO_LINE)
         member = self._members.read.get(place)
         shown: Sequence[_Operand] = []
-        if member is not None and self._is_unfolded(place, is_excluded=is_excluded) and level < _MOST_LEVELS:
+        if member is not None and self._is_unfolded(place, is_excluded=is_excluded) and level < _MAX_LEVELS:
             self._shown.add(place)
             shown = list(self._relevant(member.formula, is_excluded=False))
         evidence = [*links, *(_evidence(one.formula) for one in shown if isinstance(one.formula, StoredFact))]
@@ -88,7 +88,7 @@ class Steps:
         """Whether to show what a place rests on: once, and if it is denied, only what tells something."""
         if place in self._shown:
             return False
-        if (self._shows_all and self._count < _MOST_UNFOLDED) or self._members.outcomes[place] == ALLOWED:
+        if (self._shows_all and self._count < _MAX_UNFOLDED) or self._members.outcomes[place] == ALLOWED:
             return True
         question = self._members.evaluation.request.questions[0]
         return not is_excluded and (place[0] in (question.entity, question.subject[:2]) or place in self._way)

@@ -26,7 +26,7 @@ from ringward.model.periods import ALWAYS, Period
 from ringward.model.tuples import EntityRef, SubjectRef
 
 _WIDEST_COLUMN = 60
-_MOST_NAMED = 3  # entities in a list of effects
+_MAX_NAMED = 3  # entities in a list of effects
 _INDENT = " " * len("To allow: ")
 _RECENT = timedelta(days=2)  # before the moment that is explained; what is older is told to the day
 
@@ -147,8 +147,8 @@ def _effects_text(effects: Sequence[Effect]) -> str:
         entities.setdefault((entity.type, ", ".join(sorted(found))), []).append(str(entity))
     parts = []
     for (_, what), where in entities.items():
-        more = f" and {len(where) - _MOST_NAMED} more" if len(where) > _MOST_NAMED else ""
-        parts.append(f"{what} on {', '.join(where[:_MOST_NAMED])}{more}")
+        more = f" and {len(where) - _MAX_NAMED} more" if len(where) > _MAX_NAMED else ""
+        parts.append(f"{what} on {', '.join(where[:_MAX_NAMED])}{more}")
     return "; ".join(parts)
 
 

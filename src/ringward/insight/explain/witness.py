@@ -37,10 +37,10 @@ from ringward.schema.compiled import (
     SubjectArrow,
 )
 
-MOST_MEMBERS = 5_000
+MAX_MEMBERS = 5_000
 """Relations and permissions that one explanation reads, some 10 microseconds each."""
 
-MOST_AT_ONCE = 250
+MAX_AT_ONCE = 250
 """Of a wider frontier so many are followed first, so that some way is read to its end within the limit."""
 
 
@@ -106,20 +106,20 @@ async def read_proofs(members: Members, place: Place, *, read_all: bool = False)
     while True:
         known = len(members.read)
         await members.explore(frontier)
-        waiting = _following(members, frontier, links) + waiting[MOST_AT_ONCE:]
-        frontier = waiting[:MOST_AT_ONCE]
+        waiting = _following(members, frontier, links) + waiting[MAX_AT_ONCE:]
+        frontier = waiting[:MAX_AT_ONCE]
         new = islice(members.read.values(), known, None)
         reaches_subject = reaches_subject or any(_is_proved_here(member.formula) for member in new)
-        if frontier and not reaches_subject and len(members.read) + len(frontier) <= MOST_MEMBERS:
+        if frontier and not reaches_subject and len(members.read) + len(frontier) <= MAX_MEMBERS:
             continue
         search = Search(members.read, Proof(members), most=1, rank=rank_of_proof)
         proofs = search.solve(place)
         if not frontier or (proofs and not read_all and len(proofs[0]) <= min(links[one] for one in waiting)):
             return search
-        if len(members.read) + len(frontier) > MOST_MEMBERS:
+        if len(members.read) + len(frontier) > MAX_MEMBERS:
             if proofs:
                 return search
-            raise LimitExceeded(f"the explanation would read more than {MOST_MEMBERS} relations and permissions")
+            raise LimitExceeded(f"the explanation would read more than {MAX_MEMBERS} relations and permissions")
 
 
 def _is_proved_here(formula: Formula) -> bool:
@@ -171,8 +171,8 @@ async def _read_everything(members: Members, place: Place) -> None:
         found = {one.place for parent in frontier for one in members_in(members.read[parent].formula)}
         frontier = [*await members.evaluation.reachable(sorted(found - seen))]
         seen.update(frontier)
-        if len(seen) > MOST_MEMBERS:
-            raise LimitExceeded(f"the explanation would read more than {MOST_MEMBERS} relations and permissions")
+        if len(seen) > MAX_MEMBERS:
+            raise LimitExceeded(f"the explanation would read more than {MAX_MEMBERS} relations and permissions")
 
 
 async def _is_enough(members: Members, place: Place, facts: FactSet) -> bool:

@@ -11,7 +11,7 @@ from ringward.insight.replay.record_reader import LoggedCheck
 
 _BATCH_SIZE = 500
 _BATCH_BYTES = 1 << 20  # nodes take messages of 4 MB unless set otherwise
-_MOST_WAITING = 10_000  # checks of all tenants together
+_MAX_WAITING = 10_000  # checks of all tenants together
 
 
 def replay_checks(
@@ -53,7 +53,7 @@ def _batches(checks: Iterable[LoggedCheck]) -> Iterator[Sequence[LoggedCheck]]:
         waiting[tenant].append(check)
         sizes_bytes[tenant] += size_bytes
         count += 1
-        if count >= _MOST_WAITING:
+        if count >= _MAX_WAITING:
             yield from waiting.values()
             waiting.clear()
             sizes_bytes.clear()

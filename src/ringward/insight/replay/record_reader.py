@@ -20,9 +20,9 @@ from ringward.text.limits import parse_json
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 
 _AROUND = ("", "[", "]")  # lines of a JSON list with an item on each line
-_MOST_LINES = 10_000  # of one value
-_MOST_IN_VAIN = 100  # lines without a record, after which a file is none
-_MOST_NAMED = 20  # damaged lines
+_MAX_LINES = 10_000  # of one value
+_MAX_IN_VAIN = 100  # lines without a record, after which a file is none
+_MAX_NAMED = 20  # damaged lines
 
 _TENANT = re.compile(r"[a-zA-Z0-9_\-@.:+]{1,128}")
 _TEXTS = ("id", "tenant_id", "entity", "permission", "subject", "error", "schema_version", "snap_token")
@@ -100,7 +100,7 @@ class RecordReader:
                             break
                         damage = self._note_damage(f"{file.place}:{line}", str(error))
                         first_damage = first_damage or damage
-                        if not has_records and line > _MOST_IN_VAIN:
+                        if not has_records and line > _MAX_IN_VAIN:
                             break
                         continue
                     has_records = True
@@ -116,14 +116,14 @@ class RecordReader:
         tenant = check.decision.tenant_id
         if self._tenant in ("", tenant):
             return True
-        if len(self.other_tenants) < _MOST_NAMED:
+        if len(self.other_tenants) < _MAX_NAMED:
             self.other_tenants.add(tenant)
         return False
 
     def _note_damage(self, place: str, reason: str) -> DamagedLine:
         damage = DamagedLine(place, reason)
         self.damaged_count += 1
-        if len(self.damaged) < _MOST_NAMED:
+        if len(self.damaged) < _MAX_NAMED:
             self.damaged.append(damage)
         return damage
 
@@ -139,7 +139,7 @@ def _values(lines: Iterator[str]) -> Iterator[tuple[int, str, bool]]:
         content = line.strip().removesuffix(",")
         if spread:
             spread.append(line)
-            if line.rstrip().removesuffix(",") == end or len(spread) > _MOST_LINES:
+            if line.rstrip().removesuffix(",") == end or len(spread) > _MAX_LINES:
                 yield begins, "".join(spread).strip().removesuffix(","), False
                 spread = []
         elif content == "{":

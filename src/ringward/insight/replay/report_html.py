@@ -16,7 +16,7 @@ from ringward.insight.replay.report_text import (
 from ringward.insight.replay.summary import FlipGroup, GroupKey, ReplaySummary, answer_text
 from ringward.text.escapes import printable
 
-_MOST_OPEN = 50  # rows; of a longer page the groups are opened by the reader
+_MAX_OPEN = 50  # rows; of a longer page the groups are opened by the reader
 
 _HEAD = """<!doctype html>
 <html lang="en">
@@ -57,7 +57,7 @@ def html_text(summary: ReplaySummary) -> Iterator[str]:
     yield f"<p>Answered by {_escaped(summary.node)} {_escaped(asked)}.</p>\n"
     yield f'<div class="notes">{_escaped(chr(10).join(notes_of(summary)))}</div>\n'
     groups = summary.in_order()
-    is_short = sum(len(group.listed) for _, group in groups) <= _MOST_OPEN
+    is_short = sum(len(group.listed) for _, group in groups) <= _MAX_OPEN
     for key, group in groups:
         yield from _group(key, group, is_open=is_short, has_tenant=len(summary.tenants) > 1)
     yield "</body>\n</html>\n"

@@ -16,8 +16,8 @@ _CHANGES = {  # of one check, and of several
     AccessChange.FAILS: ("can't be answered any more", "can't be answered any more"),
 }
 _STYLES = {AccessChange.LOST: "red", AccessChange.GAINED: "yellow", AccessChange.FAILS: "red"}
-_MOST_SHOWN = 10  # of each group, on a terminal
-_MOST_FACTS = 3
+_MAX_SHOWN = 10  # of each group, on a terminal
+_MAX_FACTS = 3
 _WIDEST = 40  # column
 
 
@@ -33,8 +33,8 @@ def text_lines(summary: ReplaySummary) -> Iterator[StyledLine]:
     for key, group in summary.in_order():
         yield StyledLine(f"{key.entity_type} {key.permission}: {group_text(key, group)}", f"bold {_STYLES[key.change]}")
         yield from (StyledLine(f"  {one_line(row)}") for row in _rows(summary, group))
-        if len(group.listed) > _MOST_SHOWN:
-            rest = f"{'' if group.is_whole else 'more than '}{len(group.listed) - _MOST_SHOWN}"
+        if len(group.listed) > _MAX_SHOWN:
+            rest = f"{'' if group.is_whole else 'more than '}{len(group.listed) - _MAX_SHOWN}"
             yield StyledLine(f"  … {rest} more questions; --report flips.html lists them")
         yield StyledLine("")
     yield from result_lines(summary)
@@ -49,7 +49,7 @@ def result_lines(summary: ReplaySummary) -> Iterator[StyledLine]:
 
 def _rows(summary: ReplaySummary, group: FlipGroup) -> Iterator[str]:
     """The first questions of a group, aligned if they are short."""
-    shown = list(group.listed.items())[:_MOST_SHOWN]
+    shown = list(group.listed.items())[:_MAX_SHOWN]
     texts = [question_texts(question, has_tenant=len(summary.tenants) > 1) for question, _ in shown]
     widths = [min(max(map(len, column)), _WIDEST) for column in zip(*texts, strict=True)]
     for (subject, entity), (_, listed) in zip(texts, shown, strict=True):
@@ -135,8 +135,8 @@ def facts_until_now(listed: ListedFlip) -> str:
     decision = flip.check.decision
     if flip.before != CHECK_RESULT_ALLOWED or decision.can != CHECK_RESULT_ALLOWED:
         return ""
-    more = [f"{len(decision.evidence) - _MOST_FACTS} more"] if len(decision.evidence) > _MOST_FACTS else []
-    return ", ".join([*decision.evidence[:_MOST_FACTS], *more])
+    more = [f"{len(decision.evidence) - _MAX_FACTS} more"] if len(decision.evidence) > _MAX_FACTS else []
+    return ", ".join([*decision.evidence[:_MAX_FACTS], *more])
 
 
 def _sampling_notes(summary: ReplaySummary) -> Iterator[str]:

@@ -10,10 +10,10 @@ from ringward.insight.replay.comparison import AccessChange, Flip, ReplayCounts,
 from ringward.insight.replay.record_reader import DamagedLine, LoggedCheck
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED, CheckResult
 
-MOST_LISTED = 2_000
+MAX_LISTED = 2_000
 """Questions that are kept of each permission and change; further ones are only counted."""
 
-_MOST_IN_ALL = 50_000  # questions, of which each takes about 1 KB; beyond them a group has only its first ones
+_MAX_IN_ALL = 50_000  # questions, of which each takes about 1 KB; beyond them a group has only its first ones
 _FIRST = 20
 
 _ORDER = [*AccessChange]
@@ -136,7 +136,7 @@ class ReplaySummary:
 
     def _has_room(self, group: FlipGroup) -> bool:
         count = len(group.listed)
-        return count < _FIRST or (count < MOST_LISTED and self.listed < _MOST_IN_ALL)
+        return count < _FIRST or (count < MAX_LISTED and self.listed < _MAX_IN_ALL)
 
     def _add_flip(self, flip: Flip) -> Flip:
         group = self.groups.setdefault(_key_of(flip.check, flip.change), FlipGroup())

@@ -112,7 +112,7 @@ class RuleExpression:
         return frozenset(node.name for node in nodes_of(self.tree) if isinstance(node, Ident))
 
 
-LARGEST_INPUT = MAX_WORK // _INPUT_WORK
+MAX_INPUT_SIZE = MAX_WORK // _INPUT_WORK
 """The size of inputs that takes MAX_WORK to convert, whatever the rule does with them."""
 
 

@@ -19,7 +19,7 @@ from ringward.model.errors import ErrorCode, InvalidSchema, RuleFailed
 from ringward.schema.rules.cel_chains import shorten_chains
 from ringward.schema.rules.cel_library import cel, require_cel
 from ringward.schema.rules.cel_tree import context_keys, declared_parameters, tree_of, unwrapped
-from ringward.schema.rules.rule_cost import LARGEST_INPUT, MAX_WORK, Estimate, RuleExpression, size_of_text
+from ringward.schema.rules.rule_cost import MAX_INPUT_SIZE, MAX_WORK, Estimate, RuleExpression, size_of_text
 from ringward.schema.rules.rule_errors import failure_reason
 from ringward.schema.rules.rule_functions import MAX_VALUE_DEPTH, Parameter, cel_extension
 from ringward.schema.rules.time_zones import needs_zone_checks, with_zone_checks, zone_extension
@@ -147,7 +147,7 @@ class Rule:
         size = sum([weigh(value) for value in variables.values()])
         if size <= self._largest_input:
             return
-        if size <= LARGEST_INPUT:
+        if size <= MAX_INPUT_SIZE:
             known = {name: Estimate.of(value) for name, value in variables.items()}
             if self._workload.bound(known) <= MAX_WORK:
                 return

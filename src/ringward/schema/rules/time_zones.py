@@ -28,7 +28,7 @@ _ACCESSORS = frozenset(
     }
 )  # Source: cel-spec, language definition, "Timestamp"
 _COMMON_ZONE = "Europe/London"
-_MOST_QUOTED = 64
+_MAX_QUOTED = 64
 _OFFSET = re.compile(r"[+-]?([01]?[0-9]|2[0-3]):[0-5]?[0-9]")
 _PARENTHESIS = re.compile(rf"\b({'|'.join(_ACCESSORS)})\s*\((?!\s*\))|[()]")
 
@@ -88,7 +88,7 @@ def invalid_time_zone(tree: Node, variables: Mapping[str, Any]) -> str:
     """
     zones = (_value_of(node, variables) for node in _zones_in(tree))
     zone = next((zone for zone in zones if isinstance(zone, str) and not _is_zone(zone)), None)
-    text = INVALID_TIME_ZONE if zone is None else f"{INVALID_TIME_ZONE} {zone[:_MOST_QUOTED]!r}"
+    text = INVALID_TIME_ZONE if zone is None else f"{INVALID_TIME_ZONE} {zone[:_MAX_QUOTED]!r}"
     return text if _is_zone(_COMMON_ZONE) else f"{text}: the node has no time zone data, install tzdata there"
 
 

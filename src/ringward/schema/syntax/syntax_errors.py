@@ -41,7 +41,7 @@ _LIKELY_SLIPS = {
     "NEWLINE": "a line may be broken only once, directly after '=', '(', 'and', 'or' or 'not'",
 }
 _OPERATOR_AFTER_BREAK = re.compile(r"(?:\s|//.*+)++(and|or|not)\b")
-_LONGEST_QUOTE = 40
+_MAX_QUOTE_LENGTH = 40
 
 
 def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: str) -> InvalidSchema:
@@ -99,7 +99,7 @@ def _found(token: Token, got: str) -> str:
         return _SPELLING[got]
     if got == "STRING":
         return "a string"
-    quoted = f"`{token.value[:_LONGEST_QUOTE]}`"
+    quoted = f"`{token.value[:_MAX_QUOTE_LENGTH]}`"
     return quoted if token.value.isascii() else f"{quoted} ({_code_point(token.value)})"
 
 

@@ -24,7 +24,7 @@ from ringward.transfer.source import Rejected, Row, RowItem
 _DELIMITERS = (",", ";", "\t", "|")
 _NO_DELIMITER = "\x1f"
 _HEAD_LINES = 200
-_MOST_ABOVE = 10  # rows above the header, such as a title
+_MAX_ABOVE = 10  # rows above the header, such as a title
 _REJECTED_HEADINGS = (["line", "reason"], ["reason"])  # what a file of rejected rows has before the original columns
 _PERMIFY_ENDING = ["subject_relation", "attribute", "kind", "value"]  # only rejected rows of a Permify have no line
 _TOTALS = frozenset({"total", "totals", "total:", "subtotal", "grand total", "sum", "summe", "gesamt"})
@@ -228,7 +228,7 @@ class TableFile(FileReader):
             first, delimiters, head = 1, [head[0][4]], ["\n", *head[1:]]
         if layout := self._layout_of_rejected(head):
             return layout
-        rows = {delimiter: _first_rows(head, delimiter)[:_MOST_ABOVE] for delimiter in delimiters}
+        rows = {delimiter: _first_rows(head, delimiter)[:_MAX_ABOVE] for delimiter in delimiters}
         tops = {delimiter: found[0][1] if found else [] for delimiter, found in rows.items()}
         if options.columns:
             delimiter = max(delimiters, key=lambda each: len(tops[each]) == len(options.columns))

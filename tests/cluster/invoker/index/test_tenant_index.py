@@ -64,7 +64,7 @@ def test_the_estimated_size_is_close_to_the_allocated_memory(shape):
 @pytest.mark.parametrize("shape", [drive, wide_group, attributes, history])
 async def test_the_garbage_collector_does_not_scan_the_index(shape, monkeypatch):
     monkeypatch.setattr("ringward.node.memory._YOUNG_OBJECTS", 1_000)
-    monkeypatch.setattr("ringward.node.memory._LEAST_GROWTH", ROWS // 10)
+    monkeypatch.setattr("ringward.node.memory._MIN_GROWTH", ROWS // 10)
     monkeypatch.setattr("ringward.node.memory._LOOK_EVERY_S", 0)
     versions = shape()
     async with ShortCollections() as collections:

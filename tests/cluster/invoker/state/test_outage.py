@@ -14,7 +14,7 @@ async def test_a_cancelled_call_is_freed_without_the_garbage_collector() -> None
     outage = WriterOutage()
     gc.disable()
     try:
-        call = asyncio.ensure_future(outage.done_despite(asyncio.Event().wait))
+        call = asyncio.ensure_future(outage.retry_on_outage(asyncio.Event().wait))
         await asyncio.sleep(0)
         task: weakref.ref[Any] = weakref.ref(call)
         call.cancel()

@@ -80,7 +80,7 @@ def restore(source: PostgresServer, target: PostgresServer) -> None:
 
 
 def repair_of(server: PostgresServer) -> Repair:
-    return Repair(PostgresSettings(server.uri("app")), most_used_up=HISTORY_KEPT)
+    return Repair(PostgresSettings(server.uri("app")), max_used_up=HISTORY_KEPT)
 
 
 def ignored(_: Counter) -> None:
@@ -220,7 +220,7 @@ async def test_repair_fails_at_once_without_table_ownership(target: PostgresServ
     settings = PostgresSettings(target.uri("app").replace("postgres@", "plain@"))
     steps: list[Counter] = []
     with pytest.raises(StorageFailed, match="must own the schema ringward"):
-        await Repair(settings, most_used_up=HISTORY_KEPT).run(steps.append)
+        await Repair(settings, max_used_up=HISTORY_KEPT).run(steps.append)
     assert not steps
 
 

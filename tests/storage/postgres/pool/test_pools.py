@@ -185,7 +185,7 @@ async def test_a_cancelled_statement_is_cancelled_on_the_server_and_its_connecti
 
 @pytest.mark.slow
 async def test_five_hundred_cancelled_statements_leave_a_usable_pool(database: str) -> None:
-    settings = PostgresSettings(database, most_connections=5, acquire_timeout_s=PATIENCE_S, statement_timeout_s=NEVER_S)
+    settings = PostgresSettings(database, max_connections=5, acquire_timeout_s=PATIENCE_S, statement_timeout_s=NEVER_S)
     pool = await Pool.open(database, place="PostgreSQL", settings=settings)
     for round_ in range(50):
         tasks = [asyncio.create_task(pool.fetch(SLEEP, NEVER_S)) for _ in range(10)]
@@ -266,7 +266,7 @@ async def test_a_connection_beyond_its_lifetime_is_replaced(database: str) -> No
 
 
 async def test_idle_connections_are_closed_down_to_the_minimum(database: str) -> None:
-    settings = PostgresSettings(database, idle_s=0.2, least_connections=2)
+    settings = PostgresSettings(database, idle_s=0.2, min_connections=2)
     pool = await Pool.open(database, place="PostgreSQL", settings=settings)
     assert "2 idle" in repr(pool)
     let_go = asyncio.Event()
@@ -335,7 +335,7 @@ async def test_a_transaction_whose_connection_is_killed_fails_and_is_not_tried_a
 
 
 async def test_close_drains_active_callers_and_refuses_the_rest(database: str) -> None:
-    settings = PostgresSettings(database, most_connections=2)
+    settings = PostgresSettings(database, max_connections=2)
     pool = await Pool.open(database, place="PostgreSQL", settings=settings)
     let_go = asyncio.Event()
     async with asyncio.TaskGroup() as group:

@@ -64,7 +64,7 @@ async def test_a_stalled_holder_is_ended_with_the_other_sessions_of_its_node(dat
     paused = asyncio.create_task(holder.prepare(statement) if event == "ClientRead" else holder.execute(statement))
     await until_waiting(observer, holder, event)
 
-    store = await PostgresStorage.open(PostgresSettings(database, most_connections=1))
+    store = await PostgresStorage.open(PostgresSettings(database, max_connections=1))
     assert await tuples_at(store, await write_to(store, "t1", [Changeset(tuples(ANN))])) == [ANN]
     await store.close()
 

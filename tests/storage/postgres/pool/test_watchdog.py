@@ -62,7 +62,7 @@ async def store(proxy, stack):
 
 async def opened(stack, *uris):
     limits = dict.fromkeys(("statement_timeout_s", "reader_timeout_s", "acquire_timeout_s"), NEVER_S)
-    store = await PostgresStorage.open(PostgresSettings(*uris, least_connections=3, most_connections=3, **limits))
+    store = await PostgresStorage.open(PostgresSettings(*uris, min_connections=3, max_connections=3, **limits))
     stack.push_async_callback(store.close)
     return store
 

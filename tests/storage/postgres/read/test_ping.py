@@ -33,7 +33,7 @@ async def test_a_node_is_not_ready_while_a_head_read_hangs(store, database):
 
 
 async def test_a_full_queue_fails_a_ping_only_if_no_head_was_read_recently(database, monkeypatch):
-    store = await PostgresStorage.open(PostgresSettings(database, most_connections=1, most_waiting=0))
+    store = await PostgresStorage.open(PostgresSettings(database, max_connections=1, max_waiting=0))
     await store.head("t1")
     async with store._pools.writer.transaction():
         monkeypatch.setattr(heads, "_SERVING_S", NEVER_S)

@@ -131,7 +131,7 @@ async def test_plans_made_for_small_tables_read_few_rows_of_grown_ones(
         await apply(connection, Changeset(_MANY[:analysed_rows], attributes("doc:a$n|integer:1")[:analysed_rows]))
         await connection.execute("ANALYZE ringward.tuples, ringward.attributes")
     deletion = Changeset((), (), _MANY[290:300], [value.key for value in values[290:]])
-    store = await PostgresStorage.open(PostgresSettings(database, most_connections=1))
+    store = await PostgresStorage.open(PostgresSettings(database, max_connections=1))
     try:
         for changeset in (deletion, Changeset(_MANY[:300], values), deletion):
             await write_to(store, "t1", [changeset])

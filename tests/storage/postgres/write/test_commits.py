@@ -73,7 +73,7 @@ async def store(server: PostgresServer, raw: asyncpg.Connection) -> AsyncIterato
     """A store of six connections that waits two seconds for a commit, over empty tables."""
     await raw.execute("TRUNCATE ringward.tuples, ringward.transactions, ringward.tenants, ringward.schemas")
     await raw.execute("INSERT INTO ringward.tenants (id, name) VALUES ('t1', '')")
-    settings = PostgresSettings(server.uri(), most_connections=6, statement_timeout_s=2.0, acquire_timeout_s=0.3)
+    settings = PostgresSettings(server.uri(), max_connections=6, statement_timeout_s=2.0, acquire_timeout_s=0.3)
     opened = await PostgresStorage.open(settings)
     yield opened
     await opened.close()

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.write.locks import MOST_STRIPES, Locks, locks_on_keys, locks_on_schemas, locks_on_tenant
+from ringward.storage.postgres.write.locks import MAX_STRIPES, Locks, locks_on_keys, locks_on_schemas, locks_on_tenant
 from tests.support.store_examples import attributes, changesets, tuples
 
 
@@ -44,7 +44,7 @@ def test_writers_of_a_common_key_exclude_each_other(first: list[Changeset], seco
 def test_key_locks_are_bounded_sorted_and_conflict_with_the_tenant_lock(changes: list[Changeset], tenant: str) -> None:
     locks = locks_on_keys(tenant, changes)
     assert list(locks.keys) == sorted(set(locks.keys))
-    assert len(locks.keys) == len(locks.shared) <= MOST_STRIPES + 1
+    assert len(locks.keys) == len(locks.shared) <= MAX_STRIPES + 1
     assert all(-(2**63) <= key < 2**63 for key in locks.keys)
     assert excludes(locks, locks_on_tenant(tenant))
     assert not excludes(locks, locks_on_schemas(tenant))
@@ -59,6 +59,6 @@ def test_writers_of_different_keys_or_tenants_do_not_exclude_each_other() -> Non
 
 
 def test_a_write_of_many_keys_takes_the_tenant() -> None:
-    many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(MOST_STRIPES + 1)]
+    many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(MAX_STRIPES + 1)]
     assert locks_on_keys("t1", [Changeset(many)]) == locks_on_tenant("t1")
     assert locks_on_keys("t1", [Changeset(many[:-1])]) != locks_on_tenant("t1")

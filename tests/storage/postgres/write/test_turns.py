@@ -59,7 +59,7 @@ def deletion(store, tenant, kind):
 
 
 async def test_writes_that_wait_for_locks_hold_up_no_other_tenant(open_store, connection):
-    store = await open_store(most_connections=4)
+    store = await open_store(max_connections=4)
     async with connection.transaction():
         for tenant in BIG:
             await connection.execute(lock_statement(locks_on_tenant(tenant)))
@@ -73,7 +73,7 @@ async def test_writes_that_wait_for_locks_hold_up_no_other_tenant(open_store, co
 
 @pytest.mark.parametrize("kind", ["tenant", "filter"])
 async def test_long_deletions_hold_up_no_other_tenant(open_store, connection, kind):
-    store = await open_store(most_connections=4)
+    store = await open_store(max_connections=4)
     for tenant in BIG:
         await write_to(store, tenant, grants(1))
     await connection.execute(_HOLD.format("tuples"))

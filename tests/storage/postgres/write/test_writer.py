@@ -52,7 +52,7 @@ def writer_of(
     pool: Pool, pauses: Pauses, *, told: list[str] | None = None, max_retries: int = 4, patience_s: float = PATIENCE_S
 ) -> SimpleNamespace:
     settings = PostgresSettings(
-        "", most_connections=4, most_waiting=2, max_retries=max_retries, statement_timeout_s=patience_s
+        "", max_connections=4, max_waiting=2, max_retries=max_retries, statement_timeout_s=patience_s
     )
     announced = told if told is not None else []
     writer = PostgresWriter(pool, settings, announce=announced.append, pause=pauses, chance=lambda: 0.5)
@@ -134,7 +134,7 @@ async def test_many_writers_of_many_keys_at_once_neither_deadlock_nor_lose_anyth
 
 
 async def test_blocked_writers_leave_connections_for_head_reads(database: str, raw: asyncpg.Connection) -> None:
-    store = await PostgresStorage.open(PostgresSettings(database, most_connections=4, acquire_timeout_s=0.5))
+    store = await PostgresStorage.open(PostgresSettings(database, max_connections=4, acquire_timeout_s=0.5))
     transaction = raw.transaction()
     await transaction.start()
     await raw.execute(lock_statement(locks_on_keys("t1", _ONE)))

@@ -37,7 +37,7 @@ EVALUATION_MEMBERS = frozenset((*PARTS, "context"))
 
 _ENTITY_MEMBERS = frozenset(("type", "id", "properties"))
 _PART_MEMBERS = {"subject": _ENTITY_MEMBERS, "action": frozenset(("name", "properties")), "resource": _ENTITY_MEMBERS}
-_MOST_LOGGED = 10  # members of one object
+_MAX_LOGGED = 10  # members of one object
 _CONTEXT = Spelling("context", is_object, "ctx")
 _PROPERTIES = Spelling("properties", is_object, "property|prop")
 _KINDS = {dict: "an object", list: "an array", str: "a string", int: "an integer"}
@@ -124,7 +124,7 @@ def check_spelling(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBE
 
 def warn_of_unknown(members: JsonObject, known: Collection[str], prefix: str = "") -> None:
     """Log the members of an object that have a value and are not read. prefix: the object's path and a dot."""
-    for name in islice((name for name in members if name not in known and members[name]), _MOST_LOGGED):
+    for name in islice((name for name in members if name not in known and members[name]), _MAX_LOGGED):
         hint = "this endpoint does not read it; rules see only context and properties"
         warn_ignored("AuthZEN", "the member", hint, name=prefix + name, known=known)
 

@@ -26,7 +26,7 @@ from ringward.api.rest.authzen.reader import (
 )
 from ringward.api.rest.calls import aside
 from ringward.api.rest.json_form import print_json
-from ringward.api.rpc.pages import MOST_ITEMS, cursor_of
+from ringward.api.rpc.pages import MAX_ITEMS, cursor_of
 from ringward.api.rpc.permission import DEFAULT_PAGE_SIZE
 from ringward.convert import RESULTS
 from ringward.model.check import Context, PermissionsRequest, Verdict
@@ -80,7 +80,7 @@ def search_of(request: JsonObject, tenant: str, *, searched: str) -> SearchReque
     token, limit = optional(page.get("token"), str, "page.token"), optional(page.get("limit"), int, "page.limit")
     if limit < 0:
         raise InvalidRequest(f"page.limit must be at least 0, got {str(limit)[:50]}")
-    size, position = min(limit or DEFAULT_PAGE_SIZE, MOST_ITEMS), ""
+    size, position = min(limit or DEFAULT_PAGE_SIZE, MAX_ITEMS), ""
     if token:
         found = _TOKEN.fullmatch(token)
         if found is None:
