@@ -26,7 +26,7 @@ _ROUNDS = 20
 _CALLS = 2_000
 
 
-class _Call:
+class _FakeCall:
     def __init__(self, key: str) -> None:
         self._headers = {"authorization": f"Bearer {key}"}
 
@@ -43,13 +43,13 @@ def scoped_key_cost_us() -> float:
         path.write_text("".join(map(entry_text, entries)), encoding="utf-8")
         keys = Keys(file=KeyFileSettings(path))
     limits = LimitSettings(calls_per_s=0)
-    calls = [(tenant, _Call(key)) for tenant, key in secrets.items()] * (_CALLS // _KEYS)
+    calls = [(tenant, _FakeCall(key)) for tenant, key in secrets.items()] * (_CALLS // _KEYS)
     scoped, unscoped = AdmissionControl(keys, limits), AdmissionControl(None, limits)
     rounds = [(_admit_us(scoped, calls), _admit_us(unscoped, calls)) for _ in range(_ROUNDS)]
     return min(first for first, _ in rounds) - min(second for _, second in rounds)
 
 
-def _admit_us(admission: AdmissionControl, calls: list[tuple[str, _Call]]) -> float:
+def _admit_us(admission: AdmissionControl, calls: list[tuple[str, _FakeCall]]) -> float:
     began_s = time.thread_time()
     for tenant, call in calls:
         caller = admission.known_caller(call)

@@ -21,7 +21,7 @@ from ringward.bench.cpu_limit import CpuLimitUnavailable, limited_cpu
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
 from ringward.bench.load.h2load import H2load, H2loadFailed, h2load_version
 from ringward.bench.load.latency import encode_latencies
-from ringward.bench.load.load import WRONG, CallRecord, Schedule, percentile_ms
+from ringward.bench.load.load import WRONG, CallResult, Schedule, percentile_ms
 from ringward.bench.machine import CpuMeter, idle_s
 from ringward.bench.node_metrics import MetricsUnavailable, read_ring_counts
 from ringward.bench.operations import Answer, BenchEndpoint, Operation, RequestFailed, expected_answer
@@ -263,7 +263,7 @@ class Runner:
         sample, calls = await self._send_load(self._running[system], generator)
         return overload_sample(sample, calls, schedule=schedule, capacity_per_s=capacity_per_s)
 
-    async def _send_load(self, running: RunningSystem, generator: _Generator) -> tuple[Sample, Sequence[CallRecord]]:
+    async def _send_load(self, running: RunningSystem, generator: _Generator) -> tuple[Sample, Sequence[CallResult]]:
         """Measure the load that the generator has prepared. The CPU limit applies only meanwhile."""
         servers = [pid for name, pid in running.processes.items() if name != "database"]
         cpu_limit = self._options.cpu_limit if servers else 0.0

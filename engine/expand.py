@@ -22,8 +22,8 @@ from ringward.schema.compiled import (
     ComputedAttribute,
     ComputedUserset,
     EntityDefinition,
-    Operator,
     Rewrite,
+    RewriteOperator,
     RuleCall,
     SetOperation,
     SubjectArrow,
@@ -46,9 +46,9 @@ _ADVICE = (
     " and the direct grants with ReadRelationships"
 )
 _COMBINATIONS = {
-    Operator.UNION: Combination.UNION,
-    Operator.INTERSECTION: Combination.INTERSECTION,
-    Operator.EXCLUSION: Combination.EXCLUSION,
+    RewriteOperator.UNION: Combination.UNION,
+    RewriteOperator.INTERSECTION: Combination.INTERSECTION,
+    RewriteOperator.EXCLUSION: Combination.EXCLUSION,
 }
 _NO_SUBJECT = SubjectRef("", "")
 Place = tuple[str, str, str]  # entity type, entity id, predicate

@@ -34,9 +34,9 @@ from ringward.schema.compiled import (
     ComputedAttribute,
     ComputedUserset,
     EntityDefinition,
-    Operator,
     RelationTarget,
     Rewrite,
+    RewriteOperator,
     RuleCall,
     SetOperation,
     SubjectArrow,
@@ -111,10 +111,10 @@ class _Planner:
 
     def _gate(self, entity: EntityDefinition, rewrite: Rewrite) -> GatePlan:
         match rewrite:
-            case SetOperation(Operator.EXCLUSION, (base, *excluded)):
+            case SetOperation(RewriteOperator.EXCLUSION, (base, *excluded)):
                 return _gate_of(DENIED, [self._operand(entity, base)], [self._operand(entity, one) for one in excluded])
             case SetOperation(operator, operands):
-                decisive = ALLOWED if operator is Operator.UNION else DENIED
+                decisive = ALLOWED if operator is RewriteOperator.UNION else DENIED
                 return _gate_of(decisive, [self._operand(entity, one) for one in operands])
             case _:
                 return _gate_of(ALLOWED, [self._operand(entity, rewrite)])

@@ -95,7 +95,7 @@ def unlink_unions(unions: Mapping[tuple[str, str], Union]) -> None:
             del union.hops, union.conditions
 
 
-class _Operand(NamedTuple):
+class _LevelledOperand(NamedTuple):
     """A part of a rewrite, and the level of the permission that it belongs to."""
 
     part: GatePlan | Leaf
@@ -109,7 +109,7 @@ class _Compiler:
         self._unions = {predicate: Union(*predicate, plan) for predicate, plan in predicates.items()}
         self._inlined: dict[Union, set[str]] = {}
         self._operands: dict[int, tuple[tuple[Union, bool], ...]] = {}  # of intersections, by the id of their plan
-        self._pending = [(union, _Operand(PermissionLeaf(union.name), -1)) for union in self._unions.values()]
+        self._pending = [(union, _LevelledOperand(PermissionLeaf(union.name), -1)) for union in self._unions.values()]
 
     def compile(self) -> Mapping[tuple[str, str], Union]:
         while self._pending:
@@ -123,14 +123,14 @@ class _Compiler:
                 union.needs_any = frozenset((*union.direct, *union.wildcards, *attributes, *hops))
         return self._unions
 
-    def _fill(self, union: Union, first: _Operand) -> None:
+    def _fill(self, union: Union, first: _LevelledOperand) -> None:
         """Add operands breadth first, so that each predicate is inlined at its lowest level."""
         self._inlined[union] = set()
         queue = deque([first])
         while queue:
             part, level = queue.popleft()
             if isinstance(part, GatePlan) and part.decisive == ALLOWED:
-                queue.extendleft(_Operand(operand, level) for operand in reversed(part.operands))
+                queue.extendleft(_LevelledOperand(operand, level) for operand in reversed(part.operands))
             elif isinstance(part, GatePlan):
                 union.conditions.append(Intersection(self._operands_of(part, union), level))
             elif isinstance(part, ArrowLeaf):
@@ -143,7 +143,7 @@ class _Compiler:
                 union.conditions.append(part)
                 union.levels = max(union.levels, level + 1)
             elif gate := self._inline(union, part.name, level + 1):
-                queue.append(_Operand(gate, level + 1))
+                queue.append(_LevelledOperand(gate, level + 1))
 
     def _inline(self, union: Union, name: str, level: int) -> GatePlan | None:
         """Add a predicate of the same entity; returns the rewrite of a permission, which is still to be added."""
@@ -181,7 +181,7 @@ class _Compiler:
             for parts, is_excluded in ((gate.operands, False), (gate.excluded, True)):
                 for part in parts:
                     union = Union(owner.entity_type, owner.name, owner.plan)
-                    self._pending.append((union, _Operand(part, 0)))
+                    self._pending.append((union, _LevelledOperand(part, 0)))
                     operands.append((union, is_excluded))
             self._operands[id(gate)] = tuple(operands)
         return self._operands[id(gate)]

@@ -137,10 +137,10 @@ def first_part(snapshot: Snapshot, rows: CommitRows, sizes: Sequence[int]) -> Co
     """Return the empty part that begins a large transaction. sizes: of each section; only 0 is told from more."""
     sections = [each for each in Section if sizes[each]]
     has_times = not _TIMES.isdisjoint(sections)
-    return Commit(snapshot, (), () if has_times else None, _Position(snapshot, rows, sections).read)
+    return Commit(snapshot, (), () if has_times else None, _PartStart(snapshot, rows, sections).read)
 
 
-class _Position(NamedTuple):
+class _PartStart(NamedTuple):
     """Where a part begins. sections: those that have rows. place: among these. ids, start: ids that are known."""
 
     snapshot: Snapshot

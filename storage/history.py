@@ -79,7 +79,7 @@ class HistoryTable(Protocol):
         """
 
 
-class _Position(NamedTuple):
+class _HistoryPosition(NamedTuple):
     """The place of a row in every index."""
 
     time: datetime
@@ -89,21 +89,21 @@ class _Position(NamedTuple):
         return f"{microseconds_of(self.time)}-{self.id}"
 
 
-class _Found(NamedTuple):
+class _ScannedRows(NamedTuple):
     """Rows, newest first. rest: where the scan would continue, inclusive; None at its end."""
 
     rows: Sequence[Sequence[Any]]
-    rest: _Position | None
+    rest: _HistoryPosition | None
 
 
 async def read_history(table: HistoryTable, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
     """See HistoryStore."""
-    start = _Position(_bounded(where.until or datetime.max.replace(tzinfo=UTC)), _MAX_ID)
+    start = _HistoryPosition(_bounded(where.until or datetime.max.replace(tzinfo=UTC)), _MAX_ID)
     if page.token:
         start = min(start, _position_in(page.token))
-    scans = [await _Scan(table, tenant, part).run(start, page.size + 1) for part in _parts_of(where)]
+    scans = [await _HistoryScan(table, tenant, part).run(start, page.size + 1) for part in _parts_of(where)]
     rest = max((scan.rest for scan in scans if scan.rest), default=None)
-    rows = {_Position(*row[:2]): row for scan in scans for row in scan.rows}
+    rows = {_HistoryPosition(*row[:2]): row for scan in scans for row in scan.rows}
     positions = sorted((position for position in rows if rest is None or position > rest), reverse=True)
     if len(positions) > page.size:
         rest = positions[page.size]
@@ -168,12 +168,12 @@ def _parts_of(where: HistoryFilter) -> Sequence[HistoryFilter]:
     return parts
 
 
-class _Scan:
+class _HistoryScan:
     """Scans one index backwards for the rows that match a filter."""
 
     def __init__(self, table: HistoryTable, tenant: str, where: HistoryFilter) -> None:
         self._table = table
-        self._end = _Position(_bounded(where.since or _EPOCH), 0)
+        self._end = _HistoryPosition(_bounded(where.since or _EPOCH), 0)
         wanted = {name: value for name in (*TUPLES.columns, "caller", "request_id") if (value := getattr(where, name))}
         if where.kinds and not where.kinds & _DATA_KINDS:
             wanted = {"entity_type": "", "entity_id": "", **wanted}  # only data has an entity
@@ -187,11 +187,11 @@ class _Scan:
         if where.is_deletion is not None:
             self._tests.append(f"{'' if where.is_deletion else 'NOT '}(is_deletion OR {KIND} = {ItemKind.ERASURE:d})")
 
-    async def run(self, start: _Position, limit: int) -> _Found:
+    async def run(self, start: _HistoryPosition, limit: int) -> _ScannedRows:
         """Return up to ``limit`` rows from a position on."""
         rows: list[Sequence[Any]] = []
         if any("\0" in value for value in (*self._key.values(), *self._others.values())):
-            return _Found(rows, None)  # no stored text has NUL
+            return _ScannedRows(rows, None)  # no stored text has NUL
         for _ in range(max(1, min(limit * _SCANNED_ROWS_PER_ENTRY, _MAX_SCANNED_ROWS) // self._table.window_rows)):
             end = await self._window_end(start)
             while True:
@@ -200,15 +200,15 @@ class _Scan:
                 rows += part
                 if len(part) < wanted:
                     break
-                start = _Position(part[-1][0], part[-1][1] - 1)
+                start = _HistoryPosition(part[-1][0], part[-1][1] - 1)
                 if len(rows) == limit:
-                    return _Found(rows, start)
+                    return _ScannedRows(rows, start)
             if end is None:
-                return _Found(rows, None)
-            start = _Position(end.time, end.id - 1)
-        return _Found(rows, start)
+                return _ScannedRows(rows, None)
+            start = _HistoryPosition(end.time, end.id - 1)
+        return _ScannedRows(rows, start)
 
-    async def _window_end(self, start: _Position) -> _Position | None:
+    async def _window_end(self, start: _HistoryPosition) -> _HistoryPosition | None:
         """Return the last position of the window that begins at one; None if it reaches the end of the scan."""
         if not self._others and not self._tests:
             return None  # every row matches
@@ -216,9 +216,9 @@ class _Scan:
         rows = await self._table.fetch(
             f"{statement} LIMIT 1 OFFSET {self._table.window_rows - 1:d}", (*start, *self._end, *self._key.values())
         )
-        return _Position(*rows[0]) if rows else None
+        return _HistoryPosition(*rows[0]) if rows else None
 
-    async def _matches(self, start: _Position, end: _Position, limit: int) -> Sequence[Sequence[Any]]:
+    async def _matches(self, start: _HistoryPosition, end: _HistoryPosition, limit: int) -> Sequence[Sequence[Any]]:
         equal = {**self._key, **self._others}
         statement = f"{self._select(_COLUMNS, equal, self._tests)} LIMIT ${5 + len(equal)}"
         return await self._table.fetch(statement, (*start, *end, *equal.values(), limit))
@@ -245,14 +245,14 @@ def _bounded(time: datetime) -> datetime:
     return time_of(min(max(microseconds_of(time), 0), _MAX_TIME_US))
 
 
-def _position_in(token: str) -> _Position:
+def _position_in(token: str) -> _HistoryPosition:
     numbers = lower_bound_of(token).split("-")
     if len(numbers) != 2 or not all(text.isascii() and text.isdecimal() and len(text) <= 19 for text in numbers):
         raise bad_token(token)
     time_us, id_ = map(int, numbers)
     if time_us > _MAX_TIME_US or id_ > _MAX_ID:
         raise bad_token(token)
-    return _Position(time_of(time_us), id_)
+    return _HistoryPosition(time_of(time_us), id_)
 
 
 def _entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
@@ -272,4 +272,4 @@ def _entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
     author = Author(caller, request_id, reason, bundle) if separator else Author(caller, request_id, bundle)
     is_deletion = bool(is_deletion) or kind is ItemKind.ERASURE
     period = decode_period(value if kind is ItemKind.RELATIONSHIP else None)
-    return HistoryEntry(str(_Position(time, id_)), time, kind, is_deletion, item, author, period)
+    return HistoryEntry(str(_HistoryPosition(time, id_)), time, kind, is_deletion, item, author, period)

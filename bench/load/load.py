@@ -61,7 +61,7 @@ class Phase(NamedTuple):
     rate_per_s: float
 
 
-class CallRecord(NamedTuple):
+class CallResult(NamedTuple):
     """The result of one call. start_s: its intended start, from the start of the load. error: empty for an answer."""
 
     start_s: float
@@ -130,7 +130,7 @@ class LoadResult:
     errors: Counter[str] = field(default_factory=Counter)
     latencies_s: array[float] = field(default_factory=lambda: array("d"))
     delays_s: array[float] = field(default_factory=lambda: array("d"))
-    calls: list[CallRecord] = field(default_factory=list)
+    calls: list[CallResult] = field(default_factory=list)
 
     @property
     def completed(self) -> int:
@@ -240,7 +240,7 @@ class _Recorder:
             error = failed.status
         if (latency_s := time.monotonic() - intended_s) > self._deadline_s:
             error = TIMED_OUT
-        self.result.calls.append(CallRecord(intended_s - self.result.began_s, latency_s, error, operation.tenant))
+        self.result.calls.append(CallResult(intended_s - self.result.began_s, latency_s, error, operation.tenant))
         if error:
             raise RequestFailed(error, "no answer within the deadline")
         return reply

@@ -12,7 +12,7 @@ from dataclasses import replace
 from statistics import median
 
 from ringward.bench.load.latency import encode_latencies
-from ringward.bench.load.load import REFUSED, TIMED_OUT, CallRecord, Phase, Schedule
+from ringward.bench.load.load import REFUSED, TIMED_OUT, CallResult, Phase, Schedule
 from ringward.bench.report.figures import figure_cells, load_text, system_text
 from ringward.bench.report.tables import ReportTable
 from ringward.bench.results import ResultRow, Sample
@@ -64,7 +64,7 @@ def overload_schedule(schedule: Schedule, *, offered: float, capacity_per_s: flo
 
 
 def overload_sample(
-    sample: Sample, calls: Sequence[CallRecord], *, schedule: Schedule, capacity_per_s: float
+    sample: Sample, calls: Sequence[CallResult], *, schedule: Schedule, capacity_per_s: float
 ) -> Sample:
     """The sample with the figures and latencies of the overload. Its counts and CPU time remain those of all phases."""
     began_s = schedule.before.duration_s if schedule.before else 0.0
@@ -99,7 +99,7 @@ def overload_table(rows: Sequence[ResultRow]) -> ReportTable | None:
     return ReportTable("Overload", ("load", "system", *_COLUMNS.values(), "late, ms"), lines, _TEXT) if lines else None
 
 
-def _recovery_s(calls: Sequence[CallRecord], *, ended_s: float, usual_s: float) -> float:
+def _recovery_s(calls: Sequence[CallResult], *, ended_s: float, usual_s: float) -> float:
     """The time from the end of the overload to the end of the last window whose calls failed or were slow."""
     for number in reversed(range(round(_AFTER_S / _WINDOW_S))):
         window = [call for call in calls if (call.start_s - ended_s) // _WINDOW_S == number]
@@ -110,5 +110,5 @@ def _recovery_s(calls: Sequence[CallRecord], *, ended_s: float, usual_s: float) 
     return 0.0
 
 
-def _answered_share(calls: Sequence[CallRecord]) -> float:
+def _answered_share(calls: Sequence[CallResult]) -> float:
     return sum(not call.error for call in calls) / len(calls)

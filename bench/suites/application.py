@@ -47,7 +47,7 @@ _ROUNDS = 150
 _LOOKUP_ROUNDS = 3
 
 
-class Figure(NamedTuple):
+class ApplicationFigure(NamedTuple):
     """A measured value, and the limit of its target if it has one."""
 
     name: str
@@ -61,11 +61,11 @@ class Figure(NamedTuple):
         return self.value >= (self.at_least or 0) and (self.at_most is None or self.value <= self.at_most)
 
 
-class _Base(DeclarativeBase):
+class _ApplicationBase(DeclarativeBase):
     pass
 
 
-class _Document(_Base):
+class _Document(_ApplicationBase):
     __tablename__ = "documents"
     id: Mapped[int] = mapped_column(primary_key=True)
     folder: Mapped[int] = mapped_column(index=True)
@@ -76,13 +76,13 @@ class _Document(_Base):
     )
 
 
-class _Node(NamedTuple):
+class _NodeProcess(NamedTuple):
     client: AsyncClient
     pid: int
     address: str
 
 
-async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> AsyncGenerator[Figure]:
+async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> AsyncGenerator[ApplicationFigure]:
     """Yield the figures. baseline: the program to compare with; else this one. Raises NotStarted."""
     async with AsyncExitStack() as stack:
         server = stack.enter_context(postgres_server())
@@ -90,7 +90,7 @@ async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> A
         engine = create_async_engine(server.uri("application").replace("postgresql:", "postgresql+asyncpg:"))
         stack.push_async_callback(engine.dispose)
         node = await stack.enter_async_context(_node(Path(sys.executable).with_name("ringward"), server.uri(), folder))
-        outbox = AsyncOutbox(node.client, engine, _Base)
+        outbox = AsyncOutbox(node.client, engine, _ApplicationBase)
         stack.callback(outbox.close)
         async for figure in _synchronizing(engine, outbox, node.client, rows):
             yield figure
@@ -105,27 +105,27 @@ async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> A
 
 async def _synchronizing(
     engine: AsyncEngine, outbox: AsyncOutbox, client: AsyncClient, rows: int
-) -> AsyncIterator[Figure]:
+) -> AsyncIterator[ApplicationFigure]:
     await client.write_schema(_SCHEMA)
     async with engine.begin() as connection:
-        await connection.run_sync(_Base.metadata.create_all)
+        await connection.run_sync(_ApplicationBase.metadata.create_all)
         await connection.execute(sa.text(_FILL.format(rows=rows, folders=rows // 100)))
         await connection.execute(sa.text("TRUNCATE ringward_outbox"))  # as if the rows were older than the triggers
-    yield Figure(
+    yield ApplicationFigure(
         "first load, relationships a second", 2 * rows / await _seconds(partial(outbox.reconcile, repair=True))
     )
     async with engine.begin() as connection:  # outside a session, so that all is left to the worker
         changes = (
             await connection.execute(sa.update(_Document).where(_Document.id > rows * 0.9).values(owner="new"))
         ).rowcount
-    yield Figure("one worker, changes a second", changes / await _seconds(outbox.deliver), at_least=1000)
+    yield ApplicationFigure("one worker, changes a second", changes / await _seconds(outbox.deliver), at_least=1000)
     if (await outbox.reconcile()).differences:
         raise RuntimeError("the worker has left differences")
 
 
 async def _writing(
-    stack: AsyncExitStack, server: PostgresServer, node: _Node, baseline: Path | None, *, members: int
-) -> AsyncIterator[Figure]:
+    stack: AsyncExitStack, server: PostgresServer, node: _NodeProcess, baseline: Path | None, *, members: int
+) -> AsyncIterator[ApplicationFigure]:
     """Each build's client has a database and a tenant of its own, on the same node."""
     sides: list[Callable[[str], Awaitable[float]]] = []
     for python in (sys.executable, *_python_of(baseline)):
@@ -141,9 +141,9 @@ async def _writing(
             for side in sides[:: (-1) ** number]:
                 times[side].append(await side(f"{kind} {number}\n"))
         ours, *theirs = map(median, times.values())
-        yield Figure(f"{name}, ms", 1000 * ours)
+        yield ApplicationFigure(f"{name}, ms", 1000 * ours)
         if theirs:
-            yield Figure("  relative to the baseline", ours / theirs[0], at_most=1)
+            yield ApplicationFigure("  relative to the baseline", ours / theirs[0], at_most=1)
 
 
 def _python_of(baseline: Path | None) -> list[str]:
@@ -176,7 +176,9 @@ async def _writer(*command: str | Path) -> AsyncIterator[Callable[[str], Awaitab
         await process.communicate()
 
 
-async def _listing(engine: AsyncEngine, node: _Node, other: _Node, folders: int) -> AsyncIterator[Figure]:
+async def _listing(
+    engine: AsyncEngine, node: _NodeProcess, other: _NodeProcess, folders: int
+) -> AsyncIterator[ApplicationFigure]:
     shares = {"medium": range(folders // 40), "large": range(folders // 2)}
     for user, numbers in shares.items():
         for start in range(0, len(numbers), 1000):
@@ -206,15 +208,17 @@ async def _listing(engine: AsyncEngine, node: _Node, other: _Node, folders: int)
         if (found := await sides["filter"]()) != await sides["reference"]():
             raise RuntimeError(f"the filter selects other rows for the {user} user")
         times = await _medians(sides)
-        yield Figure(f"page and count of {found[0]} rows, ms", 1000 * times["filter"])
+        yield ApplicationFigure(f"page and count of {found[0]} rows, ms", 1000 * times["filter"])
         kind, limit = ("listed ids", 1) if user == "small" else ("folder ids written in", 2)
-        yield Figure(f"  relative to {kind}", times["filter"] / times["reference"], at_most=limit)
+        yield ApplicationFigure(f"  relative to {kind}", times["filter"] / times["reference"], at_most=limit)
     pairs = [
         (await _cpu_s(node, partial(permitted, "large"), _ROUNDS), await _cpu_s(other, lookup, 1))
         for _ in range(_LOOKUP_ROUNDS)
     ]
-    yield Figure("node's CPU for the largest filter, ms", 1000 * median(ours for ours, _ in pairs))
-    yield Figure("  relative to a lookup", median(ours / max(theirs, 0.01) for ours, theirs in pairs), at_most=1 / 50)
+    yield ApplicationFigure("node's CPU for the largest filter, ms", 1000 * median(ours for ours, _ in pairs))
+    yield ApplicationFigure(
+        "  relative to a lookup", median(ours / max(theirs, 0.01) for ours, theirs in pairs), at_most=1 / 50
+    )
 
 
 async def _page(engine: AsyncEngine, condition: Callable[[], Awaitable[Any]]) -> tuple[Any, ...]:
@@ -227,7 +231,7 @@ async def _page(engine: AsyncEngine, condition: Callable[[], Awaitable[Any]]) ->
 
 
 @asynccontextmanager
-async def _node(program: Path, uri: str, folder: Path) -> AsyncIterator[_Node]:
+async def _node(program: Path, uri: str, folder: Path) -> AsyncIterator[_NodeProcess]:
     port = free_port()
     options = ("--server-host=127.0.0.1", "--http-enabled=false", "--log-level=error", "--server-rate-limit=0")
     command = (
@@ -241,10 +245,10 @@ async def _node(program: Path, uri: str, folder: Path) -> AsyncIterator[_Node]:
         run_server((*command, *options), port=port, log=folder / f"ringward-{port}.log") as pid,
         AsyncClient(f"127.0.0.1:{port}", timeout=120) as client,
     ):
-        yield _Node(client, pid, f"127.0.0.1:{port}")
+        yield _NodeProcess(client, pid, f"127.0.0.1:{port}")
 
 
-async def _until_loaded(node: _Node) -> None:
+async def _until_loaded(node: _NodeProcess) -> None:
     """A first check has the tenant loaded, which is over when the node is idle."""
     await node.client.check("user:small", "view", "document:1")
     while await _cpu_s(node, partial(asyncio.sleep, 0.5), 1) > 0.02:
@@ -263,7 +267,7 @@ async def _seconds(work: Callable[[], Awaitable[object]]) -> float:
     return perf_counter() - began_s
 
 
-async def _cpu_s(node: _Node, work: Callable[[], Awaitable[object]], times: int) -> float:
+async def _cpu_s(node: _NodeProcess, work: Callable[[], Awaitable[object]], times: int) -> float:
     before_s = cpu_s([node.pid])
     for _ in range(times):
         await work()

@@ -20,21 +20,21 @@ from ringward.sdk.sqlalchemy import AsyncOutbox
 _SCHEMA = "entity user {} entity team { relation owner @user  relation member @user }"
 
 
-class _Base(DeclarativeBase):
+class _WriterBase(DeclarativeBase):
     pass
 
 
-class _Member(_Base):
+class _MemberRow(_WriterBase):
     __tablename__ = "members"
     team: Mapped[int] = mapped_column(sa.ForeignKey("teams.id"), primary_key=True)
     name: Mapped[str] = mapped_column(primary_key=True)
 
 
-class _Team(_Base):
+class _Team(_WriterBase):
     __tablename__ = "teams"
     id: Mapped[int] = mapped_column(primary_key=True)
     owner: Mapped[str]
-    members: Mapped[list[_Member]] = relationship()
+    members: Mapped[list[_MemberRow]] = relationship()
     __ringward__ = Entity(
         "team", relations={"owner": Related("owner", type="user"), "member": Related("members.name", type="user")}
     )
@@ -49,17 +49,17 @@ def _change(kind: str, number: int) -> sa.Executable:
             return sa.update(_Team).where(_Team.id == number).values(owner="ben")
         case "delete":
             return sa.delete(_Team).where(_Team.id == number)
-    return sa.insert(_Member).values(team=0, name=f"new{number}")
+    return sa.insert(_MemberRow).values(team=0, name=f"new{number}")
 
 
 async def _serve(uri: str, address: str, tenant: str, members: str) -> None:
     engine, client = create_async_engine(uri), AsyncClient(address, tenant=tenant, timeout=120)
-    outbox = AsyncOutbox(client, engine, _Base)
+    outbox = AsyncOutbox(client, engine, _WriterBase)
     await client.write_schema(_SCHEMA)
     async with engine.begin() as connection:
-        await connection.run_sync(_Base.metadata.create_all)
+        await connection.run_sync(_WriterBase.metadata.create_all)
         await connection.execute(sa.insert(_Team).values(id=0, owner="ann"))
-        await connection.execute(sa.insert(_Member), [{"team": 0, "name": f"u{n}"} for n in range(int(members))])
+        await connection.execute(sa.insert(_MemberRow), [{"team": 0, "name": f"u{n}"} for n in range(int(members))])
     await outbox.deliver()
     print(0, flush=True)
     for kind, number in map(str.split, sys.stdin):

@@ -77,7 +77,9 @@ class LargeTenantRunner:
                     try:
                         async with (
                             large_database(parent, LargeData(size)) as database,  # undoes the changes of other parts
-                            aclosing(_Parts(self._options, self._systems, database, folder).measure(group)) as measured,
+                            aclosing(
+                                _LargeSuite(self._options, self._systems, database, folder).measure(group)
+                            ) as measured,
                         ):
                             async for system, figures in measured:
                                 for figure, value in figures.items():
@@ -103,7 +105,7 @@ def _choose_parts(sizes: Sequence[int], patterns: Sequence[str], *, has_baseline
 
 
 @dataclass(frozen=True, slots=True)
-class _Parts:
+class _LargeSuite:
     """The parts over one running database. systems: the measured one, then its baseline, if there is one."""
 
     options: BenchOptions

@@ -20,7 +20,7 @@ import httptools
 
 from ringward.bench.operations import BenchConnection, Reply, Request, RequestFailed
 from ringward.node_access.connection import NodeAccess, channel_options
-from ringward.transport.calls import Bounds, StatusError
+from ringward.transport.calls import StatusError, TransportLimits
 
 if TYPE_CHECKING:
     from ringward import _native as native
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 C = TypeVar("C")
 
-_BOUNDS = Bounds(
+_BOUNDS = TransportLimits(
     message_bytes=2**30, metadata_bytes=2**20, connections=0, calls_per_connection=0, ping_s=60.0, pong_s=20.0
 )
 
@@ -59,7 +59,7 @@ async def connect_grpc(
 @asynccontextmanager
 async def connect_http(addresses: Sequence[str], headers: Mapping[str, str]) -> AsyncIterator[BenchConnection]:
     """Send to the addresses in turn, over as many connections as there are concurrent requests."""
-    connection = _HttpConnection(addresses, headers)
+    connection = _RestConnection(addresses, headers)
     try:
         yield connection
     finally:
@@ -75,7 +75,7 @@ def _channel(target: str, access: NodeAccess) -> grpc.aio.Channel:
     )
 
 
-class _Channels(Generic[C]):
+class _GrpcChannels(Generic[C]):
     def __init__(self, channels: Sequence[C]) -> None:
         self._all = channels
         self._in_turn = cycle(channels)
@@ -89,7 +89,7 @@ class _NativeConnection:
         self, transport: NativeTransport, channels: Sequence[native.Channel], headers: Mapping[str, str]
     ) -> None:
         self._transport = transport
-        self._channels = _Channels(channels)
+        self._channels = _GrpcChannels(channels)
         self._metadata = tuple(headers.items())
 
     async def call(self, request: Request) -> Reply:
@@ -110,7 +110,7 @@ class _NativeConnection:
 
 class _GrpcConnection:
     def __init__(self, channels: Sequence[grpc.aio.Channel], headers: Mapping[str, str]) -> None:
-        self._channels = _Channels(channels)
+        self._channels = _GrpcChannels(channels)
         self._metadata = tuple(headers.items())
 
     async def call(self, request: Request) -> Reply:
@@ -123,7 +123,7 @@ class _GrpcConnection:
             raise RequestFailed(error.code().name, error.details() or "") from error
 
 
-class _HttpConnection:
+class _RestConnection:
     def __init__(self, addresses: Sequence[str], headers: Mapping[str, str]) -> None:
         self._addresses = cycle(addresses)
         self._headers = "".join(f"{name}: {value}\r\n" for name, value in headers.items())

@@ -33,7 +33,7 @@ from ringward.bench.systems.connections import connect_http
 from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, store
 from ringward.local.ports import free_port
 from ringward.model.tuples import RelationTuple
-from ringward.schema.compiled import Arrow, ComputedUserset, EntityDefinition, Operator, Rewrite, SetOperation
+from ringward.schema.compiled import Arrow, ComputedUserset, EntityDefinition, Rewrite, RewriteOperator, SetOperation
 from ringward.schema.compiler import compile_schema
 
 _SETTINGS = {
@@ -194,17 +194,17 @@ def _userset(rewrite: Rewrite) -> dict[str, Any]:
             return {"computedUserset": {"relation": name}}
         case Arrow(relation, name):
             return {"tupleToUserset": {"tupleset": {"relation": relation}, "computedUserset": {"relation": name}}}
-        case SetOperation(Operator.EXCLUSION):
+        case SetOperation(RewriteOperator.EXCLUSION):
             base, excluded = rewrite.sides
             return {"difference": {"base": _userset(base), "subtract": _userset(excluded)}}
         case SetOperation(operator):
             operands = [_userset(operand) for operand in _operands(rewrite, operator)]
-            return {"union" if operator is Operator.UNION else "intersection": {"child": operands}}
+            return {"union" if operator is RewriteOperator.UNION else "intersection": {"child": operands}}
         case _:
             raise ValueError(f"OpenFGA has no {type(rewrite).__name__}: {rewrite}")
 
 
-def _operands(rewrite: Rewrite, operator: Operator) -> Sequence[Rewrite]:
+def _operands(rewrite: Rewrite, operator: RewriteOperator) -> Sequence[Rewrite]:
     """The operands of a chain of one operator: OpenFGA limits the depth of its expressions."""
     if isinstance(rewrite, SetOperation) and rewrite.operator is operator:
         return [part for operand in rewrite.operands for part in _operands(operand, operator)]

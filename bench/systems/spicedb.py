@@ -30,7 +30,7 @@ from ringward.bench.systems.system import BenchDatabase, Load, PeerProgram, stor
 from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto import validate
 from ringward.proto.validate import validate_pb2
-from ringward.schema.compiled import Arrow, ComputedUserset, EntityDefinition, Operator, Rewrite, SetOperation
+from ringward.schema.compiled import Arrow, ComputedUserset, EntityDefinition, Rewrite, RewriteOperator, SetOperation
 from ringward.schema.compiler import compile_schema
 
 # authzed and Ringward both have a module generated from validate.proto, but protobuf accepts the file only once in a
@@ -47,7 +47,7 @@ _MAX_STALENESS_S = _QUANTIZATION_S * 1.1  # it spreads the change to a new revis
 _PERMISSIONS = "/authzed.api.v1.PermissionsService/"
 _HAS = v1.CheckPermissionResponse.PERMISSIONSHIP_HAS_PERMISSION
 _HAS_NOT = v1.CheckPermissionResponse.PERMISSIONSHIP_NO_PERMISSION
-_SIGNS = {Operator.UNION: "+", Operator.INTERSECTION: "&", Operator.EXCLUSION: "-"}
+_SIGNS = {RewriteOperator.UNION: "+", RewriteOperator.INTERSECTION: "&", RewriteOperator.EXCLUSION: "-"}
 
 
 def spicedb(where: Path | str, key: str = "", *, is_exact: bool = True) -> PeerProgram:

@@ -11,7 +11,7 @@ import structlog
 from ringward.cluster.invoker.cache import AnswerCache, cache_key, scope_of
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.index.reader import IndexReader
-from ringward.cluster.invoker.results import Checked, CheckResults, Pending, completed
+from ringward.cluster.invoker.results import Checked, CheckResults, PendingResult, completed
 from ringward.cluster.invoker.state.head_tracker import UnreadGap
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.engine.check.check import CheckRun, answer_of
@@ -64,7 +64,7 @@ class Evaluator:
         if at.tenant and at.tenant.unread_gaps:
             gap = at.tenant.unread_gaps[-1]
             if gap.left_s(GAP_WAIT_S) and self._indexes.is_behind(at.tenant):
-                return Pending(partial(self._after_gap, gap, request, at))
+                return PendingResult(partial(self._after_gap, gap, request, at))
         return self._run(request, at)
 
     async def _after_gap(self, gap: UnreadGap, request: CheckRequest, at: ResolvedRequest) -> CheckResults:
@@ -79,7 +79,7 @@ class Evaluator:
         run = CheckRun(memory, at.plan, at.snapshot, request, memory, wants_reasons=wants_reasons())
         decisions = run.start(at.max_steps)
         if decisions is None:
-            return Pending(partial(self._finish, run, at))
+            return PendingResult(partial(self._finish, run, at))
         self._count(run.tally)
         return results_of(decisions, at, run.tally)
 

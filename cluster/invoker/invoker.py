@@ -8,7 +8,7 @@ If the owner gives no answer, this node does. So owners that are gone, or about 
 and never an answer. A forwarded check enters its owner's ``submit`` too, on an invoker without a router.
 
 A transport calls ``refresh`` once for the calls that have arrived, and then ``submit`` for each. Every step returns the
-results at once if memory has them, so that most checks need no task. Otherwise it returns a ``Pending``.
+results at once if memory has them, so that most checks need no task. Otherwise it returns a ``PendingResult``.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from functools import partial
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key
 from ringward.cluster.invoker.evaluator import Evaluator, results_of, scope_for
 from ringward.cluster.invoker.lookups import Lookups
-from ringward.cluster.invoker.results import OF_THE_REQUEST, Checked, CheckResults, Pending, completed
+from ringward.cluster.invoker.results import OF_THE_REQUEST, Checked, CheckResults, PendingResult, completed
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
@@ -83,7 +83,7 @@ class Invoker:
         results = self._route(request, wanted, at) if self._router else self._answer(request, at)
         if isinstance(results, CheckResults):
             return results
-        return Pending(partial(self._resume, request, wanted, arrived, at, results.here), results.peer)
+        return PendingResult(partial(self._resume, request, wanted, arrived, at, results.here), results.peer)
 
     def _route(self, request: CheckRequest, wanted: StateRequest, at: ResolvedRequest) -> Checked:
         """Forward a request to its owner, unless that is this node, or answering it here costs less."""
@@ -119,8 +119,8 @@ class Invoker:
             return results_of(tuple(filter(None, cached)), at, None, (True,) * len(cached))
         request = request if len(missing) == len(cached) else request.with_questions(*missing)
         evaluated = self._evaluator.evaluate(request, at)
-        if isinstance(evaluated, Pending):
-            return Pending(partial(self._await_evaluation, evaluated, keys, request.depth, cached, at))
+        if isinstance(evaluated, PendingResult):
+            return PendingResult(partial(self._await_evaluation, evaluated, keys, request.depth, cached, at))
         self._flights.flown += 1
         return self._keep(evaluated, keys, cached, at)
 
@@ -146,8 +146,8 @@ class Invoker:
     def _resolve_later(self, request: CheckRequest, wanted: StateRequest, arrived: float | None) -> Checked:
         """A node that has lost the writer forwards without a state, since the owner may still reach the database."""
         if self._router is None or not self.resolver.heads.outage.is_lost:
-            return Pending(partial(self._retrying, wanted, arrived, partial(self._route, request, wanted)))
-        here = Pending(partial(self._retrying, wanted, arrived, partial(self._answer, request)))
+            return PendingResult(partial(self._retrying, wanted, arrived, partial(self._route, request, wanted)))
+        here = PendingResult(partial(self._retrying, wanted, arrived, partial(self._answer, request)))
         owner = self._router.other_owner(request)
         return here if owner is None else self._forward(owner, request, wanted, None, lambda: here)
 
@@ -161,7 +161,7 @@ class Invoker:
     ) -> Awaitable[CheckResults]:
         """Go on with the attempt that ``submit`` began. A later one, at another state, starts with its owner again."""
         return self._retrying(
-            wanted, arrived, lambda at: Pending(rest) if at is first else self._route(request, wanted, at), first
+            wanted, arrived, lambda at: PendingResult(rest) if at is first else self._route(request, wanted, at), first
         )
 
     async def _retrying(
@@ -177,7 +177,7 @@ class Invoker:
 
     def _forward(
         self, owner: str, request: CheckRequest, wanted: StateRequest, state: State | None, here: Callable[[], Checked]
-    ) -> Pending[CheckResults]:
+    ) -> PendingResult[CheckResults]:
         """The results of another node, or else those of ``here``."""
         router = self._router
         assert router is not None, "only a node in a ring has peers"
@@ -189,11 +189,11 @@ class Invoker:
             return results
 
         router.counts.passed_on += 1
-        return Pending(answer_instead, router.peers.check(owner, request, self.resolver.offer(wanted, state)))
+        return PendingResult(answer_instead, router.peers.check(owner, request, self.resolver.offer(wanted, state)))
 
     async def _await_evaluation(
         self,
-        evaluation: Pending[CheckResults],
+        evaluation: PendingResult[CheckResults],
         keys: Sequence[CacheKey],
         depth: int,
         cached: _Cached,

@@ -50,7 +50,7 @@ class PeerCall(Protocol[T_co]):
         """Tell the peer to stop, unless the call has ended."""
 
 
-class Pending(Generic[T]):
+class PendingResult(Generic[T]):
     """A result that takes I/O: that of a peer, if there is one and it answers, or else that of ``here``.
 
     It holds nothing until it is awaited. A call without a task may send ``peer`` itself, then take ``after_peer``.
@@ -62,9 +62,9 @@ class Pending(Generic[T]):
         self.here: Final = here
         self.peer: Final = peer
 
-    def after_peer(self) -> T | Pending[T]:
+    def after_peer(self) -> T | PendingResult[T]:
         """The result of the peer's call, which has ended, or what remains to do."""
-        return (self.peer.result() if self.peer else None) or Pending(self.here)
+        return (self.peer.result() if self.peer else None) or PendingResult(self.here)
 
     def __await__(self) -> Generator[Any, None, T]:
         return (self.here() if self.peer is None else self._ask(self.peer)).__await__()
@@ -80,12 +80,12 @@ class Pending(Generic[T]):
         return await completed(self.after_peer())
 
 
-async def completed(result: T | Pending[T]) -> T:
+async def completed(result: T | PendingResult[T]) -> T:
     """Wait for a result if necessary."""
-    return await result if isinstance(result, Pending) else result
+    return await result if isinstance(result, PendingResult) else result
 
 
-Checked = CheckResults | Pending[CheckResults]
+Checked = CheckResults | PendingResult[CheckResults]
 
 
 class PeerChecks(Protocol):

@@ -65,7 +65,7 @@ class ConsulAgent:
         """A client whose methods return awaitables, for ``request``. Raises Misconfigured if the CA can't be read."""
         connector = aiohttp.TCPConnector(ssl=self._tls_context() if self.is_encrypted else True)
         async with aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar()) as session:
-            yield _Client(self, session)
+            yield _ConsulHttpClient(self, session)
 
     async def request(self, call: Awaitable[Any], *, within_s: float) -> Any:
         """The result of a client's method. Raises Unavailable, with the agent's name, if it fails or takes too long."""
@@ -92,7 +92,7 @@ class ConsulAgent:
             raise Misconfigured(f"{self.shown}: the CA in {self.ca!r} cannot be read: {error}") from error
 
 
-class _Client(aio.Consul):  # type: ignore[misc]  # the package has no types
+class _ConsulHttpClient(aio.Consul):  # type: ignore[misc]  # the package has no types
     """py-consul's client with our session; its own uses deprecated options."""
 
     def __init__(self, agent: ConsulAgent, session: aiohttp.ClientSession) -> None:

@@ -84,11 +84,11 @@ class MemberTable:
     def __init__(self, me: NodeInfo, chance: Callable[[], float]) -> None:
         self._me = me
         self._chance = chance
-        self._nodes: dict[str, _Node] = {}
+        self._nodes: dict[str, _NodeRecord] = {}
         self._vanished: dict[str, tuple[Member, float]] = {}  # with the time of the first timeout
         self._members = frozenset({me.member})
         self._published = self._members
-        self._change: _Change | None = None
+        self._change: _PendingMembers | None = None
         self._has_view = False
         self._is_backend_lost = True
         self._is_leaving = False
@@ -139,7 +139,7 @@ class MemberTable:
         listed = {member.address: member for member in sorted(view)}
         listed.pop(self._me.member.address, None)
         for address, member in listed.items():
-            node = self._nodes.setdefault(address, _Node())
+            node = self._nodes.setdefault(address, _NodeRecord())
             if node.listed != member:
                 node.listed, node.timeouts = member, 0
                 node.probe_by(now_s)
@@ -255,7 +255,7 @@ class MemberTable:
             waking.append(self._change.effective_at_s)
         return MemberTableActions(frozenset(due), min(waking, default=None), self._members if is_changed else None)
 
-    def _probed(self, address: str) -> tuple[_Node | None, float]:
+    def _probed(self, address: str) -> tuple[_NodeRecord | None, float]:
         """The node that a result is for, and when it was probed; None if it was not, or was forgotten since."""
         node = self._nodes.get(address)
         if node is None or node.probed_at_s is None:
@@ -276,17 +276,17 @@ class MemberTable:
             return f"it says that peers reach it at {info.member.address}, as this node does"
         return ""
 
-    def _refuse(self, node: _Node, reason: str, now_s: float) -> None:
+    def _refuse(self, node: _NodeRecord, reason: str, now_s: float) -> None:
         node.leave(now_s)
         node.refusal = reason
         node.probe_by(now_s + _REFUSED_S)
 
-    def _enter(self, node: _Node, member: Member, now_s: float) -> None:
+    def _enter(self, node: _NodeRecord, member: Member, now_s: float) -> None:
         node.enter(member, now_s)
         renewal_s = _RENEWAL_S * (0.75 + 0.5 * self._chance())
         node.probe_by(now_s + (renewal_s if node.listed else _UNLISTED_S))
 
-    def _is_dead(self, node: _Node) -> bool:
+    def _is_dead(self, node: _NodeRecord) -> bool:
         if self._is_backend_lost:
             return False
         if node.listed is None:
@@ -318,9 +318,9 @@ class MemberTable:
             self._change = None
             return
         if self._change is None:
-            self._change = _Change(decided, now_s, now_s)
+            self._change = _PendingMembers(decided, now_s, now_s)
         elif self._change.members != decided:
-            self._change = _Change(decided, self._change.began_at_s, now_s)
+            self._change = _PendingMembers(decided, self._change.began_at_s, now_s)
         if now_s >= self._change.effective_at_s:
             self._members, self._change = decided, None
 
@@ -340,7 +340,7 @@ class MemberTable:
 
 
 @dataclass(slots=True)
-class _Node:
+class _NodeRecord:
     """What is known about another address.
 
     listed: as the backend has it; None if it is not listed. member: as its node info has it, while it is a member.
@@ -428,7 +428,7 @@ class _Node:
 
 
 @dataclass(frozen=True, slots=True)
-class _Change:
+class _PendingMembers:
     """Members decided on and not published yet, with the times of the first and the last decision."""
 
     members: frozenset[Member]

@@ -19,7 +19,7 @@ from ringward.cluster.peers.node_info import CARD, FORWARD, HOLDINGS, WARM, Node
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.peers.wire import hot_question_from_proto
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from ringward.transport.calls import BidiStream, Client, ClientCall, StatusError
+from ringward.transport.calls import BidiStream, ClientCall, StatusError, TransportClient
 
 _WARM_S = 5.0  # for a peer to choose and send its hottest questions
 
@@ -30,7 +30,7 @@ class PeerClient:
     All calls raise PeerRefused for a node that is none of our cluster, and NoAnswer, saying why, if there is no answer.
     """
 
-    def __init__(self, handshake: Handshake, settings: PeerSettings, client: Client) -> None:
+    def __init__(self, handshake: Handshake, settings: PeerSettings, client: TransportClient) -> None:
         self._handshake = handshake
         self._settings = settings
         self._client = client

@@ -61,7 +61,7 @@ class Forwarder:
     def check(self, address: str, request: CheckRequest, offer: Offer | None) -> PeerCall[CheckResults]:
         """See ``PeerChecks``."""
         method = pb.METHOD_CHECK if len(request.questions) == 1 else pb.METHOD_BULK_CHECK
-        return _ForwardedCall(self, address, offer, method, request, _check_message, _check_results)
+        return _OutgoingCall(self, address, offer, method, request, _check_message, _check_results)
 
     def read(
         self,
@@ -75,7 +75,7 @@ class Forwarder:
     ) -> PeerCall[tuple[M, State]]:
         """The call for a lookup or an expansion. message: makes the request's message, or raises ValueError."""
         self.reads += 1
-        return _ForwardedCall(
+        return _OutgoingCall(
             self,
             address,
             offer,
@@ -100,7 +100,7 @@ def fields_of(reference: EntityRef | SubjectRef) -> dict[str, str]:
     return dict(zip(("type", "id", "relation"), reference, strict=False))
 
 
-class _ForwardedCall(Ask, Generic[T]):
+class _OutgoingCall(Ask, Generic[T]):
     """A call with its span. Fulfils ``PeerCall``."""
 
     __slots__ = (
@@ -116,7 +116,7 @@ class _ForwardedCall(Ask, Generic[T]):
         method: pb.Method,
         request: CheckRequest | _LookupOrExpansion,
         message_of: Callable[[Any], Message],
-        parse: Callable[[_ForwardedCall[T], State], T],
+        parse: Callable[[_OutgoingCall[T], State], T],
     ) -> None:
         self._forwarder, self._address, self._offer, self._method = forwarder, address, offer, method
         self._asked, self._message_of, self._parse = request, message_of, parse
@@ -190,7 +190,7 @@ class _ForwardedCall(Ask, Generic[T]):
         return state
 
 
-def _check_results(call: _ForwardedCall[CheckResults], state: State) -> CheckResults:
+def _check_results(call: _OutgoingCall[CheckResults], state: State) -> CheckResults:
     answers = (_single_answer if call.questions == 1 else _bulk_answers)(call.response)
     if len(answers) != call.questions:
         raise LookupError(f"{len(answers)} answers to {call.questions} questions")

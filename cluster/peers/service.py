@@ -36,7 +36,7 @@ from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.peers.wire import hot_question_to_proto
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from ringward.transport.calls import SMALL_MESSAGE_BYTES, Call, Handle, Method, MethodKind, StatusError
+from ringward.transport.calls import SMALL_MESSAGE_BYTES, Handle, Method, MethodKind, ServerCall, StatusError
 from ringward.transport.fair_limit import FairLimit
 from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService
 
@@ -124,7 +124,7 @@ class PeerService:
         for handler in self._open:
             handler.leave()
 
-    async def _answer_stream(self, call: Call) -> None:
+    async def _answer_stream(self, call: ServerCall) -> None:
         peer = await self._verify(call, FORWARD)
         on_leave = partial(self._peer_leaves, peer.address)
         handler = PeerRequestHandler(self._new_call, call.stream(), self._settings, on_leave)
@@ -139,11 +139,11 @@ class PeerService:
             self._open.discard(handler)
             self._answered_on_closed += handler.answered
 
-    async def _send_info(self, call: Call) -> None:
+    async def _send_info(self, call: ServerCall) -> None:
         await self._verify(call, CARD)
         await call.send(node_info_to_proto(self._info()).SerializeToString())
 
-    async def _send_hot_entries(self, call: Call) -> None:
+    async def _send_hot_entries(self, call: ServerCall) -> None:
         await self._verify(call, WARM)
         request = pb.WarmRequest.FromString(call.take_message() or b"")
         joining = Member(request.address, request.zone, request.weight)
@@ -154,27 +154,27 @@ class PeerService:
             await call.send(pb.WarmAnswers(answers=part).SerializeToString())
         log.info("gave answers to a node that joins", peer=joining.address, answers=len(entries))
 
-    async def _send_holdings(self, call: Call) -> None:
+    async def _send_holdings(self, call: ServerCall) -> None:
         await self._verify(call, HOLDINGS)
         held, loading = self._holdings(pb.HoldingsRequest.FromString(call.take_message() or b"").tenants)
         await call.send(pb.HoldingsResponse(held=held, loading=loading).SerializeToString())
 
-    async def _note_leave(self, call: Call) -> None:
+    async def _note_leave(self, call: ServerCall) -> None:
         self._peer_leaves((await self._verify(call, LEAVE)).address)
         await call.send(pb.LeaveResponse().SerializeToString())
 
-    async def _answer_unary(self, method: str, answer: Callable[[bytes], Awaitable[bytes]], call: Call) -> None:
+    async def _answer_unary(self, method: str, answer: Callable[[bytes], Awaitable[bytes]], call: ServerCall) -> None:
         await self._verify(call, method)
         await call.send(await answer(call.take_message() or b""))
 
-    async def _watch_health(self, call: Call) -> None:
+    async def _watch_health(self, call: ServerCall) -> None:
         with self._watchers.place(call.peer):
             await self._health.watch(call)
 
     async def _is_serving(self) -> bool:
         return not self._is_leaving and self._info().state is not NodeState.LEAVING
 
-    async def _verify(self, call: Call, method: str) -> HandshakeResult:
+    async def _verify(self, call: ServerCall, method: str) -> HandshakeResult:
         """The calling node, after the handshake. Raises StatusError if it does not pass."""
         received = call.metadata()
         try:
@@ -202,7 +202,7 @@ def _method(
 ) -> Method:
     """A method whose errors become statuses."""
 
-    async def handle_guarded(call: Call) -> None:
+    async def handle_guarded(call: ServerCall) -> None:
         try:
             await handle(call)
         except StatusError as error:

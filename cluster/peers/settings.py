@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from ringward.cluster.peers.breaker import BreakerSettings
-from ringward.transport.calls import Bounds
+from ringward.transport.calls import TransportLimits
 
 KEEP_ALIVE_S = 0.05
 """How often a node that owes answers sends a frame, so that a slow call is told from a node that stands still."""
@@ -49,9 +49,9 @@ class PeerSettings:
         return self.max_frame_bytes + self.max_message_bytes + 64 * 1024
 
     @property
-    def bounds(self) -> Bounds:
+    def bounds(self) -> TransportLimits:
         """How connections among nodes are held."""
-        return Bounds(
+        return TransportLimits(
             message_bytes=self.max_received_bytes,
             metadata_bytes=_METADATA_BYTES,
             connections=_CONNECTIONS,

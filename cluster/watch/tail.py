@@ -34,7 +34,7 @@ would wait 110 ms; so it waits 40."""
 _CHANGE_BYTES = 400  # the messages of a change, without their strings
 
 
-class Entry(NamedTuple, Generic[T]):
+class TailEntry(NamedTuple, Generic[T]):
     """A commit as followers get it. snapshot: the first that includes it."""
 
     snapshot: Snapshot
@@ -64,7 +64,7 @@ class Tail(Generic[T]):
         self.base = self.position = start
         self.first = 0
         self.behind_since_s: float | None = None
-        self._entries: deque[Entry[T]] = deque()
+        self._entries: deque[TailEntry[T]] = deque()
         self._size_bytes = self._max_bytes = 0
         self._size_of = size_of
         self._failure: Exception | None = None
@@ -84,7 +84,7 @@ class Tail(Generic[T]):
         """The number of the next entry."""
         return self.first + len(self._entries)
 
-    def entry(self, number: int) -> Entry[T]:
+    def entry(self, number: int) -> TailEntry[T]:
         """The entry with a number, which must still be kept."""
         return self._entries[number - self.first]
 
@@ -117,7 +117,7 @@ class Tail(Generic[T]):
                 for commit in commits:
                     changes = len(commit.changes) + len(commit.with_times or ())
                     item = await self._make(commit)
-                    self._keep(Entry(commit.snapshot, item, changes * _CHANGE_BYTES + self._size_of(item)))
+                    self._keep(TailEntry(commit.snapshot, item, changes * _CHANGE_BYTES + self._size_of(item)))
                 ahead = self.position
                 continue
             self.position = ahead
@@ -138,7 +138,7 @@ class Tail(Generic[T]):
             self.base = gone.snapshot
             self.first += 1
 
-    def _keep(self, entry: Entry[T]) -> None:
+    def _keep(self, entry: TailEntry[T]) -> None:
         self._entries.append(entry)
         self._size_bytes += entry.size_bytes
         self.position = entry.snapshot

@@ -41,7 +41,7 @@ def reason_of(node: SubCheck) -> Reason:
     while nodes and len(facts) < MAX_FACTS and len(seen) < _MAX_NODES:
         below: list[SubCheck] = []
         for one in nodes:
-            found, deciders = _Facts(one).decisive()
+            found, deciders = _NodeFacts(one).decisive()
             facts.update(dict.fromkeys(found))
             below += [decider for decider in deciders if decider not in seen]
             seen.update(deciders)
@@ -55,7 +55,7 @@ _Proof = tuple[list[str], list[SubCheck]]
 _NOTHING: _Proof = ([], [])
 
 
-class _Facts:
+class _NodeFacts:
     """What is known of one node's entity, and the nodes that decided the node."""
 
     def __init__(self, node: SubCheck) -> None:

@@ -60,7 +60,7 @@ class _Several:
 
 
 @dataclass(slots=True)
-class _Timed:
+class _TimedRelationships:
     """The relationships of a relation that were given times up to the snapshot ``newest``; None if they are too many.
 
     scan: the one in progress, which outlives a call that gives up.
@@ -85,7 +85,7 @@ class ColumnTracker:
     changed_at: Snapshot = _EMPTY
     timed_at: Snapshot | None = None
     several: dict[TypedRelation, _Several] = field(default_factory=dict)
-    timed: dict[TypedRelation, _Timed] = field(default_factory=dict)
+    timed: dict[TypedRelation, _TimedRelationships] = field(default_factory=dict)
     gap: Gap | None = None
     reading: asyncio.Task[AuthzError | None] | None = None
 
@@ -165,7 +165,7 @@ class ColumnCandidates:
         tracker = self._tracker
         if relation not in tracker.timed:
             never_had_times = tracker.timed_at is None and _EMPTY.covers(tracker.horizon)
-            tracker.timed[relation] = _Timed(tracker.head if never_had_times else None)
+            tracker.timed[relation] = _TimedRelationships(tracker.head if never_had_times else None)
         timed = tracker.timed[relation]
         while timed.pairs is not None and not self._is_complete(timed):
             timed.scan = timed.scan or asyncio.create_task(self._extend(relation, timed), context=Context())
@@ -181,11 +181,11 @@ class ColumnCandidates:
         """See ``IndexedStore.scan_timed``."""
         return self._store.scan_timed(self._tenant, self._snapshot, relation)
 
-    def _is_complete(self, timed: _Timed) -> bool:
+    def _is_complete(self, timed: _TimedRelationships) -> bool:
         newest, timed_at = timed.newest, self._tracker.timed_at
         return newest is not None and (timed_at is None or newest.covers(timed_at) or newest.covers(self._snapshot))
 
-    async def _extend(self, relation: TypedRelation, timed: _Timed) -> AuthzError | None:
+    async def _extend(self, relation: TypedRelation, timed: _TimedRelationships) -> AuthzError | None:
         assert timed.pairs is not None, "a relation with too many is not read again"
         pages = self._store.scan_timed(self._tenant, self._snapshot, relation, since=timed.newest)
         try:

@@ -53,7 +53,7 @@ Place = tuple[str, str, str]
 """Entity type, entity id, and the name of a predicate or of a part of one."""
 
 
-class SubjectSet(NamedTuple):
+class SubjectIds(NamedTuple):
     """The subjects with the ids, or with ``is_complement`` all others."""
 
     ids: frozenset[str]
@@ -67,27 +67,27 @@ class SubjectSet(NamedTuple):
         """Those of the ids that are in the set."""
         return ids - self.ids if self.is_complement else ids & self.ids
 
-    def complement(self) -> SubjectSet:
+    def complement(self) -> SubjectIds:
         """All subjects that are not in the set."""
-        return SubjectSet(self.ids, not self.is_complement)
+        return SubjectIds(self.ids, not self.is_complement)
 
 
-NOBODY = SubjectSet(frozenset())
+NOBODY = SubjectIds(frozenset())
 EVERYBODY = NOBODY.complement()
 
 
-def union(sets: Iterable[SubjectSet]) -> SubjectSet:
+def union(sets: Iterable[SubjectIds]) -> SubjectIds:
     """The subjects in any of the sets."""
     listed: list[frozenset[str]] = []
     complements: list[frozenset[str]] = []
     for ids, is_complement in sets:
         (complements if is_complement else listed).append(ids)
     if not complements:
-        return SubjectSet(frozenset().union(*listed))
-    return SubjectSet(complements[0].intersection(*complements[1:]).difference(*listed), is_complement=True)
+        return SubjectIds(frozenset().union(*listed))
+    return SubjectIds(complements[0].intersection(*complements[1:]).difference(*listed), is_complement=True)
 
 
-def intersection(sets: Iterable[SubjectSet]) -> SubjectSet:
+def intersection(sets: Iterable[SubjectIds]) -> SubjectIds:
     """The subjects in all of the sets."""
     return union(found.complement() for found in sets).complement()
 
@@ -98,13 +98,13 @@ class Extent(NamedTuple):
     The algebra is that of outcomes (``engine/decisions.py``), subject by subject.
     """
 
-    certain: SubjectSet
-    possible: SubjectSet
+    certain: SubjectIds
+    possible: SubjectIds
 
     @classmethod
     def of(cls, ids: Iterable[str]) -> Extent:
         """Exactly these subjects."""
-        found = SubjectSet(frozenset(ids))
+        found = SubjectIds(frozenset(ids))
         return cls(found, found)
 
 

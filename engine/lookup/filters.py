@@ -105,7 +105,7 @@ async def filter_of(
             if not await _allows_unknown(search, request.permission) and (ids := await _few(found)) is not None:
                 return one_of(ID, ids)
     sources, intermediate = await search.sets(expansion)
-    condition = await _Translation(search, columns, sources, intermediate, candidates).of(expansion.goal)
+    condition = await _FilterTranslation(search, columns, sources, intermediate, candidates).of(expansion.goal)
     if isinstance(condition, AuthzError):
         raise condition
     if condition.size > MAX_VALUES or condition.levels > MAX_LEVELS:
@@ -113,7 +113,7 @@ async def filter_of(
     return condition
 
 
-class _Translation:
+class _FilterTranslation:
     """Translates the expressions of one request."""
 
     def __init__(

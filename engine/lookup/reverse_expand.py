@@ -23,9 +23,9 @@ from ringward.schema.compiled import (
     CompiledSchema,
     ComputedAttribute,
     ComputedUserset,
-    Operator,
     RelationTarget,
     Rewrite,
+    RewriteOperator,
     RuleCall,
     SetOperation,
     SubjectArrow,
@@ -186,12 +186,12 @@ def reverse_expand(plan: Plan, goal: Predicate, subject: SubjectRef, overlay: Ov
     """The expressions for a goal, which must be a predicate of its type."""
     target = RelationTarget(subject.type, subject.relation)
     if overlay.subjects:
-        return _Reversal(plan, target, overlay).whole(goal)
+        return _GoalExpansion(plan, target, overlay).whole(goal)
     return plan.derived(_reverse_without_context, goal, target)  # a tenth of the engine's CPU for a lookup
 
 
 def _reverse_without_context(plan: Plan, goal: Predicate, target: RelationTarget) -> ReverseExpansion:
-    return _Reversal(plan, target, NO_OVERLAY).whole(goal)
+    return _GoalExpansion(plan, target, NO_OVERLAY).whole(goal)
 
 
 def driving_leaves(expression: Expression) -> Iterator[SetLeaf]:
@@ -232,7 +232,7 @@ _DEEPEST = 100
 """Predicates expanded within each other. The next one becomes an intermediate set, which bounds the stack."""
 
 
-class _Reversal:
+class _GoalExpansion:
     """Expands one goal. A predicate met again during its own expansion is on a cycle, so an intermediate set too."""
 
     def __init__(self, plan: Plan, target: RelationTarget, overlay: Overlay) -> None:
@@ -294,9 +294,9 @@ class _Reversal:
         match rewrite:
             case SetOperation(operator, operands):
                 first, *others = [self._rewrite(kind, operand) for operand in operands]
-                if operator is Operator.UNION:
+                if operator is RewriteOperator.UNION:
                     return UnionOfSets.of((first, *others))
-                if operator is Operator.INTERSECTION:
+                if operator is RewriteOperator.INTERSECTION:
                     return IntersectionOfSets.of((first, *others))
                 return DifferenceOfSets.of(first, others[0] if len(others) == 1 else UnionOfSets.of(others))
             case ComputedUserset(name) | ComputedAttribute(name):

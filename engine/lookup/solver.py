@@ -23,7 +23,7 @@ from ringward.engine.lookup.equations import (
     Extent,
     Place,
     SetReference,
-    SubjectSet,
+    SubjectIds,
     intersection,
     union,
 )
@@ -40,13 +40,13 @@ _EQUATIONS_PER_TURN = 25
 class SetAlgebra(Generic[S]):
     """The operations of one representation of sets of subjects. convert: into that representation."""
 
-    convert: Callable[[SubjectSet], S]
+    convert: Callable[[SubjectIds], S]
     union: Callable[[Sequence[S]], S]
     intersection: Callable[[Sequence[S]], S]
     complement: Callable[[S], S]
 
 
-_OF_IDS = SetAlgebra(lambda subjects: subjects, union, intersection, SubjectSet.complement)
+_OF_IDS = SetAlgebra(lambda subjects: subjects, union, intersection, SubjectIds.complement)
 
 
 class Solver:
@@ -58,8 +58,8 @@ class Solver:
 
     async def at(self, wanted: Place, holding: Mapping[DirectSubjects, frozenset[str]]) -> Extent:
         """The set at a place; NONE if it has no equation. holding: the direct subjects within the window."""
-        found: dict[Place, tuple[SubjectSet, SubjectSet]] = {}
-        await self.solve(_OF_IDS, lambda direct: SubjectSet(holding[direct]), found)
+        found: dict[Place, tuple[SubjectIds, SubjectIds]] = {}
+        await self.solve(_OF_IDS, lambda direct: SubjectIds(holding[direct]), found)
         return Extent(*found.get(wanted, NONE))
 
     async def solve(
@@ -67,7 +67,7 @@ class Solver:
     ) -> None:
         """Add the certain and possible subjects of each place to ``found``, which has the places solved before."""
         self._order = self._order or await self._sort()
-        evaluation = _Evaluation(self._equations, found, holding, algebra)
+        evaluation = _EquationEvaluation(self._equations, found, holding, algebra)
         for number, (component, is_cycle) in enumerate(self._order, 1):
             if is_cycle:
                 await evaluation.solve_cycle(component)
@@ -92,7 +92,7 @@ class Solver:
 
 
 @dataclass(slots=True)
-class _Evaluation(Generic[S]):
+class _EquationEvaluation(Generic[S]):
     """Evaluates equations with the sets found for the places they lead to."""
 
     _equations: Mapping[Place, Equation]

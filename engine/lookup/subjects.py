@@ -51,7 +51,7 @@ def lookup_subjects(
     as in ``engine/check/check.py``; so a list that ends without error is complete. Raises NotFound for an unknown type
     or predicate, LimitExceeded for too many equations.
     """
-    return _Lookup(reader, plan, snapshot, request, memory).ids("allowed", about=about, cache=cache)
+    return _SubjectSearch(reader, plan, snapshot, request, memory).ids("allowed", about=about, cache=cache)
 
 
 class SubjectList(NamedTuple):
@@ -80,7 +80,7 @@ async def lookup_subject_list(
     The ids never have ``*`` if the schema declares a wildcard for the type. Also raises the error of a check that fails
     for subjects that no tuple names.
     """
-    lookup = _Lookup(reader, plan, snapshot, request, memory)
+    lookup = _SubjectSearch(reader, plan, snapshot, request, memory)
     if cache and request.beyond and cache.find("only", request.beyond):
         is_everyone = False
     elif cache and request.beyond and cache.find("except", request.beyond):
@@ -91,7 +91,7 @@ async def lookup_subject_list(
     return SubjectList(is_everyone, lookup.has_wildcard, ids)
 
 
-class _Lookup:
+class _SubjectSearch:
     def __init__(
         self,
         reader: GraphReader,

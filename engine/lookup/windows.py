@@ -110,9 +110,9 @@ class Windows:
         await give_way()
         return Window(sorted(possible), possible - certain, beyond, through)
 
-    def _evaluated(self, listed: Mapping[SetLeaf, _Listed], candidates: set[str]) -> _Bounds:
+    def _evaluated(self, listed: Mapping[SetLeaf, _Listed], candidates: set[str]) -> _CandidateBounds:
         known = {leaf: _bounds(self._sources[leaf], found, candidates) for leaf, found in listed.items()}
-        evaluation = _Evaluation(known, candidates, is_restricted=self._is_restricted)
+        evaluation = _WindowEvaluation(known, candidates, is_restricted=self._is_restricted)
         return evaluation.of(self._goal)
 
     async def _tested(self, testing: Iterable[SetLeaf], candidates: Set[str], beyond: str) -> dict[SetLeaf, _Listed]:
@@ -233,14 +233,14 @@ def _by_owners(listings: Mapping[int, EntitiesHolding]) -> Mapping[tuple[int, ..
     return together
 
 
-class _Bounds(NamedTuple):
+class _CandidateBounds(NamedTuple):
     """The candidates that are in a set for certain, and those that possibly are."""
 
     certain: set[str]
     possible: set[str]
 
 
-def _bounds(source: CandidateSource, listed: _Listed, candidates: set[str]) -> _Bounds:
+def _bounds(source: CandidateSource, listed: _Listed, candidates: set[str]) -> _CandidateBounds:
     """What the lists of a leaf show of the candidates; nothing of those beyond the end of a list."""
     sure = candidates & source.given_sure
     sure.update(*(candidates.intersection(part.ids) for part in listed.sure))
@@ -249,46 +249,46 @@ def _bounds(source: CandidateSource, listed: _Listed, candidates: set[str]) -> _
     through = min((part.through for part in (*listed.sure, *listed.unsure) if part.through is not None), default=None)
     if through is not None:
         possible |= {one for one in candidates if one > through}
-    return _Bounds(sure - source.doubted, possible)
+    return _CandidateBounds(sure - source.doubted, possible)
 
 
-class _Evaluation:
+class _WindowEvaluation:
     """Set algebra over the candidates; a leaf that was not listed may contain any of them.
 
     is_restricted: see ``Windows``. An id missing in such a set may be in it all the same, so a difference with one has
     no certain ids.
     """
 
-    def __init__(self, known: Mapping[SetLeaf, _Bounds], candidates: set[str], *, is_restricted: bool) -> None:
+    def __init__(self, known: Mapping[SetLeaf, _CandidateBounds], candidates: set[str], *, is_restricted: bool) -> None:
         self._known = known
         self._candidates = candidates
         self._is_restricted = is_restricted
-        self._done: dict[int, _Bounds] = {}
+        self._done: dict[int, _CandidateBounds] = {}
 
-    def of(self, expression: Expression) -> _Bounds:
+    def of(self, expression: Expression) -> _CandidateBounds:
         """The bounds of an expression; one that is part of several is evaluated once."""
         done = self._done.get(id(expression))
         if done is None:
             done = self._done[id(expression)] = self._evaluated(expression)
         return done
 
-    def _evaluated(self, expression: Expression) -> _Bounds:
+    def _evaluated(self, expression: Expression) -> _CandidateBounds:
         match expression:
             case UnionOfSets(parts):
                 found = [self.of(part) for part in parts]
-                return _Bounds(
+                return _CandidateBounds(
                     set().union(*(bounds.certain for bounds in found)),
                     set().union(*(bounds.possible for bounds in found)),
                 )
             case IntersectionOfSets(parts):
                 found = [self.of(part) for part in parts]
-                return _Bounds(
+                return _CandidateBounds(
                     set.intersection(*(bounds.certain for bounds in found)),
                     set.intersection(*(bounds.possible for bounds in found)),
                 )
             case DifferenceOfSets(base, excluded):
                 left, right = self.of(base), self.of(excluded)
                 certain = set() if self._is_restricted else left.certain - right.possible
-                return _Bounds(certain, left.possible - right.certain)
+                return _CandidateBounds(certain, left.possible - right.certain)
             case _:
-                return self._known.get(expression) or _Bounds(set(), self._candidates)
+                return self._known.get(expression) or _CandidateBounds(set(), self._candidates)

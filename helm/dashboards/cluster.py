@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from helm.dashboards.panels import Dashboard, Form, Panel, PanelRow, Query, Unit
+from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelRow, PanelStyle, Unit
 
 _ASKS = "ringward_peer_asks_total{<nodes>}"
 _FAILED_ASKS = 'ringward_peer_asks_total{<nodes>, outcome="failed"}'
@@ -16,26 +16,26 @@ _MEMBERS = PanelRow(
             "One line, at the number of nodes.",
             "Lines apart: some nodes do not see others. Is the peer port open between all zones, and the membership "
             "engine the same for all?",
-            (Query("sum by (instance) (ringward_cluster_members{<nodes>})", "{{instance}}"),),
+            (PanelQuery("sum by (instance) (ringward_cluster_members{<nodes>})", "{{instance}}"),),
         ),
         Panel(
             "Members by zone",
             "The same number in each zone.",
             "A zone that is gone: the others carry its load; see RingwardZoneLost in the runbook.",
-            (Query("max by (zone) (ringward_cluster_members{<nodes>})", "zone {{zone}}"),),
-            form=Form.STACK,
+            (PanelQuery("max by (zone) (ringward_cluster_members{<nodes>})", "zone {{zone}}"),),
+            form=PanelStyle.STACK,
         ),
         Panel(
             "Members in the ring",
             "As the members each node sees; with rings by zone those of its own.",
             "Fewer than members: a node has retired and is about to leave.",
-            (Query("ringward_ring_members{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_ring_members{<nodes>}", "{{instance}}"),),
         ),
         Panel(
             "Share of the keys",
             "About 1 divided by the nodes of the ring, for each.",
             "Twice that: nodes do not agree on who is there.",
-            (Query("ringward_ring_own_share_ratio{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_ring_own_share_ratio{<nodes>}", "{{instance}}"),),
             Unit.RATIO,
             highest=1,
         ),
@@ -44,7 +44,7 @@ _MEMBERS = PanelRow(
             "Only when you deploy or scale.",
             "Again and again: a node restarts, or the network between nodes is bad.",
             (
-                Query(
+                PanelQuery(
                     "sum by (change) (increase(ringward_membership_changes_total{<nodes>}[$__rate_interval]))",
                     "{{change}}",
                 ),
@@ -55,8 +55,8 @@ _MEMBERS = PanelRow(
             "Connected: 1 for each node; losses: none.",
             "Nodes keep whom they know while it is away, but learn of nobody new: see to serf, Consul, Redis or DNS.",
             (
-                Query("ringward_membership_engine_connected{<nodes>}", "connected: {{instance}}"),
-                Query(
+                PanelQuery("ringward_membership_engine_connected{<nodes>}", "connected: {{instance}}"),
+                PanelQuery(
                     "increase(ringward_membership_engine_losses_total{<nodes>}[$__rate_interval])",
                     "losses: {{instance}}",
                 ),
@@ -67,7 +67,7 @@ _MEMBERS = PanelRow(
             "None.",
             "They answer, but have another cluster key, name or protocol; the log of the node that keeps them out says "
             "which.",
-            (Query("ringward_membership_refused{<nodes>}", "by {{instance}}"),),
+            (PanelQuery("ringward_membership_refused{<nodes>}", "by {{instance}}"),),
             warns_at=1,
         ),
         Panel(
@@ -75,15 +75,15 @@ _MEMBERS = PanelRow(
             "All serving.",
             "unreachable, failing: the database. joining, warming_up for longer than seconds: nodes that cannot reach "
             "their peers. leaving: somebody stops them.",
-            (Query("sum by (standing) (ringward_standing{<nodes>})", "{{standing}}"),),
-            form=Form.STACK,
+            (PanelQuery("sum by (standing) (ringward_standing{<nodes>})", "{{standing}}"),),
+            form=PanelStyle.STACK,
         ),
         Panel(
             "Versions",
             "One; two while you upgrade.",
             "Two for long: an upgrade that stands still. They work together, but finish it.",
-            (Query("count by (version, transport) (ringward_build_info{<nodes>})", "{{version}}, {{transport}}"),),
-            form=Form.STACK,
+            (PanelQuery("count by (version, transport) (ringward_build_info{<nodes>})", "{{version}}, {{transport}}"),),
+            form=PanelStyle.STACK,
         ),
     ),
 )
@@ -95,16 +95,20 @@ _DISPATCH = PanelRow(
             "Where checks of clients are answered",
             "In a cluster of n nodes about 1/n own, the rest near or passed on.",
             "Only own: the node sees nobody else.",
-            (Query("sum by (route) (rate(ringward_checks_routed_total{<nodes>}[$__rate_interval]))", "{{route}}"),),
+            (
+                PanelQuery(
+                    "sum by (route) (rate(ringward_checks_routed_total{<nodes>}[$__rate_interval]))", "{{route}}"
+                ),
+            ),
             Unit.CALLS_PER_SECOND,
-            Form.STACK,
+            PanelStyle.STACK,
         ),
         Panel(
             "Answered near, of what others own",
             "As high as the same questions come back to the same node; few where callers spread evenly.",
             "Falls when questions repeat less often: more checks then take a hop to their owner.",
             (
-                Query(
+                PanelQuery(
                     'sum by (instance) (rate(ringward_checks_routed_total{<nodes>, route="near"}[$__rate_interval]))'
                     " / sum by (instance)"
                     ' (rate(ringward_checks_routed_total{<nodes>, route=~"near|passed_on"}[$__rate_interval]))',
@@ -118,22 +122,22 @@ _DISPATCH = PanelRow(
             "Fallen back",
             "None, but for moments when a node goes.",
             "The owner gave no answer and the check was worked out where it came in: look at the peers below.",
-            (Query("rate(ringward_checks_fallen_back_total{<nodes>}[$__rate_interval])", "{{instance}}"),),
+            (PanelQuery("rate(ringward_checks_fallen_back_total{<nodes>}[$__rate_interval])", "{{instance}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(
             "Asks by outcome",
             "answered.",
             "failed: no answer, or none in time. given_up: callers left first, so their deadlines are short.",
-            (Query(f"sum by (outcome) (rate({_ASKS}[$__rate_interval]))", "{{outcome}}"),),
+            (PanelQuery(f"sum by (outcome) (rate({_ASKS}[$__rate_interval]))", "{{outcome}}"),),
             Unit.CALLS_PER_SECOND,
-            Form.STACK,
+            PanelStyle.STACK,
         ),
         Panel(
             "Asks by the peer that is asked",
             "The same for all.",
             "One with far more: a hot key lives there.",
-            (Query(f"sum by (peer) (rate({_ASKS}[$__rate_interval]))", "{{peer}}"),),
+            (PanelQuery(f"sum by (peer) (rate({_ASKS}[$__rate_interval]))", "{{peer}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(
@@ -141,7 +145,7 @@ _DISPATCH = PanelRow(
             "None.",
             "All nodes fail to ask one peer: that node is ill. One node fails to ask all: that node, or its network.",
             (
-                Query(
+                PanelQuery(
                     f"sum by (instance, peer) (rate({_FAILED_ASKS}[$__rate_interval]))",
                     "{{instance}} asks {{peer}}",
                 ),
@@ -153,7 +157,7 @@ _DISPATCH = PanelRow(
             "A millisecond or two more than a check takes.",
             "Rises with the load: peers are busy. Rises alone: the network between zones.",
             tuple(
-                Query(
+                PanelQuery(
                     f"histogram_quantile({part}, sum by (le) (rate({_ASK_TIMES}[$__rate_interval])))",
                     f"{part * 100:.0f} %",
                 )
@@ -166,7 +170,7 @@ _DISPATCH = PanelRow(
             "Lines close together; peers in other zones a millisecond more.",
             "One far above: that node is busy, or far away.",
             (
-                Query(
+                PanelQuery(
                     f"histogram_quantile(0.99, sum by (le, peer) (rate({_ASK_TIMES}[$__rate_interval])))",
                     "{{peer}}",
                 ),
@@ -177,14 +181,14 @@ _DISPATCH = PanelRow(
             "Asked and not answered yet",
             "Below a hundred or so.",
             "Growing: the peer answers slower than it is asked.",
-            (Query("sum by (peer) (ringward_peer_asks_in_flight{<nodes>})", "{{peer}}"),),
+            (PanelQuery("sum by (peer) (ringward_peer_asks_in_flight{<nodes>})", "{{peer}}"),),
         ),
         Panel(
             "Breakers that are open",
             "None.",
             "The peer did not answer and is not asked for a while: is it gone, frozen, or cut off?",
             (
-                Query(
+                PanelQuery(
                     "sum by (instance, peer) (ringward_peer_breaker_open{<nodes>})",
                     "{{instance}} does not ask {{peer}}",
                 ),
@@ -195,13 +199,13 @@ _DISPATCH = PanelRow(
             "Streams that stand",
             "All peers of a node, once it has asked them.",
             "One less, while its breaker is closed: opened when it is next needed.",
-            (Query("sum by (instance) (ringward_peer_connected{<nodes>})", "{{instance}}"),),
+            (PanelQuery("sum by (instance) (ringward_peer_connected{<nodes>})", "{{instance}}"),),
         ),
         Panel(
             "Answered to others",
             "The same for all nodes.",
             "None: nobody asks this node; is it in the ring of the others?",
-            (Query("rate(ringward_peer_answered_total{<nodes>}[$__rate_interval])", "{{instance}}"),),
+            (PanelQuery("rate(ringward_peer_answered_total{<nodes>}[$__rate_interval])", "{{instance}}"),),
             Unit.CALLS_PER_SECOND,
         ),
     ),
@@ -215,7 +219,7 @@ _COMING = PanelRow(
             "Some thousands when a node joins: it evaluates the hottest questions that it will own.",
             "None at a join: the node starts cold, and its checks are slower for minutes.",
             (
-                Query(
+                PanelQuery(
                     "sum by (direction) (increase(ringward_warm_up_answers_total{<nodes>}[$__rate_interval]))",
                     "{{direction}}",
                 ),
@@ -227,7 +231,7 @@ _COMING = PanelRow(
             "Rising lines.",
             "Lines that fall to 0 again and again: a node that restarts; its log says why, or the kernel ended it for "
             "its memory.",
-            (Query("time() - process_start_time_seconds{<nodes>}", "{{instance}}"),),
+            (PanelQuery("time() - process_start_time_seconds{<nodes>}", "{{instance}}"),),
             Unit.SECONDS,
             width=12,
         ),

@@ -18,7 +18,7 @@ from grafana_foundation_sdk.models import dashboard as models
 from grafana_foundation_sdk.models import heatmap as heatmap_models
 from grafana_foundation_sdk.models import prometheus as prometheus_models
 
-from helm.dashboards.panels import NODES, Dashboard, Form, Panel, PanelRow, Query
+from helm.dashboards.panels import NODES, Dashboard, Panel, PanelQuery, PanelRow, PanelStyle
 
 SOURCE = models.DataSourceRef(type_val="prometheus", uid="${datasource}")
 TAG = "ringward"
@@ -35,7 +35,7 @@ def draw(dashboard: Dashboard) -> str:
     return json.dumps(_page_of(dashboard).build(), cls=JSONEncoder, indent=2, ensure_ascii=False) + "\n"
 
 
-def expression_of(query: Query) -> str:
+def expression_of(query: PanelQuery) -> str:
     """What Prometheus is asked, with the variables of the dashboard for the nodes."""
     return query.expression.replace(NODES, _MATCHERS)
 
@@ -100,19 +100,19 @@ def _drawn(panel: Panel) -> _PanelBuilder:
     for place, query in enumerate(panel.queries):
         asked = prometheus.Dataquery().expr(expression_of(query)).legend_format(query.legend or "__auto")
         asked = asked.ref_id(chr(ord("A") + place)).datasource(SOURCE).exemplar(query.exemplars)
-        if panel.form is Form.HEATMAP:
+        if panel.form is PanelStyle.HEATMAP:
             asked = asked.format(prometheus_models.PromQueryFormat.HEATMAP)
-        drawn = drawn.with_target(asked.instant() if panel.form is Form.NUMBER else asked.range())
+        drawn = drawn.with_target(asked.instant() if panel.form is PanelStyle.NUMBER else asked.range())
     return drawn
 
 
 def _form_of(panel: Panel) -> _PanelBuilder:
     match panel.form:
-        case Form.NUMBER:
+        case PanelStyle.NUMBER:
             return _number(panel)
-        case Form.HEATMAP:
+        case PanelStyle.HEATMAP:
             return _heatmap(panel)
-        case Form.LINES | Form.STACK:
+        case PanelStyle.LINES | PanelStyle.STACK:
             return _lines(panel)
 
 
@@ -147,7 +147,7 @@ def _lines(panel: Panel) -> timeseries.Panel:
     drawn = drawn.tooltip(tooltip.sort(common_models.SortOrder.DESCENDING)).line_width(1)
     if panel.highest is not None:
         drawn = drawn.max(panel.highest)
-    if panel.form is Form.STACK:
+    if panel.form is PanelStyle.STACK:
         stacking = common.StackingConfig().mode(common_models.StackingMode.NORMAL)
         drawn = drawn.stacking(stacking).fill_opacity(30)
     if panel.warns_at is not None or panel.alarms_at is not None:

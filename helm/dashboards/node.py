@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from helm.dashboards.panels import Dashboard, Form, Panel, PanelRow, Query, Unit
+from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelRow, PanelStyle, Unit
 
 _LAG = "ringward_event_loop_lag_seconds_bucket{<nodes>}"
 
@@ -13,7 +13,7 @@ _MACHINE = PanelRow(
             "CPU",
             "Below 0.7 of a core; the native transport adds up to one more.",
             "Near 1: the event loop is full, and all calls wait; add nodes, a bigger machine does not help.",
-            (Query("rate(process_cpu_seconds_total{<nodes>}[$__rate_interval])", "{{instance}}"),),
+            (PanelQuery("rate(process_cpu_seconds_total{<nodes>}[$__rate_interval])", "{{instance}}"),),
             warns_at=0.7,
             alarms_at=0.95,
         ),
@@ -22,14 +22,14 @@ _MACHINE = PanelRow(
             "Rises with the index and the cache until they are full, then level.",
             "Still rising with a full cache: look for streams and requests in progress; near the container's limit the "
             "kernel ends the process.",
-            (Query("process_resident_memory_bytes{<nodes>}", "{{instance}}"),),
+            (PanelQuery("process_resident_memory_bytes{<nodes>}", "{{instance}}"),),
             Unit.BYTES,
         ),
         Panel(
             "Memory, reserved addresses",
             "Level.",
             "Rising together with resident memory: see there. Alone it costs nothing.",
-            (Query("process_virtual_memory_bytes{<nodes>}", "{{instance}}"),),
+            (PanelQuery("process_virtual_memory_bytes{<nodes>}", "{{instance}}"),),
             Unit.BYTES,
         ),
         Panel(
@@ -37,7 +37,7 @@ _MACHINE = PanelRow(
             "Below half.",
             "Connections of clients that are never closed: raise the limit of open files, or bound connections at the "
             "balancer.",
-            (Query("process_open_fds{<nodes>} / process_max_fds{<nodes>}", "{{instance}}"),),
+            (PanelQuery("process_open_fds{<nodes>} / process_max_fds{<nodes>}", "{{instance}}"),),
             Unit.RATIO,
             warns_at=0.8,
             highest=1,
@@ -46,13 +46,13 @@ _MACHINE = PanelRow(
             "Connections of gRPC clients",
             "The same for all nodes.",
             "All with one node: clients keep their first connection; balance by request, or bound its age.",
-            (Query("ringward_grpc_connections{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_grpc_connections{<nodes>}", "{{instance}}"),),
         ),
         Panel(
             "For how long it runs",
             "A rising line.",
             "It falls to 0 each time it starts: its log, or that of the machine, says why it ended.",
-            (Query("time() - process_start_time_seconds{<nodes>}", "{{instance}}"),),
+            (PanelQuery("time() - process_start_time_seconds{<nodes>}", "{{instance}}"),),
             Unit.SECONDS,
         ),
     ),
@@ -67,11 +67,11 @@ _LOOP = PanelRow(
             "Beyond 50 ms every caller feels it: large requests (bulk checks, big writes, expansions), garbage "
             "collection of Python, or a machine that is too busy.",
             (
-                Query(
+                PanelQuery(
                     f"histogram_quantile(0.5, sum by (le, instance) (rate({_LAG}[$__rate_interval])))",
                     "50 % {{instance}}",
                 ),
-                Query(
+                PanelQuery(
                     f"histogram_quantile(0.99, sum by (le, instance) (rate({_LAG}[$__rate_interval])))",
                     "99 % {{instance}}",
                 ),
@@ -84,22 +84,22 @@ _LOOP = PanelRow(
             "Lag, all of it",
             "One band near the bottom.",
             "Single fields far above: something held the loop for so long; the profiler shows what.",
-            (Query(f"sum by (le) (increase({_LAG}[$__rate_interval]))", "{{le}}"),),
+            (PanelQuery(f"sum by (le) (increase({_LAG}[$__rate_interval]))", "{{le}}"),),
             Unit.SECONDS,
-            Form.HEATMAP,
+            PanelStyle.HEATMAP,
         ),
         Panel(
             "Tasks",
             "Some tens, and one or a few for each request in progress.",
             "Growing without end: requests wait for something, see “Ringward: storage”.",
-            (Query("ringward_event_loop_tasks{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_event_loop_tasks{<nodes>}", "{{instance}}"),),
         ),
         Panel(
             "Collections of Python's garbage",
             "The oldest generation rarely: at most every few seconds.",
             "Generation 2 many times a second: each holds the loop; much memory is made and dropped by large requests.",
             (
-                Query(
+                PanelQuery(
                     "sum by (instance, generation) (rate(python_gc_collections_total{<nodes>}[$__rate_interval]))",
                     "generation {{generation}}, {{instance}}",
                 ),
@@ -111,11 +111,11 @@ _LOOP = PanelRow(
             "Steady with the load.",
             "Uncollectable ones are a leak: report it.",
             (
-                Query(
+                PanelQuery(
                     "sum by (instance) (rate(python_gc_objects_collected_total{<nodes>}[$__rate_interval]))",
                     "collected: {{instance}}",
                 ),
-                Query(
+                PanelQuery(
                     "sum by (instance) (python_gc_objects_uncollectable_total{<nodes>})",
                     "uncollectable: {{instance}}",
                 ),
@@ -125,7 +125,7 @@ _LOOP = PanelRow(
             "How it stands with nodes",
             "All serving.",
             "The name says what is the matter; the log says why.",
-            (Query("ringward_standing{<nodes>} == 1", "{{instance}} {{standing}}"),),
+            (PanelQuery("ringward_standing{<nodes>} == 1", "{{instance}} {{standing}}"),),
         ),
     ),
 )
@@ -140,7 +140,7 @@ _LIMITS = PanelRow(
             "Up to 10 ms, the least that is measured.",
             "At 0.1 s the node is overloaded, and soon refuses calls: see RingwardOverloaded in the runbook.",
             tuple(
-                Query(f"histogram_quantile({part}, sum by (le, instance) ({_WAITS}))", f"{name} {{{{instance}}}}")
+                PanelQuery(f"histogram_quantile({part}, sum by (le, instance) ({_WAITS}))", f"{name} {{{{instance}}}}")
                 for name, part in (("median", 0.5), ("p99", 0.99))
             ),
             Unit.SECONDS,
@@ -151,7 +151,7 @@ _LIMITS = PanelRow(
             "0.",
             "The node's log names the tenant. Add nodes, or stop that tenant's load.",
             (
-                Query(
+                PanelQuery(
                     'rate(ringward_requests_refused_total{<nodes>, reason="overload"}[$__rate_interval])',
                     "{{instance}}",
                 ),
@@ -163,7 +163,7 @@ _LIMITS = PanelRow(
             "Well below 1. Empty where there is no limit.",
             "At 1 further ones are refused with RESOURCE_EXHAUSTED: the node is slow, or the limit low.",
             (
-                Query(
+                PanelQuery(
                     "ringward_concurrency_in_use{<nodes>} / (ringward_concurrency_limit{<nodes>} > 0)",
                     "{{kind}} {{instance}}",
                 ),
@@ -177,8 +177,10 @@ _LIMITS = PanelRow(
             "Calls below the limit; 0 for no limit.",
             "At the limit calls are refused: raise server.rate_limit if the CPU allows it, else add nodes.",
             (
-                Query("sum by (instance) (rate(ringward_requests_total{<nodes>}[$__rate_interval]))", "{{instance}}"),
-                Query("max(ringward_rate_limit_calls_per_second{<nodes>})", "limit of each node"),
+                PanelQuery(
+                    "sum by (instance) (rate(ringward_requests_total{<nodes>}[$__rate_interval]))", "{{instance}}"
+                ),
+                PanelQuery("max(ringward_rate_limit_calls_per_second{<nodes>})", "limit of each node"),
             ),
             Unit.CALLS_PER_SECOND,
         ),
@@ -188,11 +190,11 @@ _LIMITS = PanelRow(
             "The name says which limit. unauthenticated: callers without a key, or with an old one. By the transport: "
             "what is no call, or larger or slower than one may be; somebody tries things out, or means another port.",
             (
-                Query(
+                PanelQuery(
                     "sum by (instance, reason) (rate(ringward_requests_refused_total{<nodes>}[$__rate_interval]))",
                     "{{reason}} {{instance}}",
                 ),
-                Query(
+                PanelQuery(
                     "sum by (instance, reason) (rate(ringward_grpc_refused_total{<nodes>}[$__rate_interval]))",
                     "by the transport: {{reason}} {{instance}}",
                 ),
@@ -203,7 +205,7 @@ _LIMITS = PanelRow(
             "The limit the nodes keep together",
             "1; empty without server.rate_limit_redis.",
             "0: its Redis is away, and each node keeps its own limit meanwhile.",
-            (Query("ringward_cluster_rate_limit_kept{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_cluster_rate_limit_kept{<nodes>}", "{{instance}}"),),
             highest=1,
         ),
         Panel(
@@ -211,7 +213,7 @@ _LIMITS = PanelRow(
             "Weeks. Empty without TLS.",
             "Renew them; nodes take new files while they run.",
             (
-                Query(
+                PanelQuery(
                     "(ringward_certificate_expiry_timestamp_seconds{<nodes>} - time()) / 86400",
                     "{{listener}} {{instance}}",
                 ),
@@ -224,15 +226,15 @@ _LIMITS = PanelRow(
             "Key file: invalid",
             "0.",
             "1: the node keeps its previous keys, revoked ones too. Its log names the faulty line.",
-            (Query("ringward_key_file_invalid{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_key_file_invalid{<nodes>}", "{{instance}}"),),
             highest=1,
         ),
         Panel(
             "What runs",
             "One version and transport for all nodes.",
             "Others: an upgrade under way, or a node without the native transport, which is slower.",
-            (Query("count by (version, transport) (ringward_build_info{<nodes>})", "{{version}}, {{transport}}"),),
-            form=Form.STACK,
+            (PanelQuery("count by (version, transport) (ringward_build_info{<nodes>})", "{{version}}, {{transport}}"),),
+            form=PanelStyle.STACK,
         ),
     ),
 )
@@ -244,7 +246,7 @@ _TELLING = PanelRow(
             "Lines of the log that were lost",
             "None.",
             "Whoever takes the log does not keep up, or the disk is full: the node goes on without those lines.",
-            (Query("increase(ringward_log_lines_lost_total{<nodes>}[$__rate_interval])", "{{instance}}"),),
+            (PanelQuery("increase(ringward_log_lines_lost_total{<nodes>}[$__rate_interval])", "{{instance}}"),),
             warns_at=1,
         ),
         Panel(
@@ -252,7 +254,7 @@ _TELLING = PanelRow(
             "sent. Empty where none is configured.",
             "lost: the collector is away, slow or refuses; checks do not wait for it.",
             (
-                Query(
+                PanelQuery(
                     "sum by (signal, outcome) (rate(ringward_telemetry_items_total{<nodes>}[$__rate_interval]))",
                     "{{signal}} {{outcome}}",
                 ),
@@ -264,7 +266,7 @@ _TELLING = PanelRow(
             "Few.",
             "4 096: no more is kept, and the oldest is lost.",
             (
-                Query(
+                PanelQuery(
                     "sum by (instance, signal) (ringward_telemetry_items_waiting{<nodes>})", "{{signal}} {{instance}}"
                 ),
             ),

@@ -22,7 +22,7 @@ class Unit(Enum):
     TEXT = "none"
 
 
-class Form(Enum):
+class PanelStyle(Enum):
     """How a panel draws: lines over time, areas that add up, one number of now, or how often which value came."""
 
     LINES = "lines"
@@ -32,7 +32,7 @@ class Form(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Query:
+class PanelQuery:
     """What Prometheus is asked, and how series are named: ``{{label}}`` in ``legend``, which numbers may leave empty.
 
     exemplars: show traces of calls that were counted.
@@ -54,9 +54,9 @@ class Panel:
     title: str
     healthy: str
     otherwise: str
-    queries: tuple[Query, ...]
+    queries: tuple[PanelQuery, ...]
     unit: Unit = Unit.COUNT
-    form: Form = Form.LINES
+    form: PanelStyle = PanelStyle.LINES
     width: int = 8
     warns_at: float | None = None
     alarms_at: float | None = None

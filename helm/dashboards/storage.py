@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from helm.dashboards.panels import Dashboard, Form, Panel, PanelRow, Query, Unit
+from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelRow, PanelStyle, Unit
 
 
-def _mean(name: str) -> Query:
+def _mean(name: str) -> PanelQuery:
     total, count = f"{name}_sum{{<nodes>}}", f"{name}_count{{<nodes>}}"
-    return Query(f"sum(rate({total}[$__rate_interval])) / sum(rate({count}[$__rate_interval]))", "mean")
+    return PanelQuery(f"sum(rate({total}[$__rate_interval])) / sum(rate({count}[$__rate_interval]))", "mean")
 
 
-def _percentile(name: str) -> Query:
+def _percentile(name: str) -> PanelQuery:
     times = f"{name}_bucket{{<nodes>}}"
-    return Query(f"histogram_quantile(0.99, sum by (le) (rate({times}[$__rate_interval])))", "99 %")
+    return PanelQuery(f"histogram_quantile(0.99, sum by (le) (rate({times}[$__rate_interval])))", "99 %")
 
 
 def _rate(name: str, *by: str) -> str:
@@ -28,9 +28,9 @@ _CHECKS = PanelRow(
             "What the cache does not answer, and no more.",
             "Rises with misses and closed answers: see “The cache” below.",
             (
-                Query(_rate("ringward_check_rounds_count"), "evaluations"),
-                Query(_rate("ringward_flights_total"), "questions on their own"),
-                Query(_rate("ringward_flights_joined_total"), "waited for an equal one"),
+                PanelQuery(_rate("ringward_check_rounds_count"), "evaluations"),
+                PanelQuery(_rate("ringward_flights_total"), "questions on their own"),
+                PanelQuery(_rate("ringward_flights_joined_total"), "waited for an equal one"),
             ),
             Unit.PER_SECOND,
         ),
@@ -38,7 +38,7 @@ _CHECKS = PanelRow(
             "Questions being looked into",
             "A few, at most tens.",
             "Growing: the database answers slower than is asked; see below how long it takes.",
-            (Query("ringward_flights_in_progress{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_flights_in_progress{<nodes>}", "{{instance}}"),),
         ),
         Panel(
             "Rounds of an evaluation",
@@ -63,8 +63,8 @@ _CHECKS = PanelRow(
             "Far fewer reads than requests under load: those that come together share one.",
             "As many reads as requests: under load they should share; see how long one takes.",
             (
-                Query(_rate("ringward_head_requests_total"), "requests"),
-                Query(_rate("ringward_head_reads_total"), "reads"),
+                PanelQuery(_rate("ringward_head_requests_total"), "requests"),
+                PanelQuery(_rate("ringward_head_reads_total"), "reads"),
             ),
             Unit.PER_SECOND,
         ),
@@ -73,7 +73,7 @@ _CHECKS = PanelRow(
             "1 when idle; rises with the load.",
             "1 under load: reads are so fast that none has to wait, which is well too.",
             (
-                Query(
+                PanelQuery(
                     f"{_rate('ringward_head_requests_total', 'instance')} / "
                     f"{_rate('ringward_head_reads_total', 'instance')}",
                     "{{instance}}",
@@ -92,8 +92,8 @@ _INDEX = PanelRow(
             "Further tenants are read from the database: raise service.permission.index.max_size, if the container has "
             "the memory.",
             (
-                Query("ringward_index_bytes{<nodes>}", "{{instance}}"),
-                Query("max(ringward_index_limit_bytes{<nodes>})", "limit"),
+                PanelQuery("ringward_index_bytes{<nodes>}", "{{instance}}"),
+                PanelQuery("max(ringward_index_limit_bytes{<nodes>})", "limit"),
             ),
             Unit.BYTES,
             width=6,
@@ -102,15 +102,15 @@ _INDEX = PanelRow(
             "Tenants in memory",
             "Mostly complete; loading after a node starts.",
             "partial: the tenant does not fit, or is placed on other nodes. The log names those that do not fit.",
-            (Query("sum by (state) (ringward_index_tenants{<nodes>})", "{{state}}"),),
-            form=Form.STACK,
+            (PanelQuery("sum by (state) (ringward_index_tenants{<nodes>})", "{{state}}"),),
+            form=PanelStyle.STACK,
             width=6,
         ),
         Panel(
             "Relationships in memory",
             "Follows the data of the tenants in use.",
             "A sudden fall: a tenant was evicted or is being loaded again.",
-            (Query("ringward_index_relationships{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_index_relationships{<nodes>}", "{{instance}}"),),
             width=6,
         ),
         Panel(
@@ -118,9 +118,9 @@ _INDEX = PanelRow(
             "Loads after a start, merges after many changes; few evictions.",
             "Loads and evictions all the time: raise service.permission.index.max_size, or add nodes.",
             (
-                Query(_rate("ringward_index_loads_total"), "loads"),
-                Query(_rate("ringward_index_merges_total"), "merges"),
-                Query(_rate("ringward_index_evictions_total"), "evictions"),
+                PanelQuery(_rate("ringward_index_loads_total"), "loads"),
+                PanelQuery(_rate("ringward_index_merges_total"), "merges"),
+                PanelQuery(_rate("ringward_index_evictions_total"), "evictions"),
             ),
             Unit.PER_SECOND,
             width=6,
@@ -129,7 +129,7 @@ _INDEX = PanelRow(
             "Needed index budget",
             "0: the tenants in use are held completely.",
             "Above 0 for long: raise service.permission.index.max_size to this value.",
-            (Query("ringward_index_needed_bytes{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_index_needed_bytes{<nodes>}", "{{instance}}"),),
             Unit.BYTES,
             width=12,
         ),
@@ -137,7 +137,11 @@ _INDEX = PanelRow(
             "Entity types of partly held tenants",
             "0: no tenant lacks an entity type.",
             "A missing type is read from the database; ringward cluster status names its tenant.",
-            (Query("max by (entity_type, state) (ringward_index_type_bytes{<nodes>})", "{{entity_type}} {{state}}"),),
+            (
+                PanelQuery(
+                    "max by (entity_type, state) (ringward_index_type_bytes{<nodes>})", "{{entity_type}} {{state}}"
+                ),
+            ),
             Unit.BYTES,
             width=12,
         ),
@@ -151,9 +155,9 @@ _CACHE = PanelRow(
             "What the cache had",
             "Mostly hits.",
             "closed follows the writes; miss with evictions: too small; miss without: new questions.",
-            (Query(_rate("ringward_cache_lookups_total", "result"), "{{result}}"),),
+            (PanelQuery(_rate("ringward_cache_lookups_total", "result"), "{{result}}"),),
             Unit.PER_SECOND,
-            Form.STACK,
+            PanelStyle.STACK,
         ),
         Panel(
             "Hits of all lookups, by node",
@@ -161,7 +165,7 @@ _CACHE = PanelRow(
             "One below: it has just started, or was given no answers when it joined. All: what is asked or written "
             "has changed.",
             (
-                Query(
+                PanelQuery(
                     'sum by (instance) (rate(ringward_cache_lookups_total{<nodes>, result="hit"}[$__rate_interval]))'
                     f" / {_rate('ringward_cache_lookups_total', 'instance')}",
                     "{{instance}}",
@@ -174,21 +178,21 @@ _CACHE = PanelRow(
             "What the cache had for sub-checks",
             "Mostly hits where people ask about many documents of a folder.",
             "Questions that have nothing in common are well too; fewer hits with evictions: too small.",
-            (Query(_rate("ringward_sub_check_lookups_total", "result"), "{{result}}"),),
+            (PanelQuery(_rate("ringward_sub_check_lookups_total", "result"), "{{result}}"),),
             Unit.PER_SECOND,
         ),
         Panel(
             "Evictions",
             "None, or few beside the hits.",
             "Many, and memory is left: raise service.permission.cache.max_cost and number_of_counters.",
-            (Query(_rate("ringward_cache_evictions_total", "instance"), "{{instance}}"),),
+            (PanelQuery(_rate("ringward_cache_evictions_total", "instance"), "{{instance}}"),),
             Unit.PER_SECOND,
         ),
         Panel(
             "Answers held, of the most",
             "Below 1; at 1 while memory is not, the number of answers is what bounds the cache.",
             "1 with many evictions: raise service.permission.cache.number_of_counters.",
-            (Query("ringward_cache_entries{<nodes>} / ringward_cache_limit_entries{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_cache_entries{<nodes>} / ringward_cache_limit_entries{<nodes>}", "{{instance}}"),),
             Unit.RATIO,
             highest=1,
         ),
@@ -196,7 +200,7 @@ _CACHE = PanelRow(
             "Answers to sub-checks held",
             "As many as the memory allows, once the node has been up for a while.",
             "Few, while answers are evicted: callers' own answers take the memory.",
-            (Query("ringward_cache_sub_checks{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_cache_sub_checks{<nodes>}", "{{instance}}"),),
         ),
         Panel(
             "Memory of the cache",
@@ -204,9 +208,9 @@ _CACHE = PanelRow(
             "At the limit with many evictions: raise service.permission.cache.max_cost, if the container has "
             "the memory.",
             (
-                Query("ringward_cache_bytes{<nodes>}", "{{instance}}"),
-                Query("max(ringward_cache_limit_bytes{<nodes>})", "limit"),
-                Query("ringward_schema_cache_bytes{<nodes>}", "schemas: {{instance}}"),
+                PanelQuery("ringward_cache_bytes{<nodes>}", "{{instance}}"),
+                PanelQuery("max(ringward_cache_limit_bytes{<nodes>})", "limit"),
+                PanelQuery("ringward_schema_cache_bytes{<nodes>}", "schemas: {{instance}}"),
             ),
             Unit.BYTES,
         ),
@@ -215,8 +219,8 @@ _CACHE = PanelRow(
             "As many held as there are tenants asked for; compilations only when schemas are written or nodes start.",
             "Compilations all the time: more versions are in use than are held.",
             (
-                Query("sum by (instance) (ringward_schema_cache_entries{<nodes>})", "held: {{instance}}"),
-                Query(
+                PanelQuery("sum by (instance) (ringward_schema_cache_entries{<nodes>})", "held: {{instance}}"),
+                PanelQuery(
                     "sum by (instance) (increase(ringward_schema_compilations_total{<nodes>}[$__rate_interval]))",
                     "compiled: {{instance}}",
                 ),
@@ -233,8 +237,8 @@ _WRITES = PanelRow(
             "Concurrent writes of a tenant share transactions.",
             "As many transactions as writes, while writes wait: they change the same items, or are large.",
             (
-                Query(_rate("ringward_writes_total"), "writes"),
-                Query(_rate("ringward_write_groups_total"), "transactions"),
+                PanelQuery(_rate("ringward_writes_total"), "writes"),
+                PanelQuery(_rate("ringward_write_groups_total"), "transactions"),
             ),
             Unit.PER_SECOND,
             width=12,
@@ -243,7 +247,7 @@ _WRITES = PanelRow(
             "Waiting writes",
             "Fewer than there are callers.",
             "Rising: a long deletion holds a tenant, or commits wait for a standby.",
-            (Query("ringward_writes_waiting{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_writes_waiting{<nodes>}", "{{instance}}"),),
             width=12,
         ),
     ),
@@ -256,7 +260,7 @@ _DATABASE = PanelRow(
             "How long it takes to answer",
             "About a millisecond.",
             "All nodes: the database is busy, see its own dashboards. One: the network of that node.",
-            (Query("ringward_store_ping_seconds{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_store_ping_seconds{<nodes>}", "{{instance}}"),),
             Unit.SECONDS,
             alarms_at=0.25,
         ),
@@ -265,7 +269,7 @@ _DATABASE = PanelRow(
             "A millisecond or two: every request that is not answered at a token waits for it.",
             "As for answers: the database, its network, or too few connections.",
             (
-                Query(
+                PanelQuery(
                     f"{_rate('ringward_head_read_seconds_total', 'instance')} / "
                     f"{_rate('ringward_head_reads_total', 'instance')}",
                     "{{instance}}",
@@ -279,7 +283,7 @@ _DATABASE = PanelRow(
             "None.",
             "The database is away for these: unreachable, or failing what it is asked. Degraded: older answers.",
             (
-                Query(
+                PanelQuery(
                     'sum by (standing) (ringward_standing{<nodes>, standing=~"unreachable|failing|degraded"})',
                     "{{standing}}",
                 ),
@@ -290,13 +294,13 @@ _DATABASE = PanelRow(
             "Requests answered at an older snapshot",
             "As many as callers allow; none for an outage.",
             "Outage: the writer cannot be reached, and service.max_outage_staleness lets answers go on.",
-            (Query(_rate("ringward_stale_head_requests_total", "reason"), "{{reason}}"),),
+            (PanelQuery(_rate("ringward_stale_head_requests_total", "reason"), "{{reason}}"),),
         ),
         Panel(
             "Age of answers without the writer",
             "0.",
             "It grows until the writer is back; from service.max_outage_staleness on calls fail.",
-            (Query("max by (instance) (ringward_degraded_staleness_seconds{<nodes>})", "{{instance}}"),),
+            (PanelQuery("max by (instance) (ringward_degraded_staleness_seconds{<nodes>})", "{{instance}}"),),
             Unit.SECONDS,
         ),
         Panel(
@@ -304,11 +308,11 @@ _DATABASE = PanelRow(
             "Well below the limit.",
             "At the limit: requests wait; raise database.max_connections, if the database has them to give.",
             (
-                Query(
+                PanelQuery(
                     'sum by (instance, pool) (ringward_pool_connections{<nodes>, state="used"})',
                     "{{pool}} {{instance}}",
                 ),
-                Query("max by (pool) (ringward_pool_connections_limit{<nodes>})", "limit of the {{pool}}"),
+                PanelQuery("max by (pool) (ringward_pool_connections_limit{<nodes>})", "limit of the {{pool}}"),
             ),
         ),
         Panel(
@@ -317,8 +321,8 @@ _DATABASE = PanelRow(
             "Opened again and again: something between closes them; set database.max_connection_idle_time below its "
             "bound.",
             (
-                Query("sum by (pool, state) (ringward_pool_connections{<nodes>})", "{{pool}}, {{state}}"),
-                Query(
+                PanelQuery("sum by (pool, state) (ringward_pool_connections{<nodes>})", "{{pool}}, {{state}}"),
+                PanelQuery(
                     "sum by (pool) (increase(ringward_pool_connections_opened_total{<nodes>}[$__rate_interval]))",
                     "opened for the {{pool}}",
                 ),
@@ -328,14 +332,14 @@ _DATABASE = PanelRow(
             "Requests that wait for a connection",
             "None.",
             "The pool is too small for the load, or statements take too long.",
-            (Query("sum by (instance, pool) (ringward_pool_waiting{<nodes>})", "{{pool}} {{instance}}"),),
+            (PanelQuery("sum by (instance, pool) (ringward_pool_waiting{<nodes>})", "{{pool}} {{instance}}"),),
         ),
         Panel(
             "Wait for a connection, mean",
             "Nothing, or far less than a millisecond.",
             "Beyond 10 ms callers feel it: more connections, more nodes, or a faster database.",
             (
-                Query(
+                PanelQuery(
                     f"{_rate('ringward_pool_wait_seconds_total', 'instance', 'pool')} / "
                     f"{_rate('ringward_pool_uses_total', 'instance', 'pool')}",
                     "{{pool}} {{instance}}",
@@ -349,9 +353,9 @@ _DATABASE = PanelRow(
             "No refusals, few waits.",
             "A refusal is a request that failed with UNAVAILABLE: too many waited, or none became free in time.",
             (
-                Query(_rate("ringward_pool_uses_total", "pool"), "uses of the {{pool}}"),
-                Query(_rate("ringward_pool_waits_total", "pool"), "waits for the {{pool}}"),
-                Query(_rate("ringward_pool_refusals_total", "pool"), "refusals of the {{pool}}"),
+                PanelQuery(_rate("ringward_pool_uses_total", "pool"), "uses of the {{pool}}"),
+                PanelQuery(_rate("ringward_pool_waits_total", "pool"), "waits for the {{pool}}"),
+                PanelQuery(_rate("ringward_pool_refusals_total", "pool"), "refusals of the {{pool}}"),
             ),
             Unit.PER_SECOND,
         ),
@@ -366,16 +370,16 @@ _REPLICA = PanelRow(
             "Mostly answered; the more is written, the more are behind. Empty without a replica.",
             "behind: it lags behind what clients ask for, and the writer does the work. failed: it is away. "
             "unrelated: it does not follow the writer, as after a promotion.",
-            (Query(_rate("ringward_replica_reads_total", "outcome"), "{{outcome}}"),),
+            (PanelQuery(_rate("ringward_replica_reads_total", "outcome"), "{{outcome}}"),),
             Unit.PER_SECOND,
-            Form.STACK,
+            PanelStyle.STACK,
             width=12,
         ),
         Panel(
             "How far it is behind",
             "Below a second.",
             "Long transactions or a busy replica; answers stay right, but the writer bears the reads.",
-            (Query("ringward_replica_lag_seconds{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_replica_lag_seconds{<nodes>}", "{{instance}}"),),
             Unit.SECONDS,
             width=12,
             warns_at=10,
@@ -392,22 +396,22 @@ _WATCHING = PanelRow(
             "As many as there are followers of changes.",
             "Falls to 0 with its node, and comes back on the others: followers resume from their token.",
             (
-                Query("sum by (instance) (ringward_watchers{<nodes>})", "streams: {{instance}}"),
-                Query("sum by (instance) (ringward_watch_tails{<nodes>})", "tenants: {{instance}}"),
+                PanelQuery("sum by (instance) (ringward_watchers{<nodes>})", "streams: {{instance}}"),
+                PanelQuery("sum by (instance) (ringward_watch_tails{<nodes>})", "tenants: {{instance}}"),
             ),
         ),
         Panel(
             "Commits read for them",
             "The rate of writes to what is followed.",
             "None while there are writes: see how far they are behind.",
-            (Query(_rate("ringward_watch_commits_total", "instance"), "{{instance}}"),),
+            (PanelQuery(_rate("ringward_watch_commits_total", "instance"), "{{instance}}"),),
             Unit.PER_SECOND,
         ),
         Panel(
             "How far the tail is behind",
             "Below a second.",
             "Rising: the database is slow, or somebody writes more than a node can read; followers hear late.",
-            (Query("ringward_watch_tail_lag_seconds{<nodes>}", "{{instance}}"),),
+            (PanelQuery("ringward_watch_tail_lag_seconds{<nodes>}", "{{instance}}"),),
             Unit.SECONDS,
             warns_at=10,
         ),
@@ -422,7 +426,7 @@ _GARBAGE = PanelRow(
             "Below a few times database.garbage_collection.interval on every node. Empty where it is off.",
             "Rising on all nodes: passes fail, and old rows stay; the log says why.",
             (
-                Query(
+                PanelQuery(
                     "time() - ringward_garbage_collection_last_success_timestamp_seconds{<nodes>}",
                     "{{instance}}",
                 ),
@@ -435,7 +439,7 @@ _GARBAGE = PanelRow(
             "completed.",
             "failed: the database refused, or database.garbage_collection.timeout is too short.",
             (
-                Query(
+                PanelQuery(
                     "sum by (outcome) (increase(ringward_garbage_collection_passes_total{<nodes>}[$__rate_interval]))",
                     "{{outcome}}",
                 ),
@@ -446,7 +450,7 @@ _GARBAGE = PanelRow(
             "Rows removed",
             "About as many as are deleted and replaced by writes.",
             "None while there are writes: the window is long, or passes fail.",
-            (Query(_rate("ringward_garbage_collection_rows_total", "kind"), "{{kind}}"),),
+            (PanelQuery(_rate("ringward_garbage_collection_rows_total", "kind"), "{{kind}}"),),
             Unit.ROWS_PER_SECOND,
             width=6,
         ),
@@ -454,7 +458,7 @@ _GARBAGE = PanelRow(
             "Time it takes",
             "A small part of a second each second.",
             "Near the timeout in each pass: shorten the interval, so that each finds less.",
-            (Query(_rate("ringward_garbage_collection_seconds_total", "instance"), "{{instance}}"),),
+            (PanelQuery(_rate("ringward_garbage_collection_seconds_total", "instance"), "{{instance}}"),),
             Unit.RATIO,
             width=6,
         ),

@@ -90,7 +90,7 @@ RESPONSES: dict[str, Schema] = {
 }
 
 
-class _Endpoint(NamedTuple):
+class _AuthzenEndpoint(NamedTuple):
     """path: below ``/access/v1/``."""
 
     path: str
@@ -100,19 +100,19 @@ class _Endpoint(NamedTuple):
     example: Mapping[str, Any]
 
 
-def _search(part: str, summary: str, result: Schema, example: Mapping[str, Any]) -> _Endpoint:
+def _search(part: str, summary: str, result: Schema, example: Mapping[str, Any]) -> _AuthzenEndpoint:
     parts = {name: _TYPE if name == part else _PARTS[name] for name in example}
     request = _object(parts, context=_CONTEXT, page=_reference("Page"))
     response = _object({"results": _array(result)}, page=_reference("NextPage"), context=_REMARKS)
-    return _Endpoint(f"search/{part}", summary, request, response, example)
+    return _AuthzenEndpoint(f"search/{part}", summary, request, response, example)
 
 
-def _endpoints() -> Iterator[_Endpoint]:
+def _endpoints() -> Iterator[_AuthzenEndpoint]:
     question = {"subject": _ANA, "action": _VIEW, "resource": _PLAN}
-    yield _Endpoint("evaluation", "Decides one check", _object(_PARTS, context=_CONTEXT), _DECISION, question)
+    yield _AuthzenEndpoint("evaluation", "Decides one check", _object(_PARTS, context=_CONTEXT), _DECISION, question)
     item = _object({}, **_PARTS, context=_CONTEXT)
     items = {**_array(item), "maxItems": 1000, "description": "The checks. Omitted fields default to those above."}
-    yield _Endpoint(
+    yield _AuthzenEndpoint(
         "evaluations",
         "Decides several checks. If `evaluations` is empty, it decides the top-level fields as one check",
         _object({}, **item["properties"], evaluations=items, options=_object({}, evaluations_semantic=_SEMANTICS)),
@@ -131,7 +131,7 @@ def authzen_paths() -> dict[str, dict[str, Any]]:
     return {**paths, "/.well-known/authzen-configuration/{tenant}": {"get": _discovery()}}
 
 
-def _operation(endpoint: _Endpoint) -> dict[str, Any]:
+def _operation(endpoint: _AuthzenEndpoint) -> dict[str, Any]:
     errors = {str(status): {"$ref": f"#/components/responses/authzen.{status}"} for status in _ERRORS}
     return {
         "operationId": "authzen" + endpoint.path.title().replace("/", ""),

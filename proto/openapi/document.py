@@ -36,7 +36,7 @@ _SWITCHED_OFF = ("Watch", "Decisions", "Validate")
 """What a node may serve or not, by its settings."""
 
 
-class _Refusal(NamedTuple):
+class _DocumentedError(NamedTuple):
     """An error response. code and message: those of its example."""
 
     name: str
@@ -45,49 +45,53 @@ class _Refusal(NamedTuple):
     message: str
 
 
-_REFUSALS: Mapping[int, _Refusal] = {
-    400: _Refusal(
+_REFUSALS: Mapping[int, _DocumentedError] = {
+    400: _DocumentedError(
         "BadRequest",
         "The request is invalid: a field, a schema or a token is wrong, or a rule failed.",
         3,
         'invalid PermissionCheckRequest.Permission: value does not match regex pattern "^[a-zA-Z_][a-zA-Z0-9_]{0,63}$"',
     ),
-    401: _Refusal(
+    401: _DocumentedError(
         "Unauthenticated",
         "The key or token is missing or invalid.",
         16,
         "ERROR_CODE_MISSING_BEARER_TOKEN",
     ),
-    403: _Refusal(
+    403: _DocumentedError(
         "PermissionDenied",
         "The caller lacks the role that the call needs, or may not use the tenant.",
         7,
         "the caller 'shop' has no role in the tenant 'acme'",
     ),
-    404: _Refusal(
+    404: _DocumentedError(
         "NotFound",
         "A schema, type, relation, tenant or bundle that the request names does not exist.",
         5,
         "ERROR_CODE_SCHEMA_NOT_FOUND",
     ),
-    409: _Refusal(
+    409: _DocumentedError(
         "FailedPrecondition",
         "A precondition does not hold. Nothing was written.",
         9,
         "precondition failed: document:plan#folder@folder:plans must exist",
     ),
-    429: _Refusal(
+    429: _DocumentedError(
         "TooMuch",
         "The request is too large, or there are too many at once.",
         8,
         "the body is larger than 4194304 bytes",
     ),
-    500: _Refusal("Failed", "A server error. The node's log has the cause.", 13, "internal error"),
-    501: _Refusal("NotServed", "The call is switched off on this node.", 12, "watching is switched off on this server"),
-    503: _Refusal(
+    500: _DocumentedError("Failed", "A server error. The node's log has the cause.", 13, "internal error"),
+    501: _DocumentedError(
+        "NotServed", "The call is switched off on this node.", 12, "watching is switched off on this server"
+    ),
+    503: _DocumentedError(
         "Unavailable", "The node cannot answer now; the same request may succeed later.", 14, "the node is stopping"
     ),
-    504: _Refusal("TooLate", "The time given by `Grpc-Timeout` ran out.", 4, "the time given by Grpc-Timeout ran out"),
+    504: _DocumentedError(
+        "TooLate", "The time given by `Grpc-Timeout` ran out.", 4, "the time given by Grpc-Timeout ran out"
+    ),
 }
 
 
@@ -244,7 +248,7 @@ def _components(rpcs: Sequence[MethodDescriptor], comments: Mapping[str, str]) -
     }
 
 
-def _refused(status: int, told: _Refusal) -> dict[str, Any]:
+def _refused(status: int, told: _DocumentedError) -> dict[str, Any]:
     info = {
         "@type": "type.googleapis.com/google.rpc.ErrorInfo",
         "reason": told.message if told.message.startswith("ERROR_CODE_") else told.name,

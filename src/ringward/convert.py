@@ -190,7 +190,7 @@ def time_to_proto(time: datetime) -> Timestamp:
     return timestamp
 
 
-class _Timed(Protocol):
+class _TimedMessage(Protocol):
     """A message with a relationship and its times."""
 
     @property
@@ -205,14 +205,14 @@ class _Timed(Protocol):
     def HasField(self, field_name: Any, /) -> bool: ...  # noqa: N802 - protobuf's name
 
 
-def period_from_proto(message: _Timed) -> Period:
+def period_from_proto(message: _TimedMessage) -> Period:
     """The times of a message. Raises InvalidRequest as ``Period.between``."""
     start = time_from_proto(message.starts_at) if message.HasField("starts_at") else None
     end = time_from_proto(message.ends_at) if message.HasField("ends_at") else None
     return Period.between(start, end) if start or end else ALWAYS
 
 
-def relationship_from_proto(message: _Timed) -> Relationship:
+def relationship_from_proto(message: _TimedMessage) -> Relationship:
     """The relationship of a message. Raises InvalidRequest (VALIDATION), naming it, for invalid times."""
     key = tuple_from_proto(message.tuple)
     try:
@@ -227,7 +227,7 @@ def period_to_proto(period: Period) -> tuple[Timestamp | None, Timestamp | None]
     return start, end
 
 
-def fill_period(message: _Timed, period: Period) -> None:
+def fill_period(message: _TimedMessage, period: Period) -> None:
     """Set the fields ``starts_at`` and ``ends_at``."""
     if period.starts_at is not None:
         message.starts_at.CopyFrom(Timestamp(seconds=period.starts_at))

@@ -89,7 +89,7 @@ def apply_changesets(
             _expire_matching(connection, SCHEDULE, tenant=tenant, number=number, deletion=deletion)
     if is_timed and deletions:
         deleted += schedule.count_cancelled(connection, number)
-    commit = _Commit(connection, tenant, number)
+    commit = _CommitWriter(connection, tenant, number)
     for changes in effective_at(changesets, time):
         commit.write_tuples(changes.tuples_written)
         commit.write_attributes(changes.attributes_written)
@@ -156,7 +156,7 @@ def _matching(table: Table, tenant: str, where: DataFilter) -> tuple[str, str, l
     return f"{table.name} INDEXED BY {index}", condition, [tenant, *parameters_of(restriction)]
 
 
-class _Commit:
+class _CommitWriter:
     """Applies the changes of one commit, and numbers its rows in the order they are written."""
 
     def __init__(self, connection: sqlite3.Connection, tenant: str, number: int) -> None:
@@ -230,7 +230,7 @@ ON CONFLICT (hour) DO UPDATE SET number = excluded.number, created_at_us = exclu
 _REMOVE_COMMITS = f"DELETE FROM commits WHERE number IN ({_EXPIRED_COMMITS})"  # noqa: S608 - the same
 
 
-class Removed(NamedTuple):
+class RemovedRows(NamedTuple):
     """How many rows of each table one step of garbage collection removed."""
 
     tuples: int
@@ -239,7 +239,7 @@ class Removed(NamedTuple):
     commits: int
 
 
-def remove_expired(connection: sqlite3.Connection, *, horizon: int, limit: int) -> Removed:
+def remove_expired(connection: sqlite3.Connection, *, horizon: int, limit: int) -> RemovedRows:
     """Remove up to ``limit`` rows of each table that no snapshot from the horizon on can see.
 
     The horizon must have been published: from then on it rejects the snapshots that a tenant's deletion rejected
@@ -247,7 +247,7 @@ def remove_expired(connection: sqlite3.Connection, *, horizon: int, limit: int) 
     """
     connection.execute("DELETE FROM deletions_of_tenants WHERE number <= ?", (horizon,))
     connection.execute(_KEEP_HOURS, (horizon, limit))
-    return Removed(
+    return RemovedRows(
         tuples=_remove_rows(connection, "tuples", horizon, limit),
         attributes=_remove_rows(connection, "attributes", horizon, limit),
         schedule=_remove_rows(connection, "schedule", horizon, limit),

@@ -70,7 +70,7 @@ class SqliteChangeReader:
                 yield len(Section) * STATEMENT_COST + sum(sizes[-1]) // 10
                 snapshot = self._commit_range.snapshot_at(number)
                 if count_whole(sizes) < len(sizes):
-                    rows = _LargeCommit(partial(self._read_after, tenant, first), tenant, number)
+                    rows = _SqliteCommitRows(partial(self._read_after, tenant, first), tenant, number)
                     commits.extend(() if commits else [first_part(snapshot, rows, sizes[0])])
                     return
                 changes = CommitChanges()
@@ -126,7 +126,7 @@ class SqliteChangeReader:
 _Steps = Callable[[Execute], Iterator[int]]
 
 
-class _LargeCommit(NamedTuple):
+class _SqliteCommitRows(NamedTuple):
     """Implements ``CommitRows``."""
 
     run: Callable[[_Steps], Awaitable[None]]

@@ -223,7 +223,7 @@ class SqliteStorage:
     def __repr__(self) -> str:
         return f"SqliteStorage({self._place}, {self._commit_range})"
 
-    async def _remove_expired(self, horizon: int) -> changes.Removed:
+    async def _remove_expired(self, horizon: int) -> changes.RemovedRows:
         return await self._writer.run(
             partial(changes.remove_expired, horizon=horizon, limit=self._settings.collected_rows)
         )

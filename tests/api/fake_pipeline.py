@@ -20,7 +20,7 @@ from ringward.api.observation.observation import CallHead, EdgeTransport, Ended,
 from ringward.api.rpc.permission import check_request_of
 from ringward.api.services import Services
 from ringward.api.settings import LimitSettings
-from ringward.cluster.invoker.results import CheckResults, Pending
+from ringward.cluster.invoker.results import CheckResults, PendingResult
 from ringward.cluster.invoker.state.state import State
 from ringward.model.check import CheckAnswer, CheckRequest, Verdict
 from ringward.model.current_call import time_left_s
@@ -84,7 +84,7 @@ class FakePipeline:
             raise self.error
         self._read_at = began_at
 
-    def submit(self, request: CheckRequest, arrived: float, _bound, _terms) -> CheckResults | Pending:
+    def submit(self, request: CheckRequest, arrived: float, _bound, _terms) -> CheckResults | PendingResult:
         (question,) = request.questions
         kind = question.permission
         self.submitted.append(kind)
@@ -98,7 +98,7 @@ class FakePipeline:
         answers = [CheckAnswer(Verdict.ALLOWED, int(question.entity.id))]
         results = CheckResults(answers, state, cached=[kind != "new"])
         return (
-            Pending(partial(self._later, results, hangs=kind == "hanging"))
+            PendingResult(partial(self._later, results, hangs=kind == "hanging"))
             if kind in ("stored", "hanging")
             else results
         )

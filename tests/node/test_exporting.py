@@ -23,7 +23,7 @@ from structlog.testing import capture_logs
 
 from ringward.api.settings import RestSettings
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.results import Pending
+from ringward.cluster.invoker.results import PendingResult
 from ringward.node.node import Node, open_node
 from ringward.node.settings import GrpcTransport, NodeSettings
 from ringward.storage.sqlite.versions import SqliteVersionReader
@@ -163,7 +163,7 @@ async def test_batched_calls_have_separate_traces(settings: NodeSettings, collec
             return await rest
 
         arrived.append(rest)
-        return await join(invoker, Pending(held), *others)
+        return await join(invoker, PendingResult(held), *others)
 
     monkeypatch.setattr(Invoker, "_await_evaluation", join_held)
     settings = replace(settings, index_bytes=0)  # so that every check waits for the store

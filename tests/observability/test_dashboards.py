@@ -13,7 +13,7 @@ from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard as Model
 
 from helm.dashboards.generate import DASHBOARDS
-from helm.dashboards.panels import Dashboard, Form, Panel, Query
+from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelStyle
 from tests.observability.documented import documented_metrics, unknown_values
 from tests.observability.files import file_of, panels_of, queries_of
 from tests.observability.promql import unknown
@@ -132,7 +132,7 @@ def all_panels() -> list[Panel]:
 def test_no_two_panels_of_a_row_have_the_same_query() -> None:
     for dashboard in DASHBOARDS:
         for row in dashboard.rows:
-            asked: list[Query] = [
-                query for panel in row.panels for query in panel.queries if panel.form is not Form.NUMBER
+            asked: list[PanelQuery] = [
+                query for panel in row.panels for query in panel.queries if panel.form is not PanelStyle.NUMBER
             ]
             assert len(asked) == len(set(asked)), row.title

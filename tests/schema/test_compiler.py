@@ -12,8 +12,8 @@ from ringward.schema.compiled import (
     ComputedAttribute,
     ComputedUserset,
     EntityDefinition,
-    Operator,
     RelationTarget,
+    RewriteOperator,
     RuleCall,
     SetOperation,
 )
@@ -37,13 +37,13 @@ def test_the_reference_sample_compiles_as_documented() -> None:
         attributes={"listed": AttributeKind.BOOLEAN, "size": AttributeKind.INTEGER},
         permissions={
             "read": SetOperation(
-                Operator.INTERSECTION,
+                RewriteOperator.INTERSECTION,
                 (
-                    SetOperation(Operator.UNION, (ComputedUserset("owner"), Arrow("team", "member"))),
+                    SetOperation(RewriteOperator.UNION, (ComputedUserset("owner"), Arrow("team", "member"))),
                     ComputedAttribute("listed"),
                 ),
             ),
-            "purge": SetOperation(Operator.EXCLUSION, (ComputedUserset("owner"), RuleCall("small", ("size",)))),
+            "purge": SetOperation(RewriteOperator.EXCLUSION, (ComputedUserset("owner"), RuleCall("small", ("size",)))),
         },
     )
     assert schema.rules["small"].parameters == {"size": AttributeKind.INTEGER}

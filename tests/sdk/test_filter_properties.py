@@ -26,7 +26,7 @@ from ringward.storage.sqlite import SqliteStorage
 from ringward_client import Condition
 from ringward_client.conditions import ID, translated
 from ringward_client.encoding import condition_of
-from ringward_client.sqlalchemy.filters import _Expressions
+from ringward_client.sqlalchemy.filters import _SqlAlchemyExpressions
 from tests.sdk.drive import settings as django_settings
 from tests.sdk.drive.tables import engine_for
 from tests.support.cases import PERMISSIONS, RELATIONS, TYPES, cases
@@ -150,7 +150,9 @@ def selected(rows, condition, names):
     from ringward_client.django.expressions import DjangoExpressions
 
     columns = {ID: "id", **{name: name.partition("@")[0] for name in names}}
-    where = translated(condition, {name: rows.table.c[column] for name, column in columns.items()}, _Expressions())
+    where = translated(
+        condition, {name: rows.table.c[column] for name, column in columns.items()}, _SqlAlchemyExpressions()
+    )
     with rows.engine.connect() as connection:
         yield set(connection.scalars(sa.select(rows.table.c.number).where(where)))
     fields = {name: rows.model._meta.get_field(column) for name, column in columns.items()}

@@ -21,9 +21,9 @@ from ringward.schema.compiled import (
     CompiledSchema,
     ComputedAttribute,
     ComputedUserset,
-    Operator,
     RelationTarget,
     Rewrite,
+    RewriteOperator,
     RuleCall,
     SetOperation,
     SubjectArrow,
@@ -88,11 +88,11 @@ class NaiveEvaluator:
     def _rewrite(self, rewrite: Rewrite, place: Place, subject: SubjectRef, path: Path) -> Outcome:
         entity_type, entity_id, _ = place
         match rewrite:
-            case SetOperation(Operator.UNION, operands):
+            case SetOperation(RewriteOperator.UNION, operands):
                 return max(self._rewrite(operand, place, subject, path) for operand in operands)
-            case SetOperation(Operator.INTERSECTION, operands):
+            case SetOperation(RewriteOperator.INTERSECTION, operands):
                 return min(self._rewrite(operand, place, subject, path) for operand in operands)
-            case SetOperation(Operator.EXCLUSION, (base, *excluded)):
+            case SetOperation(RewriteOperator.EXCLUSION, (base, *excluded)):
                 inner = path.into_exclusion()
                 complements = [ALLOWED - self._rewrite(operand, place, subject, inner) for operand in excluded]
                 return min(self._rewrite(base, place, subject, path), *complements)

@@ -27,7 +27,7 @@ from ringward.cluster.peers.service import PeerService
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.cluster.peers.stream import Ask
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from ringward.transport.calls import Client, Listener, Transport
+from ringward.transport.calls import GrpcListener, Transport, TransportClient
 from ringward.transport.grpcio import GrpcioClient, GrpcioTransport
 from ringward.transport.native import NativeTransport
 from tests.support.certificates import chain_of
@@ -143,7 +143,7 @@ class Serving:
     address: str
     port: int
     service: PeerService
-    listener: Listener
+    listener: GrpcListener
     farewells: list[str]
 
     async def stop(self, grace_s: float) -> None:
@@ -227,7 +227,7 @@ async def calling(address: str, key: ClusterKey = KEY) -> AsyncIterator[PeerClie
         yield PeerClient(Handshake(address, key, PROTOCOLS), QUICK, client)
 
 
-def client_with(tls: Certificates | None, settings: PeerSettings) -> Client:
+def client_with(tls: Certificates | None, settings: PeerSettings) -> TransportClient:
     """A client on the carrier under test."""
     if tls and not tls.leaf:  # no node is without a certificate, so the port has no way to say it
         client = GrpcioClient(settings.bounds, "")

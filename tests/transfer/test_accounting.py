@@ -19,7 +19,7 @@ from ringward.node_access.data_text import Stored
 from ringward.text.text_file import TextFile
 from ringward.transfer import importing
 from ringward.transfer.files import json_values
-from ringward.transfer.files.reading import ReadOptions
+from ringward.transfer.files.reading import FileOptions
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.opening import open_source
 from ringward.transfer.source import RowRules
@@ -51,7 +51,7 @@ class FakeWriter:
         pass
 
 
-def run_import(file: Path, options: ReadOptions, writer: FakeWriter) -> ImportLog:
+def run_import(file: Path, options: FileOptions, writer: FakeWriter) -> ImportLog:
     source = open_source(str(file), options, lambda *_: AttributeKind.STRING)
     with patch.dict("os.environ", XDG_STATE_HOME=str(file.parent)), patch.object(importing, "BATCH_SIZE", 4):
         log = ImportLog([file], 1, file.with_name("rejected.csv"))
@@ -100,7 +100,7 @@ def test_every_row_has_one_outcome(rows: list[dict[str, str]], name: str, skip: 
             rejected += "refused" in users.values()
             expected += [f"doc:{row['id']}#{key}@user:{user}" for key, user in users.items() if user != "refused"]
     templates = PERMIFY_TEMPLATES if is_write else TEMPLATES
-    writer, options = FakeWriter(fails_at), ReadOptions(templates=templates, skip_unmatched=skip)
+    writer, options = FakeWriter(fails_at), FileOptions(templates=templates, skip_unmatched=skip)
     with TemporaryDirectory() as folder:
         for each, content in formats(rows).items():
             Path(folder, each).write_text(content)
@@ -116,7 +116,7 @@ def test_every_row_has_one_outcome(rows: list[dict[str, str]], name: str, skip: 
 def test_a_refused_value_does_not_displace_an_earlier_one(tmp_path: Path) -> None:
     file, writer = tmp_path / "values", FakeWriter()
     file.write_text("doc:1$title|string:first\ndoc:1$title|string:refused\n")
-    assert run_import(file, ReadOptions(), writer).progress.written == 1
+    assert run_import(file, FileOptions(), writer).progress.written == 1
     assert writer.stored == {"doc:1$title|string:first"}
 
 

@@ -13,7 +13,7 @@ from grpc import StatusCode
 
 from ringward import _native as native
 from ringward.model.errors import Unavailable
-from ringward.transport.calls import Bounds, Call, Handle, Method, MethodKind, StatusError
+from ringward.transport.calls import Handle, Method, MethodKind, ServerCall, StatusError, TransportLimits
 from ringward.transport.native import NativeListener, NativeTransport
 from ringward.transport.native_calls import NativeCall
 from tests.support import http2
@@ -27,27 +27,29 @@ ASK = "/test/Ask"
 POUR = "/test/Pour"
 TALK = "/test/Talk"
 SOON_S = 0.1
-BOUNDS = Bounds(
+BOUNDS = TransportLimits(
     message_bytes=2**20, metadata_bytes=2**15, connections=100, calls_per_connection=10, ping_s=60, pong_s=20
 )
 
 
-async def echo(call: Call) -> None:
+async def echo(call: ServerCall) -> None:
     call.reply(call.take_message() or b"")
 
 
-async def pour(call: Call) -> None:
+async def pour(call: ServerCall) -> None:
     while True:
         await call.send(bytes(10_000))
 
 
-async def talk(call: Call) -> None:
+async def talk(call: ServerCall) -> None:
     while (message := await call.next()) is not None:
         await call.send(message)
 
 
 @asynccontextmanager
-async def listening(bounds: Bounds = BOUNDS, answer: Handle = echo) -> AsyncIterator[tuple[NativeListener, str]]:
+async def listening(
+    bounds: TransportLimits = BOUNDS, answer: Handle = echo
+) -> AsyncIterator[tuple[NativeListener, str]]:
     """A listener, and its address."""
     methods = (
         Method(ASK, answer),
@@ -94,7 +96,7 @@ async def test_unanswered_ping_closes_the_connection() -> None:
 async def test_client_still_sending_after_goaway_reads_the_last_response() -> None:
     may_answer = asyncio.Event()
 
-    async def wait(call: Call) -> None:
+    async def wait(call: ServerCall) -> None:
         await may_answer.wait()
         call.reply(b"the last")
 
@@ -216,7 +218,7 @@ async def test_large_messages_come_whole_through_any_window() -> None:
 
 
 async def test_call_awaiting_an_externally_cancelled_future_gets_a_status() -> None:
-    async def wait_in_vain(_: Call) -> None:
+    async def wait_in_vain(_: ServerCall) -> None:
         shared: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         shared.cancel()
         await shared
@@ -232,7 +234,7 @@ async def test_a_message_that_cannot_be_handled_ends_its_own_call_alone() -> Non
     def fail(_: bytes) -> None:
         raise ZeroDivisionError
 
-    async def deliver(call: Call) -> None:
+    async def deliver(call: ServerCall) -> None:
         assert isinstance(call, NativeCall)
         assert call.received
         call.received.deliver(fail, lambda: None)
@@ -304,7 +306,7 @@ async def test_outgoing_call_is_cancelled_when_the_transport_stops() -> None:
 
 
 async def test_shared_transport_runs_until_its_last_user_leaves() -> None:
-    async def shout(call: Call) -> None:
+    async def shout(call: ServerCall) -> None:
         call.reply((call.take_message() or b"").upper())
 
     loop = NativeTransport()
@@ -334,7 +336,7 @@ async def test_shared_transport_runs_until_its_last_user_leaves() -> None:
 
 
 async def test_calls_on_one_channel_share_a_connection_and_get_their_own_responses() -> None:
-    async def answer(call: Call) -> None:
+    async def answer(call: ServerCall) -> None:
         message = call.take_message() or b""
         if message == b"no":
             call.fail(StatusCode.NOT_FOUND, "there is none")
@@ -374,7 +376,7 @@ async def test_channel_reconnects_after_a_broken_connection() -> None:
 async def test_cancelling_a_unary_call_cancels_the_server_handler() -> None:
     began, ended = asyncio.Event(), asyncio.Event()
 
-    async def wait(_: Call) -> None:
+    async def wait(_: ServerCall) -> None:
         began.set()
         try:
             await asyncio.sleep(PATIENCE_S)
@@ -407,7 +409,7 @@ async def test_cancelled_call_ends_at_the_server() -> None:
 
 
 async def test_cancelled_call_ends_at_a_server_that_does_not_read_it() -> None:
-    async def wait(_: Call) -> None:
+    async def wait(_: ServerCall) -> None:
         await asyncio.Event().wait()
 
     loop = NativeTransport()

@@ -18,17 +18,17 @@ EXPIRED_WEIGHT = 2
 """An expired row takes about so many times the memory of a live one."""
 
 
-class Form(NamedTuple):
+class FormCost(NamedTuple):
     """The memory for a row in records, or packed and while packing: with the shortest ids, and with UUIDs."""
 
     min_bytes: int
     usual_bytes: int
 
 
-RECORDS, PACKED = Form(150, 300), Form(50, 120)
+RECORDS, PACKED = FormCost(150, 300), FormCost(50, 120)
 
 
-class Estimate(NamedTuple):
+class MemoryEstimate(NamedTuple):
     """What the rows of a type have turned out to take.
 
     Attributes:
@@ -37,18 +37,20 @@ class Estimate(NamedTuple):
         horizon: The one at which the store had those.
     """
 
-    form: Form
+    form: FormCost
     row_bytes: float
     expired_bytes: float
     horizon: Snapshot | None
 
     @classmethod
-    def of(cls, form: Form, size_bytes: float, *, live: int, expired: int, horizon: Snapshot | None) -> Estimate:
+    def of(
+        cls, form: FormCost, size_bytes: float, *, live: int, expired: int, horizon: Snapshot | None
+    ) -> MemoryEstimate:
         """Divide a measured size among the rows that took it."""
         row_bytes = size_bytes / max(1, live + EXPIRED_WEIGHT * expired)
         return cls(form, row_bytes, row_bytes * EXPIRED_WEIGHT * expired, horizon)
 
-    def at(self, horizon: Snapshot) -> Estimate:
+    def at(self, horizon: Snapshot) -> MemoryEstimate:
         """Return the estimate without the expired rows, if they may have been collected."""
         return self if horizon == self.horizon else self._replace(expired_bytes=0)
 
@@ -67,15 +69,15 @@ class MissingType:
     """
 
     rows: int
-    estimate: Estimate | None = None
+    estimate: MemoryEstimate | None = None
     estimated_at: float | None = None
     lacks_room: bool = True
 
-    def min_bytes(self, form: Form) -> int:
+    def min_bytes(self, form: FormCost) -> int:
         """Return the room below which loading it is not tried."""
         return self._bytes(form, form.min_bytes)
 
-    def usual_bytes(self, form: Form) -> int:
+    def usual_bytes(self, form: FormCost) -> int:
         """Return the room that is probably enough."""
         return self._bytes(form, form.usual_bytes)
 
@@ -91,7 +93,7 @@ class MissingType:
         else:
             self.estimate = self.estimate.at(horizon)
 
-    def _bytes(self, form: Form, assumed_row_bytes: int) -> int:
+    def _bytes(self, form: FormCost, assumed_row_bytes: int) -> int:
         if self.estimate is not None and self.estimate.form is form:
             return self.estimate.bytes_for(self.rows)
         return self.rows * assumed_row_bytes

@@ -49,7 +49,7 @@ _UNREADABLE = "a large change could not be read into memory"
 _Pages = Sequence[VersionPage]
 
 
-class _Read(NamedTuple):
+class _GapRows(NamedTuple):
     """What was read of a gap for the index; by default nothing.
 
     Attributes:
@@ -98,7 +98,7 @@ class GapReader:
 
     # --- the index ---
 
-    async def _read_for_index(self, tenant: TenantHead, unread: UnreadGap) -> _Read:
+    async def _read_for_index(self, tenant: TenantHead, unread: UnreadGap) -> _GapRows:
         """Give the index the rows that it needs. It is not given up for an outage or a busy moment."""
         loaded = self._budget.tenants.get(tenant.name)
         attempts = _ATTEMPTS
@@ -116,20 +116,20 @@ class GapReader:
                     if not attempts:
                         log.warning(_UNREADABLE, tenant=tenant.name, reason=str(error))
                     await self._give_up(loaded, unread)
-        return _Read()
+        return _GapRows()
 
-    async def _attempt(self, loaded: LoadedTenant, unread: UnreadGap) -> _Read:
+    async def _attempt(self, loaded: LoadedTenant, unread: UnreadGap) -> _GapRows:
         name, gap = loaded.head.name, unread.gap
         with as_check(name):  # its checks wait for this, so it must not queue behind long work
             room_bytes = self._room_bytes(loaded, SMALL_GAP_ROWS)
             pages = await self._store.read_changes(name, gap, max_rows=SMALL_GAP_ROWS, max_bytes=room_bytes)
             if pages is not None:
                 await self._fill(loaded, unread, pages)
-                return _Read(pages, other_types=())
+                return _GapRows(pages, other_types=())
             counts = await self._store.count_changes(name, gap, max_rows=_MAX_COUNTED_ROWS)
             if counts is None:
                 await self._give_up(loaded, unread)
-                return _Read(None)
+                return _GapRows(None)
             loaded.narrow(unread, [*filter(loaded.follows, counts)])
             await self._hand_on(loaded)
             unread.is_known.set()
@@ -139,9 +139,9 @@ class GapReader:
         largest = await self._read_types(loaded, unread, awaited[-1:], counts)
         await self._fill(loaded, unread, ())  # for a gap that has none of its types
         if sum(counts.values()) > invalidation_log.MAX_GAP_ROWS:
-            return _Read(None)
+            return _GapRows(None)
         pages = [*smaller, *largest]
-        return _Read(pages, other_types=counts.keys() - {each for page in pages for each in page.types()})
+        return _GapRows(pages, other_types=counts.keys() - {each for page in pages for each in page.types()})
 
     async def _read_types(
         self, loaded: LoadedTenant, unread: UnreadGap, wanted: Sequence[str], counts: Mapping[str, int]
@@ -198,7 +198,7 @@ class GapReader:
 
     # --- the invalidation log ---
 
-    async def _read_for_log(self, tenant: TenantHead, unread: UnreadGap, read: _Read) -> _Pages | None:
+    async def _read_for_log(self, tenant: TenantHead, unread: UnreadGap, read: _GapRows) -> _Pages | None:
         """Return all pages of the gap; None if they are too many for the log, or cannot be read."""
         if read.pages is None or tenant.log.is_closed:
             return None

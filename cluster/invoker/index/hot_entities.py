@@ -17,7 +17,7 @@ _KEYS_PER_STEP = 200
 _SUBJECT_BYTES = 56  # a key without its characters
 
 
-class _Entry(NamedTuple):
+class _HotEntity(NamedTuple):
     """record: None for an entity with too many rows. step: of the tenant's log, at which it was read."""
 
     record: Record | None
@@ -31,7 +31,7 @@ class HotEntities:
     def __init__(self) -> None:
         self.size_bytes = 0
         self.tenants: Counter[InvalidationLog] = Counter()
-        self._entries: OrderedDict[tuple[InvalidationLog, EntityKey], _Entry] = OrderedDict()
+        self._entries: OrderedDict[tuple[InvalidationLog, EntityKey], _HotEntity] = OrderedDict()
 
     def record(self, log: InvalidationLog, step: int, entity: EntityKey) -> Record | None:
         """The record at a step of the log; None unless it is kept and was not changed in between."""
@@ -57,7 +57,7 @@ class HotEntities:
         if (before := self._entries.get((log, entity))) is None:
             self.tenants[log] += 1
         self.size_bytes += size - (before.size_bytes if before else 0)
-        self._entries[log, entity] = _Entry(record, step, size)
+        self._entries[log, entity] = _HotEntity(record, step, size)
         return record
 
     def shrink(self, max_bytes: int) -> None:

@@ -20,7 +20,7 @@ from math import inf
 from typing import Literal, NamedTuple
 
 from ringward.cluster.invoker.index import building, part
-from ringward.cluster.invoker.index.estimates import PACKED, RECORDS, Estimate, Form, MissingType
+from ringward.cluster.invoker.index.estimates import PACKED, RECORDS, FormCost, MemoryEstimate, MissingType
 from ringward.cluster.invoker.index.lanes import Chores
 from ringward.cluster.invoker.index.packed.packed_index import DECODED_SHARE, PackedIndex
 from ringward.cluster.invoker.index.part import Part
@@ -92,7 +92,7 @@ class LoadedTenant:
         return sum([each.index.relationships for each in self.parts])
 
     @property
-    def form(self) -> Form:
+    def form(self) -> FormCost:
         """The form in which its missing types would be loaded."""
         return PACKED if self.rows + sum(each.rows for each in self.missing.values()) >= MIN_PACKED_ROWS else RECORDS
 
@@ -169,7 +169,7 @@ class LoadedTenant:
         for entity_type, missing in self.missing.items():
             missing.rows = counts.get(entity_type, 0)
 
-    def note_overflow(self, entity_type: str, estimate: Estimate) -> None:
+    def note_overflow(self, entity_type: str, estimate: MemoryEstimate) -> None:
         """Note what a type would need, after packing it has run out of room. One in the shared part stays there."""
         if (missing := self.missing.get(entity_type)) is not None:
             missing.estimate = estimate
@@ -254,18 +254,18 @@ class LoadedTenant:
         packed = self.packed.get(entity_type)
         return packed.rows if packed is not None and packed.horizon is not None else None
 
-    def _estimate_of(self, entity_type: str) -> Estimate | None:
+    def _estimate_of(self, entity_type: str) -> MemoryEstimate | None:
         """Return what a type in memory would take if it had just been loaded."""
         if (size := self.records.types.get(entity_type)) is not None:
             horizon = self.shared.horizon or self.head.reading.head.horizon
             size_bytes = self.records.bytes_of(entity_type)
-            return Estimate.of(RECORDS, size_bytes, live=size.rows, expired=size.expired_rows, horizon=horizon)
+            return MemoryEstimate.of(RECORDS, size_bytes, live=size.rows, expired=size.expired_rows, horizon=horizon)
         packed = self.packed[entity_type]
         if not isinstance(packed.index, PackedIndex):
             return None
         return _packed_estimate(packed.index, packed.index.packed_bytes * (1 + 1 / DECODED_SHARE), packed.horizon)
 
-    def _estimate_to_return(self, entity_type: str) -> Estimate | None:
+    def _estimate_to_return(self, entity_type: str) -> MemoryEstimate | None:
         """A packed type returns only if its merges fit too, or it would be loaded and dropped in turns."""
         packed = self.packed.get(entity_type)
         if packed is None or not isinstance(index := packed.index, PackedIndex):
@@ -368,6 +368,6 @@ class LoadedTenant:
             yield packed, entity_type.__eq__
 
 
-def _packed_estimate(index: PackedIndex, size_bytes: float, horizon: Snapshot | None) -> Estimate:
+def _packed_estimate(index: PackedIndex, size_bytes: float, horizon: Snapshot | None) -> MemoryEstimate:
     live = index.packed_rows - index.rows.removed
-    return Estimate.of(PACKED, size_bytes, live=live, expired=index.expired_rows, horizon=horizon)
+    return MemoryEstimate.of(PACKED, size_bytes, live=live, expired=index.expired_rows, horizon=horizon)

@@ -12,7 +12,7 @@ from functools import partial
 
 from ringward.cluster.invoker.index import building, part
 from ringward.cluster.invoker.index.budget import IndexBudget
-from ringward.cluster.invoker.index.estimates import PACKED, Estimate
+from ringward.cluster.invoker.index.estimates import PACKED, MemoryEstimate
 from ringward.cluster.invoker.index.journal import Journal
 from ringward.cluster.invoker.index.lanes import Chores
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
@@ -79,7 +79,7 @@ class PartBuilder:
                 raise Unavailable("the database was restarted or replaced meanwhile")
             if isinstance(index, building.Overflow):
                 size_bytes, live, expired = index
-                estimate = Estimate.of(PACKED, size_bytes, live=live, expired=expired, horizon=head.horizon)
+                estimate = MemoryEstimate.of(PACKED, size_bytes, live=live, expired=expired, horizon=head.horizon)
                 loaded.note_overflow(entity_type, estimate)
             elif self.holds(loaded, packed):
                 packed.index, packed.horizon = index, loaded.head.reading.head.horizon

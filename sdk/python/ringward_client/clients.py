@@ -49,7 +49,7 @@ class Tls:
     server_name: str = ""
 
 
-class _Base:
+class _ClientBase:
     def __init__(
         self,
         address: str = DEFAULT_ADDRESS,
@@ -92,14 +92,14 @@ class _Base:
         return other
 
 
-def stored_rows(client: _Base, wait: Callable[[Coroutine[Any, Any, Any]], Any] | None = None) -> StoredRows:
+def stored_rows(client: _ClientBase, wait: Callable[[Coroutine[Any, Any, Any]], Any] | None = None) -> StoredRows:
     """Return the rows of a client's tenant. wait: runs a coroutine to its end; without it calls block."""
     return StoredRows(client._scope, (lambda steps: wait(client._async.run(steps))) if wait else client._blocking.run)
 
 
-def _blocking(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_Base, P], T]:
+def _blocking(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_ClientBase, P], T]:
     @wraps(operation)
-    def method(self: _Base, /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._blocking.run(operation(self._scope, *args, **kwargs))
 
     return method
@@ -107,16 +107,16 @@ def _blocking(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[
 
 def _iterating(
     operation: Callable[Concatenate[Scope, P], Items[T]],
-) -> Callable[Concatenate[_Base, P], Generator[T, None, None]]:
+) -> Callable[Concatenate[_ClientBase, P], Generator[T, None, None]]:
     @wraps(operation)
-    def method(self: _Base, /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
+    def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
         return self._blocking.iterate(operation(self._scope, *args, **kwargs))
 
     return method
 
 
-def _awaited(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_Base, P], Pending[T]]:
-    def method(self: _Base, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, T]:
+def _awaited(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_ClientBase, P], Pending[T]]:
+    def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, T]:
         return self._async.run(operation(self._scope, *args, **kwargs))
 
     return PendingMethod(method, operation)
@@ -124,9 +124,9 @@ def _awaited(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[C
 
 def _async_iterating(
     operation: Callable[Concatenate[Scope, P], Items[T]],
-) -> Callable[Concatenate[_Base, P], AsyncGenerator[T, None]]:
+) -> Callable[Concatenate[_ClientBase, P], AsyncGenerator[T, None]]:
     @wraps(operation)
-    def method(self: _Base, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T, None]:
+    def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T, None]:
         return self._async.iterate(operation(self._scope, *args, **kwargs))
 
     return method
@@ -135,7 +135,7 @@ def _async_iterating(
 permitted_rows, permitted_rows_async = _blocking(operations.permitted_rows), _awaited(operations.permitted_rows)
 
 
-class Client(_Base):
+class Client(_ClientBase):
     """A blocking client. Make one for the application: threads may share it."""
 
     check = _blocking(operations.check)
@@ -177,7 +177,7 @@ class Client(_Base):
         self.close()
 
 
-class AsyncClient(_Base):
+class AsyncClient(_ClientBase):
     """A client for asyncio, with the methods of ``Client``. It may be made before the event loop runs."""
 
     check = _awaited(operations.check)

@@ -170,7 +170,7 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_before_fork)
 
 
-class _Caller:
+class _ConnectionBase:
     """token_function: gives the token for each call, in place of the one in ``access``."""
 
     def __init__(self, channels: Channels, access: NodeAccess, token_function: TokenFunction | None = None) -> None:
@@ -225,7 +225,7 @@ class _Caller:
         return failure_of(error, address=self.access.address, timeout_s=timeout_s or self.access.timeout_s)
 
 
-class Connection(_Caller):
+class Connection(_ConnectionBase):
     """Performs steps, blocking. Thread-safe."""
 
     def perform(self, step: Call | Pause | Receive, sleep: Callable[[float], object] = time.sleep) -> Any:
@@ -308,7 +308,7 @@ class Connection(_Caller):
             channel.close()
 
 
-class AsyncConnection(_Caller):
+class AsyncConnection(_ConnectionBase):
     """Performs steps on the running event loop. The methods are those of ``Connection``."""
 
     async def perform(self, step: Call | Pause | Receive) -> Any:

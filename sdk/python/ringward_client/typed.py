@@ -110,7 +110,7 @@ class EveryoneOf(Everyone, Generic[T]):
 Subject = Reference[Any] | SubjectSetOf[Any] | EveryoneOf[Any]
 
 
-class _Check(Protocol[Result_co]):
+class _TypedCheck(Protocol[Result_co]):
     def __call__(
         self,
         subject: Subject,
@@ -124,7 +124,7 @@ class _CheckMany(Protocol[Names_contra, Result_co]):
     def __call__(self, checks: Iterable[Names_contra], **options: Unpack[Options]) -> Result_co: ...
 
 
-class _LookupEntities(Protocol[Result_co]):
+class _TypedLookupEntities(Protocol[Result_co]):
     def __call__(
         self,
         subject: Subject,
@@ -148,7 +148,7 @@ class _LookupFilter(Protocol[Result_co]):
     ) -> Result_co: ...
 
 
-class _LookupSubjects(Protocol[Result_co]):
+class _TypedLookupSubjects(Protocol[Result_co]):
     def __call__(
         self,
         subject_type: TypeName[Any],
@@ -220,14 +220,14 @@ class _AsyncFilter(Protocol):
 class TypedClient(clients.Client, Generic[T]):
     """``Client`` with narrower signatures. T: the valid items of ``check_many``."""
 
-    check: _Check[bool]
-    require: _Check[None]
-    explain: _Check[Explanation]
+    check: _TypedCheck[bool]
+    require: _TypedCheck[None]
+    explain: _TypedCheck[Explanation]
     check_many: _CheckMany[T, list[bool]]
     filter: _Filter
-    lookup_entities: _LookupEntities[Generator[str, None, None]]
+    lookup_entities: _TypedLookupEntities[Generator[str, None, None]]
     lookup_filter: _LookupFilter[Condition]
-    lookup_subjects: _LookupSubjects[Subjects]
+    lookup_subjects: _TypedLookupSubjects[Subjects]
     entities_page: _EntitiesPage[EntityPage]
     subjects_page: _SubjectsPage[SubjectPage]
     expand: _Expand[Expansion]
@@ -236,14 +236,14 @@ class TypedClient(clients.Client, Generic[T]):
 class TypedAsyncClient(clients.AsyncClient, Generic[T]):
     """``AsyncClient`` with the signatures of ``TypedClient``."""
 
-    check: _Check[Pending[bool]]
-    require: _Check[Pending[None]]
-    explain: _Check[Pending[Explanation]]
+    check: _TypedCheck[Pending[bool]]
+    require: _TypedCheck[Pending[None]]
+    explain: _TypedCheck[Pending[Explanation]]
     check_many: _CheckMany[T, Pending[list[bool]]]
     filter: _AsyncFilter
-    lookup_entities: _LookupEntities[AsyncGenerator[str, None]]
+    lookup_entities: _TypedLookupEntities[AsyncGenerator[str, None]]
     lookup_filter: _LookupFilter[Pending[Condition]]
-    lookup_subjects: _LookupSubjects[Pending[Subjects]]
+    lookup_subjects: _TypedLookupSubjects[Pending[Subjects]]
     entities_page: _EntitiesPage[Pending[EntityPage]]
     subjects_page: _SubjectsPage[Pending[SubjectPage]]
     expand: _Expand[Pending[Expansion]]

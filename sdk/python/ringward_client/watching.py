@@ -48,10 +48,10 @@ def watch(
         with_schemas=schemas,
     )
     request.snap_token = snap_token or (yield from _present_token(scope))
-    yield from _Watch(scope, request, heartbeats=heartbeats).run()
+    yield from _ResumableWatch(scope, request, heartbeats=heartbeats).run()
 
 
-class _Watch:
+class _ResumableWatch:
     """The request always has the token to resume from."""
 
     def __init__(self, scope: Scope, request: Any, *, heartbeats: bool) -> None:

@@ -12,9 +12,9 @@ from ringward.schema.compiled import (
     ComputedAttribute,
     ComputedUserset,
     EntityDefinition,
-    Operator,
     Rewrite,
     RewriteLeaf,
+    RewriteOperator,
     RuleCall,
     SetOperation,
     SubjectArrow,
@@ -25,9 +25,9 @@ from ringward.schema.rules.rules import Rule
 _MAX_DEPTH = 45  # protobuf reads messages 100 deep: two for each operation, and ten around them
 
 _OPERATIONS = {
-    Operator.UNION: pb.Rewrite.OPERATION_UNION,
-    Operator.INTERSECTION: pb.Rewrite.OPERATION_INTERSECTION,
-    Operator.EXCLUSION: pb.Rewrite.OPERATION_EXCLUSION,
+    RewriteOperator.UNION: pb.Rewrite.OPERATION_UNION,
+    RewriteOperator.INTERSECTION: pb.Rewrite.OPERATION_INTERSECTION,
+    RewriteOperator.EXCLUSION: pb.Rewrite.OPERATION_EXCLUSION,
 }
 
 _ATTRIBUTE_TYPES = {

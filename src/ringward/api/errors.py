@@ -36,7 +36,7 @@ from ringward.model.errors import (
     Unauthenticated,
     Unavailable,
 )
-from ringward.transport.calls import Call
+from ringward.transport.calls import ServerCall
 
 log = structlog.get_logger(__name__)
 
@@ -146,7 +146,7 @@ def rich_status(error: AuthzError) -> Status:
     return Status(code=number, message=message_of(error), details=details)
 
 
-class Refusal(NamedTuple):
+class LimitRefusal(NamedTuple):
     """A LimitExceeded as the key of a cache: building its status would cost half as much as answering a check."""
 
     text: str
@@ -158,21 +158,21 @@ class Refusal(NamedTuple):
         return LimitExceeded(self.text, retry_after_s=self.retry_after_ms / 1000)
 
 
-def refusal_of(error: Exception) -> Refusal | None:
+def refusal_of(error: Exception) -> LimitRefusal | None:
     """None unless the error is that of a limit, after which the call may be retried."""
     if type(error) is LimitExceeded and error.retry_after_s is not None and error.code is None:
-        return Refusal(shorten(str(error)), ceil(error.retry_after_s * 1000))
+        return LimitRefusal(shorten(str(error)), ceil(error.retry_after_s * 1000))
     return None
 
 
 @lru_cache(256)
-def details_of(refusal: Refusal) -> bytes:
+def details_of(refusal: LimitRefusal) -> bytes:
     """The serialized google.rpc.Status."""
     serialized: bytes = rich_status(refusal.error).SerializeToString()
     return serialized
 
 
-def fail_call(rpc: str, call: Call, record: CallRecord, error: Exception) -> None:
+def fail_call(rpc: str, call: ServerCall, record: CallRecord, error: Exception) -> None:
     """End a gRPC call with the status of an error. A bug is logged: its traceback is not for clients."""
     if refusal := refusal_of(error):
         record.failed(StatusCode.RESOURCE_EXHAUSTED, error)

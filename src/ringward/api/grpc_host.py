@@ -31,7 +31,15 @@ from ringward.api.reflection import Reflection
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.tls import ListenerTls
 from ringward.model.current_call import EXACT, time_limited
-from ringward.transport.calls import SMALL_MESSAGE_BYTES, Bounds, Call, Handle, Method, MethodKind, Transport
+from ringward.transport.calls import (
+    SMALL_MESSAGE_BYTES,
+    Handle,
+    Method,
+    MethodKind,
+    ServerCall,
+    Transport,
+    TransportLimits,
+)
 from ringward.transport.fair_limit import FairLimit
 from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService
 
@@ -47,9 +55,9 @@ _PING_S = 60.0  # a client that is gone without a word gives its streams back th
 _PONG_S = 20.0
 
 
-def client_bounds(max_message_bytes: int, *, age_s: float = math.inf, age_grace_s: float = math.inf) -> Bounds:
-    """The limits for connections and calls of clients; see ``Bounds`` for the arguments."""
-    return Bounds(
+def client_bounds(max_message_bytes: int, *, age_s: float = math.inf, age_grace_s: float = math.inf) -> TransportLimits:
+    """The limits for connections and calls of clients; see ``TransportLimits`` for the arguments."""
+    return TransportLimits(
         message_bytes=max_message_bytes,
         metadata_bytes=_METADATA_BYTES,
         connections=_CONNECTIONS,
@@ -74,7 +82,7 @@ class GrpcHost:
         *,
         host: str,
         port: int,
-        bounds: Bounds,
+        bounds: TransportLimits,
         tls: ListenerTls | None = None,
     ) -> None:
         self._context = context
@@ -147,7 +155,7 @@ class GrpcHost:
         node stops.
         """
 
-        async def handle_limited(call: Call) -> None:
+        async def handle_limited(call: ServerCall) -> None:
             async with self._place_of(call.peer):
                 await handle(call)
 
@@ -163,7 +171,7 @@ class GrpcHost:
     def _observed(self, name: str, handle: Handle) -> Handle:
         observe = self._context.observation.of(EdgeTransport.GRPC, name)
 
-        async def handle_observed(call: Call) -> None:
+        async def handle_observed(call: ServerCall) -> None:
             with observe(call) as record:
                 try:
                     await handle(call)
@@ -183,7 +191,7 @@ class UnaryHandler:
         self._writes = endpoint.rpc.writes
         self._admission = admission
 
-    async def handle(self, call: Call) -> None:
+    async def handle(self, call: ServerCall) -> None:
         """Handle a call. Raises nothing but cancellation."""
         with self._observe(call) as record:
             try:
@@ -208,7 +216,7 @@ class UnaryHandler:
                 fail_call(self._rpc, call, record, error)
 
 
-def _admitted(rpc: str, admission: AdmissionControl, call: Call, raw: bytes) -> Admission:
+def _admitted(rpc: str, admission: AdmissionControl, call: ServerCall, raw: bytes) -> Admission:
     origin = CallOrigin(rpc, call.header("authorization"), tenant_in(raw), call.time_left_s(), call.waited_s())
     return admission.admitted(origin)
 
@@ -223,7 +231,7 @@ def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:
     """The handler of an RPC with a stream of responses."""
     serialize = SharedSerializer()
 
-    async def handle(call: Call) -> None:
+    async def handle(call: ServerCall) -> None:
         raw = call.take_message() or b""
         async with _admitted(endpoint.rpc.name, admission, call, raw):
             bound = staleness_bound_of(call, admission.staleness)
@@ -239,7 +247,7 @@ def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:
 class _GrpcResponses:
     """Fulfils ``ResponseStream``."""
 
-    def __init__(self, call: Call, serialize: SharedSerializer) -> None:
+    def __init__(self, call: ServerCall, serialize: SharedSerializer) -> None:
         self._call = call
         self._serialize = serialize
         self.open = call.open

@@ -15,7 +15,7 @@ from grpc_reflection.v1alpha.reflection_pb2 import ServerReflectionRequest
 
 from ringward.api.limits.admission import AdmissionControl, CallOrigin
 from ringward.model.errors import InvalidRequest
-from ringward.transport.calls import Call, Handle
+from ringward.transport.calls import Handle, ServerCall
 
 IDLE_S = 60.0
 
@@ -38,7 +38,7 @@ class Reflection:
         It raises as ``AdmissionControl.admitted``, and InvalidRequest.
         """
 
-        async def handle(call: Call) -> None:
+        async def handle(call: ServerCall) -> None:
             async with self._admission.admitted(CallOrigin(rpc, call.header("authorization"))):
                 pass
             async with (
@@ -51,7 +51,7 @@ class Reflection:
         return handle
 
 
-async def _requests(call: Call) -> AsyncGenerator[Message]:
+async def _requests(call: ServerCall) -> AsyncGenerator[Message]:
     raw = call.take_message()
     while raw is not None:
         try:

@@ -88,7 +88,7 @@ A 404 also has `details[0].metadata.code`. That is `OUTSIDE_SCHEMA` if the schem
 check, lookup or filter, and `OTHER` in all other cases, such as a tenant without a schema."""
 
 
-class _Call(NamedTuple):
+class _DocumentedCall(NamedTuple):
     method: str
     path: str
     operation: Schema
@@ -100,10 +100,10 @@ class _Call(NamedTuple):
 
 def api_page(document: Schema) -> str:
     """The Markdown text for an OpenAPI document. Raises KeyError for a call that the table of roles lacks."""
-    calls: dict[str, list[_Call]] = {tag["name"]: [] for tag in document["tags"]}
+    calls: dict[str, list[_DocumentedCall]] = {tag["name"]: [] for tag in document["tags"]}
     for path, operations in document["paths"].items():
         for method, operation in operations.items():
-            calls[operation["tags"][0]].append(_Call(method.upper(), path, operation))
+            calls[operation["tags"][0]].append(_DocumentedCall(method.upper(), path, operation))
     types = _Types(document)
     parts = [_INTRODUCTION, "\n".join(_index(calls)), _CONVENTIONS, "\n".join(_errors(document))]
     for tag in document["tags"]:
@@ -122,7 +122,7 @@ def main() -> None:
     PAGE.write_text(text, encoding="utf-8")
 
 
-def _index(calls: dict[str, list[_Call]]) -> Iterator[str]:
+def _index(calls: dict[str, list[_DocumentedCall]]) -> Iterator[str]:
     yield "| service | call | purpose |\n|--|--|--|"
     for service, its_calls in calls.items():
         for call in its_calls:
@@ -136,7 +136,7 @@ def _errors(document: Schema) -> Iterator[str]:
         yield _row(status, document["components"]["responses"][name]["description"])
 
 
-def _section(call: _Call, types: _Types) -> Iterator[str]:
+def _section(call: _DocumentedCall, types: _Types) -> Iterator[str]:
     operation = call.operation
     rpc = operation.get("x-grpc-method")
     role = REQUIREMENTS[f"/{rpc}" if rpc else call.path.removeprefix("/{tenant}")].role

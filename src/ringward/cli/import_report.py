@@ -14,7 +14,7 @@ from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile, is_stream
 from ringward.transfer.backup.export_file import ExportFile
 from ringward.transfer.file_source import FileSource
-from ringward.transfer.files.reading import InputShape, ReadOptions
+from ringward.transfer.files.reading import FileOptions, InputShape
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.unused_options import unused_options
 
@@ -37,7 +37,7 @@ def rejected_path(files: Sequence[TextFile], chosen: Path | None) -> Path:
 
 
 def warn_of_ignored_input(
-    source: ExportFile | FileSource, options: ReadOptions, *, choice: str | None, tenant: str
+    source: ExportFile | FileSource, options: FileOptions, *, choice: str | None, tenant: str
 ) -> None:
     """Warn of options without an effect on a checked source, and of a tenant that it names in vain.
 

@@ -48,7 +48,7 @@ def is_postgres_address(text: str) -> bool:
     return _SCHEME.match(text) is not None or _KEYWORDS.match(text) is not None
 
 
-class _Parts(NamedTuple):
+class _UriParts(NamedTuple):
     """Percent-encoded but for the options. user: with a password, if there is one, behind a colon."""
 
     scheme: str
@@ -67,7 +67,7 @@ _KEYWORDS = re.compile(r"(host|hostaddr|port|dbname|user|password|passfile|servi
 _KEYWORD = re.compile(r"\s*(\w+)\s*=\s*('(?:[^'\\]|\\.)*'|(?:[^\s'\\]|\\.)*)(?=\s|$)", re.ASCII | re.DOTALL)
 
 
-def _parts_of_url(text: str) -> _Parts:
+def _parts_of_url(text: str) -> _UriParts:
     scheme = _SCHEME.match(text)
     if scheme is None or scheme.end() == len(text):
         raise ValueError("expected postgres://user:password@host:port/database for the engine postgres")
@@ -97,7 +97,7 @@ def _is_in_option(behind: str) -> bool:
     )
 
 
-def _cut(scheme: str, rest: str, at: int) -> _Parts | None:
+def _cut(scheme: str, rest: str, at: int) -> _UriParts | None:
     """The parts of a URL whose user and password end at an index, -1 for none; None if no hosts follow."""
     user, colon, password = rest[: max(at, 0)].partition(":")
     place, _, fragment = rest[at + 1 :].partition("#")
@@ -108,7 +108,7 @@ def _cut(scheme: str, rest: str, at: int) -> _Parts | None:
     credentials = f"{_encoded(user)}{colon}{_encoded(password)}"
     path = _encoded(slash + database, also="/")
     options = parse_qsl(query, keep_blank_values=True)
-    return _Parts(scheme, credentials, hosts, path, options, _repeated(options), bool(fragment))
+    return _UriParts(scheme, credentials, hosts, path, options, _repeated(options), bool(fragment))
 
 
 def _repeated(options: Sequence[tuple[str, str]]) -> Sequence[str]:
@@ -129,7 +129,7 @@ def _encoded(text: str, *, also: str = "") -> str:
     return "".join(pieces)
 
 
-def _parts_of_keywords(text: str) -> _Parts:
+def _parts_of_keywords(text: str) -> _UriParts:
     given: list[tuple[str, str]] = []
     position, end = 0, len(text.rstrip())
     while position < end:
@@ -143,7 +143,7 @@ def _parts_of_keywords(text: str) -> _Parts:
         position = match.end()
     options = dict(given)
     user, password, database = (quote(options.pop(name, ""), safe="") for name in ("user", "password", "dbname"))
-    return _Parts(
+    return _UriParts(
         "postgres",
         f"{user}:{password}" if password else user,
         _hosts_of_keywords(options),
@@ -259,7 +259,7 @@ _KNOWN_OPTIONS = (
 )
 
 
-class _ReadOptions(NamedTuple):
+class _UriOptions(NamedTuple):
     """for_driver: passed to the driver, which passes those it does not know to the server.
 
     The other fields are those of ``PostgresUri``.
@@ -271,7 +271,7 @@ class _ReadOptions(NamedTuple):
     ignored: Sequence[str]
 
 
-def _read_options(options: Sequence[tuple[str, str]]) -> _ReadOptions:
+def _read_options(options: Sequence[tuple[str, str]]) -> _UriOptions:
     """Sort options by what they apply to. Raises ValueError, naming the option, for one that cannot be supported."""
     for_driver: list[tuple[str, str]] = []
     settings: dict[str, str] = {}
@@ -295,7 +295,7 @@ def _read_options(options: Sequence[tuple[str, str]]) -> _ReadOptions:
                 ignored.append(name)
             case _:
                 for_driver.append((name, value))
-    return _ReadOptions(_with_public_authorities(for_driver), keeps_statements, settings, tuple(ignored))
+    return _UriOptions(_with_public_authorities(for_driver), keeps_statements, settings, tuple(ignored))
 
 
 def _ensure_supported(name: str, value: str) -> None:

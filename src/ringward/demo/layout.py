@@ -41,7 +41,7 @@ class NodeLayout:
 
 
 @dataclass(frozen=True, slots=True)
-class Layout:
+class ClusterLayout:
     """The whole cluster, in one folder. grpc, rest, page: ports of the load balancer; page shows its statistics."""
 
     folder: Path
@@ -53,7 +53,7 @@ class Layout:
     page: int
 
     @classmethod
-    def of(cls, folder: Path) -> Layout:
+    def of(cls, folder: Path) -> ClusterLayout:
         """A layout with the usual ports if these are free."""
         front = [port if is_port_free(port) else free_port() for port in USUAL_PORTS]
         nodes = [

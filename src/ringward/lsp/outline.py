@@ -23,7 +23,7 @@ _CLOSING = re.compile(r"[\s;]*\}")
 _NEXT_DEFINITION = re.compile(r"(?:entity|rule) +\w+ *[({]|extend +entity\b")
 
 
-class Declaration(NamedTuple):
+class OutlineEntry(NamedTuple):
     """An entity, extension, rule or member. keyword: its first word. owner: a member's entity, else empty."""
 
     outline: Outline
@@ -57,7 +57,7 @@ class Declaration(NamedTuple):
         return TextSpan(self.start, closing.end() if closing else end)
 
     @property
-    def members(self) -> list[Declaration]:
+    def members(self) -> list[OutlineEntry]:
         """Those that an entity or extension declares."""
         declarations = self.outline.declarations
         first = bisect_right(declarations, self.start, key=lambda each: each.start)
@@ -80,7 +80,7 @@ class Outline:
         self.code = "".join([*parts, text[end:]])
         self.declarations = list(self._scan())
 
-    def declaration_before(self, offset: int) -> Declaration | None:
+    def declaration_before(self, offset: int) -> OutlineEntry | None:
         """Return the last declaration that starts before the offset."""
         number = bisect_left(self.declarations, offset, key=lambda each: each.start)
         return self.declarations[number - 1] if number else None
@@ -92,7 +92,7 @@ class Outline:
         start, end = self._skipped[number - 1]
         return offset < end or (offset == end and not self.text.endswith("*/", start, end))
 
-    def comment_of(self, declaration: Declaration) -> str:
+    def comment_of(self, declaration: OutlineEntry) -> str:
         """Return the comments directly above a declaration and after it on its line, without their markers."""
         top, end = declaration.span
         spans: list[TextSpan] = []
@@ -107,15 +107,15 @@ class Outline:
         lines = (line for start, stop in spans for line in self.text[start:stop].removesuffix("*/").split("\n"))
         return "\n".join(line.strip().lstrip("/*").strip() for line in lines).strip()
 
-    def _scan(self) -> Iterator[Declaration]:
+    def _scan(self) -> Iterator[OutlineEntry]:
         entity = ""
         for found in _DECLARATION.finditer(self.code):
             keyword, name = found.groups()
             if keyword in {"entity", "extend", "rule"}:
                 entity = "" if keyword == "rule" else name
-                yield Declaration(self, keyword, "", name, found.start(), found.start(2))
+                yield OutlineEntry(self, keyword, "", name, found.start(), found.start(2))
             elif entity:
-                yield Declaration(self, keyword, entity, name, found.start(), found.start(2))
+                yield OutlineEntry(self, keyword, entity, name, found.start(), found.start(2))
 
 
 def _comments_and_bodies(text: str) -> Iterator[TextSpan]:

@@ -22,7 +22,7 @@ from pygls.lsp.server import LanguageServer
 from pygls.uris import to_fs_path
 
 from ringward.lsp.diagnostics import SchemaChecker, SchemaDiagnostic
-from ringward.lsp.outline import Declaration, Outline
+from ringward.lsp.outline import Outline, OutlineEntry
 from ringward.lsp.symbols import SymbolTable
 from ringward.lsp.workspace import SchemaReader, canonical_uri
 from ringward.model.errors import AuthzError, InvalidSchema
@@ -221,7 +221,7 @@ def _document_symbols(ls: _SchemaServer, params: types.DocumentSymbolParams) -> 
     _, outline, _ = ls.locate(params.text_document.uri, types.Position(0, 0))
     positions = ls.positions(outline.original)
 
-    def symbol(each: Declaration) -> types.DocumentSymbol:
+    def symbol(each: OutlineEntry) -> types.DocumentSymbol:
         whole, name = positions.range(each.span), positions.range(each.name_span)
         children = [symbol(member) for member in each.members if member.name]
         return types.DocumentSymbol(
@@ -237,7 +237,7 @@ def _hover(ls: _SchemaServer, params: types.HoverParams) -> types.Hover | None:
     return types.Hover(types.MarkupContent(types.MarkupKind.Markdown, text)) if text else None
 
 
-def _markdown(declaration: Declaration) -> str:
+def _markdown(declaration: OutlineEntry) -> str:
     """Return one code block, in which a comment cannot become a link or an image."""
     outline, (start, end) = declaration.outline, declaration.span
     margin = outline.text[outline.text.rfind("\n", 0, start) + 1 : start]

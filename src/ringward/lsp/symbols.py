@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
-from ringward.lsp.outline import Declaration, Outline
+from ringward.lsp.outline import Outline, OutlineEntry
 from ringward.model.attributes import AttributeKind
 from ringward.schema.source import TextSpan
 
-Candidates = Sequence[Declaration | str]
+Candidates = Sequence[OutlineEntry | str]
 """Declared names, and keywords."""
 
 _TOP_LEVEL = ("entity", "extend entity", "rule")
@@ -36,19 +36,19 @@ class SymbolTable:
 
     def __init__(self, outlines: Iterable[Outline], *, only: str = "") -> None:
         self._outlines = list(outlines)
-        self._by_owner: dict[str, list[Declaration]] = {}
+        self._by_owner: dict[str, list[OutlineEntry]] = {}
         for each in (each for outline in self._outlines for each in outline.declarations if each.name):
             if each.owner or only in {"", each.name}:
                 self._by_owner.setdefault(each.owner, []).append(each)
 
-    def definitions(self, outline: Outline, offset: int) -> list[Declaration]:
+    def definitions(self, outline: Outline, offset: int) -> list[OutlineEntry]:
         """Return what the word at the offset names: several if a relation leads to several types."""
         start, end = word_at(outline, offset)
         own = outline.declaration_before(start)
         if own and own.name and own.name_start == start and own.keyword != "extend":
             return [own]
         name, is_call = outline.code[start:end], bool(_CALL.match(outline.code, end))
-        declared = (each for each in self.candidates(outline, offset) if isinstance(each, Declaration))
+        declared = (each for each in self.candidates(outline, offset) if isinstance(each, OutlineEntry))
         return [each for each in declared if each.name == name and (each.keyword == "rule") == is_call]
 
     def references(
@@ -110,13 +110,13 @@ class SymbolTable:
                 return self._operands(entity) + self._declared("", "rule")
         return _OPERATORS
 
-    def _declared(self, owner: str, *keywords: str) -> list[Declaration]:
+    def _declared(self, owner: str, *keywords: str) -> list[OutlineEntry]:
         return [each for each in self._by_owner.get(owner, ()) if each.keyword in keywords]
 
-    def _checkable(self, entity: str) -> list[Declaration]:
+    def _checkable(self, entity: str) -> list[OutlineEntry]:
         return self._declared(entity, "relation", "permission", "action")
 
-    def _operands(self, entity: str) -> list[Declaration]:
+    def _operands(self, entity: str) -> list[OutlineEntry]:
         flags = [each for each in self._declared(entity, "attribute") if each.code.split()[2:3] == ["boolean"]]
         return self._checkable(entity) + flags
 

@@ -14,7 +14,7 @@ from ringward.api.tls import ListenerTls
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.model.errors import Misconfigured
 from ringward.node.settings import ClusterSettings, GrpcTransport, NodeSettings
-from ringward.transport.calls import Client, Listener, Method, Transport
+from ringward.transport.calls import GrpcListener, Method, Transport, TransportClient
 
 log = structlog.get_logger(__name__)
 
@@ -36,8 +36,8 @@ class PeerTransport:
     """How nodes reach each other. address: where the peer port listens. listener: makes it from its methods."""
 
     address: str
-    listener: Callable[[Sequence[Method]], Listener]
-    client: Client
+    listener: Callable[[Sequence[Method]], GrpcListener]
+    client: TransportClient
 
 
 class Transports:
@@ -65,7 +65,7 @@ class Transports:
         if tls is not None:
             tls.hand_on(client.use_certificates)
 
-        def listener(methods: Sequence[Method]) -> Listener:
+        def listener(methods: Sequence[Method]) -> GrpcListener:
             made = self._transport.listener(methods, settings.bounds)
             if tls is not None:
                 tls.hand_on(made.use_certificates)

@@ -13,7 +13,7 @@ from ringward.model.tuples import WILDCARD, SubjectRef
 from ringward.schema.rules.rules import Rule
 
 
-class Operator(Enum):
+class RewriteOperator(Enum):
     """How a rewrite combines its operands; EXCLUSION takes all others from the first."""
 
     UNION = "or"
@@ -25,7 +25,7 @@ class Operator(Enum):
 class SetOperation:
     """A union, intersection or exclusion of two operands or more: ``a or b or c`` is one union of three."""
 
-    operator: Operator
+    operator: RewriteOperator
     operands: tuple[Rewrite, ...]
 
     @property
@@ -164,7 +164,7 @@ class Reach(NamedTuple):
     anyone: bool
 
 
-class SourceLine(NamedTuple):
+class MemberSource(NamedTuple):
     """Where a member or rule begins, from 1. definition: its expression or body on one line; empty if it has none."""
 
     number: int
@@ -184,7 +184,7 @@ class CompiledSchema:
     rules: Mapping[str, Rule]
     reach: Mapping[tuple[str, str], Reach]
     text: str = field(compare=False)
-    lines: Mapping[tuple[str, str], SourceLine] = field(default_factory=dict, compare=False)
+    lines: Mapping[tuple[str, str], MemberSource] = field(default_factory=dict, compare=False)
     wildcard_types: frozenset[str] = frozenset()
     subject_arrow_types: frozenset[str] = frozenset()
 

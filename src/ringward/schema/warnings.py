@@ -13,9 +13,9 @@ from ringward.schema.compiled import (
     CompiledSchema,
     ComputedUserset,
     EntityDefinition,
-    Operator,
     Rewrite,
     RewriteLeaf,
+    RewriteOperator,
     SetOperation,
     SubjectArrow,
     leaves_of,
@@ -168,11 +168,11 @@ def _open_permissions(entity: EntityDefinition) -> Set[str]:
 
 def _is_open(rewrite: Rewrite, open_permissions: Set[str]) -> bool:
     match rewrite:
-        case SetOperation(Operator.EXCLUSION, operands):
+        case SetOperation(RewriteOperator.EXCLUSION, operands):
             return _is_open(operands[0], open_permissions)
         case SetOperation(operator, operands):
             found = [_is_open(operand, open_permissions) for operand in operands]
-            return any(found) if operator is Operator.UNION else all(found)
+            return any(found) if operator is RewriteOperator.UNION else all(found)
         case ComputedUserset(name):
             return name in open_permissions
         case _:
@@ -182,10 +182,10 @@ def _is_open(rewrite: Rewrite, open_permissions: Set[str]) -> bool:
 def _granting_leaves(rewrite: Rewrite) -> Iterator[RewriteLeaf]:
     """The leaves that allow by themselves, unless the subject is excluded."""
     match rewrite:
-        case SetOperation(Operator.UNION, operands):
+        case SetOperation(RewriteOperator.UNION, operands):
             for operand in operands:
                 yield from _granting_leaves(operand)
-        case SetOperation(Operator.EXCLUSION, operands):
+        case SetOperation(RewriteOperator.EXCLUSION, operands):
             yield from _granting_leaves(operands[0])
         case SetOperation():
             pass

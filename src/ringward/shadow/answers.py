@@ -47,7 +47,7 @@ class NotReadable(Exception):
     """A call whose bytes are no question or no answer that is known."""
 
 
-class Refusal(NamedTuple):
+class CallFailure(NamedTuple):
     """The error a call ended with. text: such as ``ERROR_CODE_DEPTH_NOT_ENOUGH``."""
 
     code: grpc.StatusCode
@@ -83,7 +83,7 @@ class ExpandedTree(NamedTuple):
     text: str
 
 
-SystemAnswer = Refusal | Decisions | FoundIds | ExpandedTree
+SystemAnswer = CallFailure | Decisions | FoundIds | ExpandedTree
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +161,7 @@ def _read_grpc(observed: ObservedCall) -> tuple[str, Message, SystemAnswer]:
     (request,) = messages_in(observed.request, request_type)
     if observed.status:
         code = _CODES.get(observed.status, grpc.StatusCode.UNKNOWN)
-        return observed.path, request, Refusal(code, observed.message)
+        return observed.path, request, CallFailure(code, observed.message)
     return observed.path, request, answer_of(request, list(messages_in(observed.response, response)))
 
 
@@ -179,7 +179,7 @@ def _read_rest(observed: ObservedCall) -> tuple[str, Message, SystemAnswer]:
         found = [json.loads(body)]
         errors = found if observed.status != _OK else []
     if errors:
-        return rpc, request, Refusal(_CODES.get(errors[0]["code"], grpc.StatusCode.UNKNOWN), errors[0]["message"])
+        return rpc, request, CallFailure(_CODES.get(errors[0]["code"], grpc.StatusCode.UNKNOWN), errors[0]["message"])
     messages = [json_format.ParseDict(value, response(), ignore_unknown_fields=True) for value in found]
     return rpc, request, answer_of(request, messages)
 

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import grpc
 
 from ringward.node_access.connection import NodeAccess
-from ringward.shadow.answers import ComparableCall, FoundIds, NotReadable, Refusal, SystemAnswer, read_call
+from ringward.shadow.answers import CallFailure, ComparableCall, FoundIds, NotReadable, SystemAnswer, read_call
 from ringward.shadow.difference import DifferenceExplainer, difference_of, is_alike
 from ringward.shadow.known_differences import TOKEN_REFUSED
 from ringward.shadow.observed import ObservedCall
@@ -173,7 +173,7 @@ class CallComparer:
     async def _fails_on_token(self, system: ComparedSystem, call: ComparableCall, answer: SystemAnswer) -> bool:
         """Whether the answer is Permify's failure on a snap token of Ringward."""
         return (
-            isinstance(answer, Refusal)
+            isinstance(answer, CallFailure)
             and answer.code is grpc.StatusCode.INTERNAL
             and is_ringward_token(call.request.metadata.snap_token)
             and not await self._on_thread(system.is_ringward)
@@ -209,6 +209,6 @@ class _NotCompared(Exception):
 
 
 def _ensure_answered(system: ComparedSystem, answer: SystemAnswer) -> None:
-    if isinstance(answer, Refusal) and not answer.is_answer:
+    if isinstance(answer, CallFailure) and not answer.is_answer:
         text = answer.text or answer.code.name
         raise _NotCompared(text if system.name in text else f"no answer from {system.name}: {text}")

@@ -25,11 +25,11 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.shadow.answers import (
     STREAM,
+    CallFailure,
     ComparableCall,
     Decisions,
     ExpandedTree,
     FoundIds,
-    Refusal,
     SystemAnswer,
     question_of,
 )
@@ -58,7 +58,7 @@ _WORDS = {True: "allowed", False: "denied"}
 def is_alike(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> bool:
     """True if both say the same, as far as the call can tell."""
     match first, second:
-        case Refusal(), Refusal():
+        case CallFailure(), CallFailure():
             return first.code is second.code
         case FoundIds(), FoundIds():
             covered = _covered(call, first, second)
@@ -121,7 +121,7 @@ class DifferenceExplainer:
         """As ``explain``, where the second system agrees only without the call's snap token. Raises CallFailed."""
         token = call.request.metadata.snap_token
         is_issuer = self._permify() is not None and self._second.is_ringward() is is_ringward_token(token)
-        if is_issuer and not isinstance(second, Refusal):
+        if is_issuer and not isinstance(second, CallFailure):
             return OLDER_STATE
         return difference_of(call, first, second, cause=f"{self._second.name} agrees only without snap token {token}")
 
@@ -134,9 +134,9 @@ class DifferenceExplainer:
             return ""
         is_first = permify is self._first
         theirs, ours = (first, second) if is_first else (second, first)
-        if isinstance(theirs, Refusal) or isinstance(ours, Refusal):
-            is_unknown = any(isinstance(answer, Refusal) and NOT_FOUND in answer.text for answer in (theirs, ours))
-            if is_unknown and _has_names(permify, call) is not isinstance(theirs, Refusal):
+        if isinstance(theirs, CallFailure) or isinstance(ours, CallFailure):
+            is_unknown = any(isinstance(answer, CallFailure) and NOT_FOUND in answer.text for answer in (theirs, ours))
+            if is_unknown and _has_names(permify, call) is not isinstance(theirs, CallFailure):
                 return ""  # the schemas differ
             return known_refusal(theirs, ours)
         if is_first and call.rpc == STREAM and call.request.scope:
@@ -146,7 +146,7 @@ class DifferenceExplainer:
         reasons = set()
         for question, answer in permify.check(disputed, call).items():
             ringwards = Decisions({question: disputed[question] is not is_first})
-            if isinstance(answer, Refusal):  # which BulkCheck calls a denial
+            if isinstance(answer, CallFailure):  # which BulkCheck calls a denial
                 reasons.add(known_refusal(answer, ringwards))
             elif isinstance(theirs, FoundIds) and answer == ringwards:
                 reasons.add(LIST_AND_CHECK)
@@ -183,7 +183,7 @@ class DifferenceExplainer:
         disputed: Mapping[RelationTuple, bool],
     ) -> str:
         """Write the scenario, unless there are enough or it would assert nothing; its path. Raises OSError."""
-        if not disputed or isinstance(call.answer, Refusal) or self._saved == _MAX_FILES:
+        if not disputed or isinstance(call.answer, CallFailure) or self._saved == _MAX_FILES:
             return ""
         name = re.sub(r"[^\w.-]+", "-", found.question, flags=re.ASCII)[:60].strip("-")
         digest = sha256(f"{call.request.tenant_id} {found.question}".encode()).hexdigest()[:8]
@@ -211,7 +211,7 @@ def _disputed(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -
         case Decisions(allowed), _:
             others = second.allowed if isinstance(second, Decisions) else {}
             found = ((question, verdict) for question, verdict in allowed.items() if others.get(question) != verdict)
-        case FoundIds(), FoundIds() | Refusal():
+        case FoundIds(), FoundIds() | CallFailure():
             other = second if isinstance(second, FoundIds) else FoundIds((), True)
             covered = _covered(call, first, other)
             ids = covered.among(first.ids), covered.among(other.ids)
@@ -289,6 +289,6 @@ def _title(call: ComparableCall, disputed: Mapping[RelationTuple, bool]) -> str:
 
 
 def _said(answer: SystemAnswer, verdict: bool | None = None) -> str:
-    if isinstance(answer, Refusal):
+    if isinstance(answer, CallFailure):
         return f"refused ({answer.text or answer.code.name})"
     return "answered" if verdict is None else _WORDS[verdict]

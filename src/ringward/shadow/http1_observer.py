@@ -18,8 +18,8 @@ class Http1Observer:
 
     def __init__(self, queue: ComparisonQueue) -> None:
         self._queue = queue
-        self._open: deque[_HttpCall] = deque()  # calls without a whole request or response
-        self._requests = _RequestReader(self._open, self._end)
+        self._open: deque[_CallInProgress] = deque()  # calls without a whole request or response
+        self._requests = _RequestCallbacks(self._open, self._end)
         self._responses = _ResponseReader(self._open, self._end)
 
     @property
@@ -56,7 +56,7 @@ class Http1Observer:
 
 
 @dataclass(slots=True)
-class _HttpCall:
+class _CallInProgress:
     """is_sent: the whole request. status: of a whole response, else 0."""
 
     is_sent: bool = False
@@ -68,16 +68,16 @@ class _HttpCall:
     response: bytearray = field(default_factory=bytearray)
 
 
-class _RequestReader:
+class _RequestCallbacks:
     """Has the methods that httptools calls as it reads requests."""
 
-    def __init__(self, calls: deque[_HttpCall], end: Callable[[], None]) -> None:
+    def __init__(self, calls: deque[_CallInProgress], end: Callable[[], None]) -> None:
         self.parser = httptools.HttpRequestParser(self)
         self._calls = calls
         self._end = end
 
     def on_message_begin(self) -> None:
-        self._calls.append(_HttpCall())
+        self._calls.append(_CallInProgress())
 
     def on_url(self, url: bytes) -> None:
         self._calls[-1].path += url.decode(errors="replace")
@@ -100,7 +100,7 @@ class _RequestReader:
 class _ResponseReader:
     """Has the methods that httptools calls as it reads responses."""
 
-    def __init__(self, calls: deque[_HttpCall], end: Callable[[], None]) -> None:
+    def __init__(self, calls: deque[_CallInProgress], end: Callable[[], None]) -> None:
         self.parser = httptools.HttpResponseParser(self)
         self._calls = calls
         self._end = end
@@ -129,7 +129,7 @@ class _ResponseReader:
             self._end()
 
 
-def _add(call: _HttpCall, body: bytearray, data: bytes) -> None:
+def _add(call: _CallInProgress, body: bytearray, data: bytes) -> None:
     """Keep what will be compared, and one piece more than can be, so that it shows."""
     if is_compared(call.path) and len(call.request) + len(call.response) <= MAX_CALL_BYTES:
         body += data

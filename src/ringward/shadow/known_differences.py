@@ -8,7 +8,7 @@ import grpc
 
 from ringward.model.attributes import Attribute
 from ringward.node_access.data_text import Stored
-from ringward.shadow.answers import FoundIds, Refusal, SystemAnswer
+from ringward.shadow.answers import CallFailure, FoundIds, SystemAnswer
 
 LIST_AND_CHECK = "Permify's lookup does not list what its own check says"
 USERSETS_LISTED = "where everybody may, Permify's lookup lists groups that occur only with a relation, too"
@@ -26,21 +26,21 @@ _RULE_FAILED = "failed to evaluate expression"
 def known_refusal(permify: SystemAnswer, ringward: SystemAnswer) -> str:
     """Why one of the two refuses what the other answers, or refuses it in another way; empty if it is not known."""
     match permify, ringward:
-        case Refusal(_, text), Refusal():
+        case CallFailure(_, text), CallFailure():
             if text.startswith(_RULE_FAILED):
                 return "a rule that cannot be evaluated is an error of Permify's server"
             if permify.code is grpc.StatusCode.INTERNAL:
                 return "Permify calls mistakes of a request internal errors"
-        case Refusal(_, text), _:
+        case CallFailure(_, text), _:
             if _DEPTH in text:
                 return "Permify walks cyclic data until the depth runs out"
             if _RULE_FAILED in text:
                 return "in Permify a rule that fails may decide before another branch does"
             if NOT_FOUND in text:
                 return "in Permify one entity without the permission fails the whole check"
-        case FoundIds(ids=[]), Refusal(_, text) if text == NOT_FOUND:
+        case FoundIds(ids=[]), CallFailure(_, text) if text == NOT_FOUND:
             return "Permify lists nothing for names that do not exist"
-        case _, Refusal(_, text) if text == _DEPTH:
+        case _, CallFailure(_, text) if text == _DEPTH:
             return "Permify's cache lets a deeper walk succeed"
     return ""
 

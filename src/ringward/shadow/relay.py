@@ -53,7 +53,7 @@ class RelayRoute:
         return f"{self.target_host}:{self.target_port}"
 
 
-class _Observer(Protocol):
+class _ConnectionObserver(Protocol):
     """Reads both directions of a connection; whatever it raises, the connection goes on without it."""
 
     @property
@@ -76,7 +76,7 @@ class Relay:
     def __init__(self, route: RelayRoute, queue: ComparisonQueue) -> None:
         self._route = route
         self._queue = queue
-        self._connections: set[_Connection] = set()
+        self._connections: set[_RelayedConnection] = set()
         self._is_ending = False
         self._is_reachable = True
         self._has_told_of_tls = False
@@ -89,7 +89,7 @@ class Relay:
         route, loop = self._route, asyncio.get_running_loop()
         async with asyncio.TaskGroup() as group:
 
-            def begin(connection: _Connection) -> None:
+            def begin(connection: _RelayedConnection) -> None:
                 if self._is_ending:
                     connection.client.abort()
                     return
@@ -99,7 +99,7 @@ class Relay:
                 connection.opening.add_done_callback(connection.end_has_closed)
 
             def accept() -> _End:
-                return _Connection(self._observer_for, begin, self._queue).client
+                return _RelayedConnection(self._observer_for, begin, self._queue).client
 
             host = route.host or None
             if not route.shares_port:
@@ -111,7 +111,7 @@ class Relay:
                 server.close()
                 await self._drain()
 
-    async def _open(self, connection: _Connection) -> None:
+    async def _open(self, connection: _RelayedConnection) -> None:
         route = self._route
         if self._returned >= _MAX_RETURNED:
             await asyncio.sleep(_LOOK_AGAIN_S)  # for the port that the client may have here to be known
@@ -150,7 +150,7 @@ class Relay:
             _log.error(f"{self._route.target} leads back to this command; name the primary by an address of its own")
         return self._returned >= _MAX_RETURNED
 
-    def _observer_for(self, begin: bytes) -> _Observer | None:
+    def _observer_for(self, begin: bytes) -> _ConnectionObserver | None:
         """The one for the protocol of a client, by its first bytes; None if they are encrypted."""
         if begin[0] != _TLS_HANDSHAKE:
             return Http2Observer(self._queue) if PREFACE.startswith(begin) else Http1Observer(self._queue)
@@ -192,7 +192,7 @@ async def _ensure_free(host: str | None, port: int) -> None:
     probe.close()
 
 
-class _Connection:
+class _RelayedConnection:
     """A client's connection and the one to the target.
 
     opening: makes the latter. closed: done once nothing is open, nor will be.
@@ -202,8 +202,8 @@ class _Connection:
 
     def __init__(
         self,
-        observer_for: Callable[[bytes], _Observer | None],
-        begin: Callable[[_Connection], None],
+        observer_for: Callable[[bytes], _ConnectionObserver | None],
+        begin: Callable[[_RelayedConnection], None],
         queue: ComparisonQueue,
     ) -> None:
         self.client = _End(
@@ -214,7 +214,7 @@ class _Connection:
         self.closed = asyncio.get_running_loop().create_future()
         self._observer_for = observer_for
         self._queue = queue
-        self._observer: _Observer | None = None
+        self._observer: _ConnectionObserver | None = None
         self._is_observed = True
         self._early: list[tuple[bytes, bool]] = []  # until the client's first bytes tell the protocol
         self._unread = 0
@@ -278,7 +278,7 @@ class _Connection:
                 _pass_to(self._observer, piece, is_clients)
 
 
-def _pass_to(observer: _Observer, data: bytes, is_from_client: bool) -> None:
+def _pass_to(observer: _ConnectionObserver, data: bytes, is_from_client: bool) -> None:
     (observer.client_sent if is_from_client else observer.server_sent)(data)
 
 

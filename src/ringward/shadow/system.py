@@ -12,7 +12,15 @@ from ringward.model.tuples import RelationTuple
 from ringward.node_access.connection import DEPTH, CallFailed, NodeClient
 from ringward.node_access.pages import pages
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.shadow.answers import STREAM, ComparableCall, FoundIds, Refusal, SystemAnswer, answer_of, response_type
+from ringward.shadow.answers import (
+    STREAM,
+    CallFailure,
+    ComparableCall,
+    FoundIds,
+    SystemAnswer,
+    answer_of,
+    response_type,
+)
 
 _LOOKUP = "/base.v1.Permission/LookupEntity"
 _CHECK = "/base.v1.Permission/Check"
@@ -64,7 +72,7 @@ class ComparedSystem:
                 return _list_ids(node, call, request)
             return answer_of(request, [node.call(call.rpc, request, response_type(call.rpc))])
         except CallFailed as error:
-            return Refusal(error.code, error.reason or str(error))
+            return CallFailure(error.code, error.reason or str(error))
 
     def check(self, questions: Iterable[RelationTuple], call: ComparableCall) -> Mapping[RelationTuple, SystemAnswer]:
         """Its answers to single checks, with the schema version, depth and context of a call."""

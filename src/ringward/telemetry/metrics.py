@@ -83,7 +83,7 @@ class Metrics:
         written by a thread: a thousand lines take some 10 ms.
         """
         encode, media_type = choose_encoder(accept)
-        read = _Read()
+        read = _MetricReading()
         for family in self._registry.collect():
             read.families.append(family)
             await asyncio.sleep(0)
@@ -110,7 +110,7 @@ class Metrics:
         self._own.families.append(family)
 
 
-class _Read(Collector):
+class _MetricReading(Collector):
     """What has been read, to be written."""
 
     def __init__(self) -> None:

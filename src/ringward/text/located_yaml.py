@@ -77,7 +77,7 @@ def read_yaml(text: str, *, name: str) -> YamlNode:
         raise InvalidRequest(f"{name}:1: not valid YAML: {error}") from error
     finally:
         loader.dispose()
-    return _Reader(name).read(root) if root is not None else YamlScalar("", None, 1)
+    return _NodeConverter(name).read(root) if root is not None else YamlScalar("", None, 1)
 
 
 def _check_limits(text: str, name: str) -> None:
@@ -153,7 +153,7 @@ def plain(node: YamlNode) -> Plain:
             return {key: plain(value) for key, value in node.entries.items()}
 
 
-class _Reader:
+class _NodeConverter:
     """Converts the parser's nodes. Aliases share one collection, which is None while it is being read."""
 
     def __init__(self, name: str) -> None:

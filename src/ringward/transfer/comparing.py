@@ -20,7 +20,7 @@ ReadItems = Callable[[], Iterable[DataItem]]
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
+class SetComparison:
     """What came of comparing two sets.
 
     count: of the items of the first. missing: what only the first has; surplus: what only the second has. is_complete:
@@ -38,18 +38,18 @@ class Comparison:
         return not (self.missing or self.surplus)
 
 
-def compare(first: ReadItems, second: ReadItems) -> Comparison:
+def compare(first: ReadItems, second: ReadItems) -> SetComparison:
     """Compare what two functions read; both may be called twice and must read the same then."""
     count, ours = _fingerprints(first())
     count_of_second, theirs = _fingerprints(second())
     if ours == theirs:
-        return Comparison(count)
+        return SetComparison(count)
     differing = [bucket for bucket in range(_BUCKETS) if ours[bucket] != theirs[bucket]]
     max_buckets = max(1, _MAX_ITEMS * _BUCKETS // max(count, count_of_second, 1))
     chosen = frozenset(differing[:max_buckets])
     here = _items_in(first(), chosen)
     there = _items_in(second(), chosen)
-    return Comparison(
+    return SetComparison(
         count,
         missing=[item for key, item in here.items() if key not in there],
         surplus=[item for key, item in there.items() if key not in here],

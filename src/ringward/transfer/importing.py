@@ -17,7 +17,7 @@ from typing import Protocol
 from ringward.model.attributes import Attribute
 from ringward.model.periods import Relationship
 from ringward.transfer.import_log import ImportProgress
-from ringward.transfer.source import Row, RowRules, Source, Writable, has_ended
+from ringward.transfer.source import ImportSource, Row, RowRules, Writable, has_ended
 
 BATCH_SIZE = 1000
 """Items in one write, which is what nodes accept unless set otherwise."""
@@ -50,7 +50,7 @@ class ProgressLog(Protocol):
 
 
 @dataclass(slots=True)
-class _Batch:
+class _ImportBatch:
     """Rows that follow each other. rows: of each item. rejected: rows with a reason. read, skipped: row counts."""
 
     end: int = 0
@@ -63,14 +63,14 @@ class _Batch:
 
 
 def import_rows(
-    source: Source, rules: RowRules, writer: Writer, log: ProgressLog, *, calls: int, tell: Callable[[], None]
+    source: ImportSource, rules: RowRules, writer: Writer, log: ProgressLog, *, calls: int, tell: Callable[[], None]
 ) -> None:
     """Import what is behind the log's position. tell: called whenever the log has moved on.
 
     Batches are written side by side and settled in order, so that the log never says more than is done. If an error
     ends it, the log says how far it came.
     """
-    pending: deque[tuple[_Batch, Future[Mapping[Writable, str]]]] = deque()
+    pending: deque[tuple[_ImportBatch, Future[Mapping[Writable, str]]]] = deque()
 
     def settle_first() -> None:
         batch, written = pending[0]
@@ -104,7 +104,7 @@ def import_rows(
 
 
 def _settle_done(
-    pending: deque[tuple[_Batch, Future[Mapping[Writable, str]]]], settle_first: Callable[[], None]
+    pending: deque[tuple[_ImportBatch, Future[Mapping[Writable, str]]]], settle_first: Callable[[], None]
 ) -> None:
     """Settle the first batches for as long as they are written or being written; the others are not begun."""
     for _, written in pending:
@@ -113,7 +113,9 @@ def _settle_done(
         settle_first()
 
 
-def _write_batch(writer: Writer, batch: _Batch, after: Future[Mapping[Writable, str]] | None) -> Mapping[Writable, str]:
+def _write_batch(
+    writer: Writer, batch: _ImportBatch, after: Future[Mapping[Writable, str]] | None
+) -> Mapping[Writable, str]:
     """Write a batch. Attributes are written in the order of their rows, as the last value of each counts."""
     if after is not None:
         after.exception()
@@ -136,8 +138,8 @@ def _start_of(item: Writable, now: float) -> float:
     return max(start, now) if start else now
 
 
-def _batches(source: Source, rules: RowRules, after: int) -> Iterator[_Batch]:
-    batch = _Batch()
+def _batches(source: ImportSource, rules: RowRules, after: int) -> Iterator[_ImportBatch]:
+    batch = _ImportBatch()
     fault_of = rules.fault_of
     for row in source.rows(after):
         items = row.items
@@ -155,7 +157,7 @@ def _batches(source: Source, rules: RowRules, after: int) -> Iterator[_Batch]:
         limit = BATCH_SIZE - (len(items) or 1)  # leaves room for another row like this one
         if len(batch.items) > limit or len(batch.rejected) > limit:
             yield batch
-            batch = _Batch()
+            batch = _ImportBatch()
     if batch.read:
         yield batch
 
@@ -166,5 +168,5 @@ def _once_per_row(faults: Sequence[tuple[Row, str]]) -> list[tuple[Row, str]]:
     return [(row, "; ".join(dict.fromkeys(reason for _, reason in group))) for row, group in by_row]
 
 
-def _pairs(batch: _Batch) -> Iterator[tuple[Writable, Row]]:
+def _pairs(batch: _ImportBatch) -> Iterator[tuple[Writable, Row]]:
     return zip(batch.items, batch.rows, strict=True)

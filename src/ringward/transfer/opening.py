@@ -19,7 +19,7 @@ from ringward.text.text_file import NO_TEXT, TextFile, is_text
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.columns import KindOf
 from ringward.transfer.files.json_file import JsonFile
-from ringward.transfer.files.reading import FileReader, ReadContext, ReadOptions, checked_schema
+from ringward.transfer.files.reading import FileOptions, FileReader, ReadContext, checked_schema
 from ringward.transfer.files.table_file import TableFile
 from ringward.transfer.foreign.spicedb import SPICEDB_START
 from ringward.transfer.foreign.store_file import store_file_of
@@ -47,7 +47,7 @@ _SCHEMA_START = re.compile(
 
 
 def open_source(
-    place: str | TextFile, options: ReadOptions, kind_of: KindOf, *, encoding: str = "", tenant: str = ""
+    place: str | TextFile, options: FileOptions, kind_of: KindOf, *, encoding: str = "", tenant: str = ""
 ) -> FileSource:
     """Open a file of any format but that of exports; ``-`` is standard input. Raises UnusableFile.
 

@@ -63,7 +63,7 @@ class Row(NamedTuple):
     line: int | str = ""
 
 
-class Source(Protocol):
+class ImportSource(Protocol):
     """Where an import gets its rows from. columns: what the cells of its rows are called."""
 
     columns: Sequence[str]

@@ -19,11 +19,11 @@ from ringward.text.documents import SourceDocument, UnusableFile
 from ringward.text.field_reader import Field, FieldReader
 from ringward.text.located_yaml import YamlMap, YamlNode
 from ringward.transfer.file_source import FileSource
-from ringward.transfer.files.reading import FileReader, ReadContext, ReadOptions
+from ringward.transfer.files.reading import FileOptions, FileReader, ReadContext
 from ringward.transfer.foreign.assertions import OpenFgaAssertions, SpiceDbAssertions
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.opening import open_store, schema_key, store_of_schema
-from ringward.transfer.source import RowRules, Source, has_ended
+from ringward.transfer.source import ImportSource, RowRules, has_ended
 from ringward.validation.file import ValidationFile
 from ringward.validation.reader import parse_yaml
 
@@ -39,7 +39,7 @@ def read_store(document: SourceDocument) -> ValidationFile | None:
 
     Raises UnusableFile for all that an import would refuse or reject, and InvalidSchema.
     """
-    context = ReadContext(ReadOptions(), lambda *_: None)
+    context = ReadContext(FileOptions(), lambda *_: None)
     root = _root_of(document)
     store = open_store(document, root, context) if root else None
     return _StoreReader(document, store, context).read(Field("", root)) if root and store else None
@@ -47,7 +47,7 @@ def read_store(document: SourceDocument) -> ValidationFile | None:
 
 def translated_schema(document: SourceDocument, warn: Callable[[str], None]) -> str | None:
     """Return the schema that an import would write; None if the document has no model. Raises UnusableFile."""
-    context = ReadContext(ReadOptions(), lambda *_: None)
+    context = ReadContext(FileOptions(), lambda *_: None)
     root = _root_of(document)
     store = open_store(document, root, context) if root else None
     schemas = store.schemas() if store else ()
@@ -110,7 +110,7 @@ class _StoreReader:
         holding = (item.key for item in items if isinstance(item, Relationship) and item.period.holds_at(time()))
         return Context(tuples=tuple(holding), attributes=tuple(item for item in items if isinstance(item, Attribute)))
 
-    def _items(self, store: Source) -> dict[DataItem, str]:
+    def _items(self, store: ImportSource) -> dict[DataItem, str]:
         """Return the valid items of a store, each with its place. The others become problems."""
         self._source.use_schema(self._schema)
         rules = RowRules(self._schema)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from ringward.transfer.files.columns import column_name, references_in
-from ringward.transfer.files.reading import InputShape, ReadOptions
+from ringward.transfer.files.reading import FileOptions, InputShape
 
 
-def unused_options(options: ReadOptions, shape: InputShape) -> Iterator[str]:
+def unused_options(options: FileOptions, shape: InputShape) -> Iterator[str]:
     """Yield a warning for each option without an effect. shape: of the whole input, so after ``check_columns``.
 
     ``--where`` is refused instead, and ``--strict`` holds for an input without columns.

@@ -19,7 +19,7 @@ _RUNNABLE_KEYS = ("schema", "schemaFile", "model", "model_file", "scenarios", "t
 _MAY_HAVE_KEYS = re.compile("|".join(_PATH_KEYS + _RUNNABLE_KEYS))  # saves parsing most files of tuples
 
 
-class _Outline(NamedTuple):
+class _FileOutline(NamedTuple):
     """is_runnable: the file has a schema or assertions. named: the files that it names."""
 
     is_runnable: bool = False
@@ -49,20 +49,20 @@ def validation_files_in(folder: str) -> dict[str, list[str]]:
     return {path: reads[path] for path in to_run}
 
 
-def _outline(path: str) -> _Outline:
+def _outline(path: str) -> _FileOutline:
     """A file that cannot be read has an empty outline. Running it reports the error."""
     if not os.path.isfile(path):
-        return _Outline()
+        return _FileOutline()
     try:
         document = read_document(path)
         root = parse_yaml(document) if _MAY_HAVE_KEYS.search(document.text) else None
     except UnusableFile:
-        return _Outline()
+        return _FileOutline()
     if not isinstance(root, YamlMap):
-        return _Outline()
+        return _FileOutline()
     sections = [root, *_items(root.entries.get("tests"))]
     places = [place for section in sections if isinstance(section, YamlMap) for place in _places(document, section)]
-    return _Outline(not root.entries.keys().isdisjoint(_RUNNABLE_KEYS), places)
+    return _FileOutline(not root.entries.keys().isdisjoint(_RUNNABLE_KEYS), places)
 
 
 def _places(document: SourceDocument, section: YamlMap) -> Iterator[str]:

@@ -25,7 +25,7 @@ SMALL_MESSAGE_BYTES = 4 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Bounds:
+class TransportLimits:
     """Limits for connections and calls.
 
     connections: never more than three of four files this process may open, or stores and peers would find none left.
@@ -78,7 +78,7 @@ class BidiStream(Protocol):
         """
 
 
-class Call(Protocol):
+class ServerCall(Protocol):
     """A call from a client, for the handler of its method."""
 
     @property
@@ -128,7 +128,7 @@ class Call(Protocol):
         """
 
 
-Handle = Callable[[Call], Awaitable[None]]
+Handle = Callable[[ServerCall], Awaitable[None]]
 """Handles a call. A streaming response ends when it returns. It must not raise anything but cancellation."""
 
 
@@ -173,7 +173,7 @@ class Method:
     batched: Callable[[Any], BatchHandler] | None = None
 
 
-class Listener(Protocol):
+class GrpcListener(Protocol):
     """A port, and the methods that are served there."""
 
     @property
@@ -213,7 +213,7 @@ class ClientCall(Protocol):
         """The messages of a method that streams both ways, in place of ``next``."""
 
 
-class Client(Protocol):
+class TransportClient(Protocol):
     """Makes calls while ``running``."""
 
     def use_certificates(self, cert: bytes, key: bytes, ca: bytes | None) -> None:
@@ -238,8 +238,8 @@ class Client(Protocol):
 class Transport(Protocol):
     """Carries gRPC."""
 
-    def listener(self, methods: Sequence[Method], bounds: Bounds) -> Listener:
+    def listener(self, methods: Sequence[Method], bounds: TransportLimits) -> GrpcListener:
         """A listener for these methods, which does not listen yet."""
 
-    def client(self, bounds: Bounds, server_name: str = "") -> Client:
+    def client(self, bounds: TransportLimits, server_name: str = "") -> TransportClient:
         """A client. server_name: the name in servers' certificates, if it is not the address that is called."""

@@ -11,17 +11,17 @@ from typing import Any
 import grpc
 
 from ringward.model.errors import LimitExceeded, Unavailable
-from ringward.transport.calls import BidiStream, Bounds, Metadata, Method, MethodKind, StatusError
+from ringward.transport.calls import BidiStream, Metadata, Method, MethodKind, StatusError, TransportLimits
 
 
 class GrpcioTransport:
     """Fulfils ``Transport``."""
 
-    def listener(self, methods: Sequence[Method], bounds: Bounds) -> GrpcioListener:
+    def listener(self, methods: Sequence[Method], bounds: TransportLimits) -> GrpcioListener:
         """See ``Transport``."""
         return GrpcioListener(methods, bounds)
 
-    def client(self, bounds: Bounds, server_name: str = "") -> GrpcioClient:
+    def client(self, bounds: TransportLimits, server_name: str = "") -> GrpcioClient:
         """See ``Transport``."""
         return GrpcioClient(bounds, server_name)
 
@@ -35,7 +35,7 @@ class GrpcioListener:
     connections = None
     refused: Mapping[str, int] = {}
 
-    def __init__(self, methods: Sequence[Method], bounds: Bounds) -> None:
+    def __init__(self, methods: Sequence[Method], bounds: TransportLimits) -> None:
         self._server = grpc.aio.server(options=_server_options(bounds))
         self._server.add_generic_rpc_handlers(_handlers(methods))
         self._certificates: grpc.ServerCertificateConfiguration | None = None
@@ -224,7 +224,7 @@ class GrpcioCall:
 class GrpcioClient:
     """Fulfils ``Client``."""
 
-    def __init__(self, bounds: Bounds, server_name: str) -> None:
+    def __init__(self, bounds: TransportLimits, server_name: str) -> None:
         self._options = _client_options(bounds, server_name)
         self._credentials: grpc.ChannelCredentials | None = None
 
@@ -359,7 +359,7 @@ _MAX_PENDING_CALLS = 6_000
 """Not yet taken by Python. By default gRPC cancels some at random above 1 000, fewer than a connection may send."""
 
 
-def _server_options(bounds: Bounds) -> list[tuple[str, int]]:
+def _server_options(bounds: TransportLimits) -> list[tuple[str, int]]:
     return [
         ("grpc.max_concurrent_streams", bounds.calls_per_connection),
         ("grpc.server.max_pending_requests", _MAX_PENDING_CALLS),
@@ -378,7 +378,7 @@ def _server_options(bounds: Bounds) -> list[tuple[str, int]]:
     ]
 
 
-def _client_options(bounds: Bounds, server_name: str) -> list[tuple[str, int | str]]:
+def _client_options(bounds: TransportLimits, server_name: str) -> list[tuple[str, int | str]]:
     named = [("grpc.ssl_target_name_override", server_name)] if server_name else []
     return [
         *named,

@@ -15,7 +15,7 @@ from google.protobuf.message import DecodeError
 from grpc_health.v1.health_pb2 import DESCRIPTOR, HealthCheckRequest, HealthCheckResponse
 
 from ringward.model.errors import InvalidRequest, NotFound
-from ringward.transport.calls import Call
+from ringward.transport.calls import ServerCall
 
 HEALTH_SERVICE: str = DESCRIPTOR.services_by_name["Health"].full_name
 CHECK_HEALTH = f"/{HEALTH_SERVICE}/Check"
@@ -42,14 +42,14 @@ class HealthService:
         self._ends_streams = ends_streams
         self._polled = PolledValue(is_serving, interval_s=_WATCH_INTERVAL_S)
 
-    async def check(self, call: Call) -> None:
+    async def check(self, call: ServerCall) -> None:
         """Reply with the status now. Raises NotFound for a service that is not served here, InvalidRequest."""
         service = _requested_service(call)
         if service not in self._services:
             raise NotFound(f"no service {service[:_MAX_QUOTED]!r} is served here")
         call.reply(_response(is_serving=await self._is_serving()))
 
-    async def watch(self, call: Call) -> None:
+    async def watch(self, call: ServerCall) -> None:
         """Send the status now and after each change, within a second, until the client leaves.
 
         A service that is not served here is SERVICE_UNKNOWN, and stays so. Raises InvalidRequest.
@@ -65,7 +65,7 @@ class HealthService:
                     return
 
 
-def _requested_service(call: Call) -> str:
+def _requested_service(call: ServerCall) -> str:
     try:
         return HealthCheckRequest.FromString(call.take_message() or b"").service
     except DecodeError as error:

@@ -23,7 +23,7 @@ from grpc import StatusCode
 from ringward import _native as native
 from ringward.model import turns
 from ringward.model.errors import Unavailable
-from ringward.transport.calls import BatchHandler, Bounds, Handle, Metadata, Method, MethodKind, StatusError
+from ringward.transport.calls import BatchHandler, Handle, Metadata, Method, MethodKind, StatusError, TransportLimits
 from ringward.transport.native_calls import NativeCall, NativeClientCall
 from ringward.transport.open_files import max_open_files
 
@@ -93,7 +93,7 @@ class NativeTransport:
     def __repr__(self) -> str:
         return f"<NativeTransport {len(self._listeners)} listeners {len(self._served)} served {len(self._made)} made>"
 
-    def listener(self, methods: Sequence[Method], bounds: Bounds) -> NativeListener:
+    def listener(self, methods: Sequence[Method], bounds: TransportLimits) -> NativeListener:
         """See ``Transport``."""
         first = len(self._methods)
         numbers = range(first, first + len(methods))
@@ -112,11 +112,11 @@ class NativeTransport:
         self._listeners[listener.native.id] = listener
         return listener
 
-    def client(self, bounds: Bounds, server_name: str = "") -> NativeClient:
+    def client(self, bounds: TransportLimits, server_name: str = "") -> NativeClient:
         """See ``Transport``."""
         return NativeClient(self, bounds, server_name)
 
-    def channel(self, address: str, bounds: Bounds, tls: native.CallerTls | None = None) -> native.Channel:
+    def channel(self, address: str, bounds: TransportLimits, tls: native.CallerTls | None = None) -> native.Channel:
         """A connection to ``host:port``, for as long as it is kept. Raises ValueError: see ``native.Transport``."""
         return self._native.channel(address, bounds, tls)
 
@@ -392,7 +392,7 @@ class NativeListener:
 class NativeClient:
     """Fulfils ``Client``."""
 
-    def __init__(self, transport: NativeTransport, bounds: Bounds, server_name: str) -> None:
+    def __init__(self, transport: NativeTransport, bounds: TransportLimits, server_name: str) -> None:
         self._transport = transport
         self._bounds = bounds
         self._server_name = server_name

@@ -116,7 +116,7 @@ class PostgresChangeReader:
             snapshots = [last := _with_all_up_to(number + ahead.id_offset, last, ahead.view) for number in numbers]
             snapshots = await with_origins(connection.fetch, snapshots, ahead.id_offset)
             if not count_whole(sizes):
-                rows = _LargeCommit(partial(self._read_within, tenant, since, snapshots[0]), tenant, ahead)
+                rows = _PostgresCommitRows(partial(self._read_within, tenant, since, snapshots[0]), tenant, ahead)
                 return [first_part(snapshots[0], rows, sizes[0])]
             changes = {number: CommitChanges() for number in numbers}
             await connection.execute(_CHANGES, tenant, numbers)
@@ -192,7 +192,7 @@ _Statements = Callable[[int], Sequence[tuple[Any, ...]]]
 """Returns statements, each followed by its arguments, for the offset of stored transaction ids."""
 
 
-class _LargeCommit:
+class _PostgresCommitRows:
     """Implements ``CommitRows`` for the first of the transactions ahead."""
 
     def __init__(

@@ -124,7 +124,7 @@ _STATEMENTS = ListStatements(
 )
 
 
-class _Line(NamedTuple):
+class _ListLine(NamedTuple):
     """Runs of one query that are read for one list, ``portion`` ids of each at most."""
 
     merge: Merge[RunQuery]
@@ -143,7 +143,7 @@ class _Line(NamedTuple):
         return self.portion * len(self.runs)
 
 
-class _Found(NamedTuple):
+class _LineRows(NamedTuple):
     """What was read for a line, as ``Merge.add`` takes it."""
 
     places: Sequence[int] = ()
@@ -182,7 +182,7 @@ class PostgresListReader:
                 merge.end_round()
         return [merge.result() for merge in merges]
 
-    async def _read(self, scope: tuple[str, Snapshot, str], lines: Sequence[_Line]) -> list[_Found]:
+    async def _read(self, scope: tuple[str, Snapshot, str], lines: Sequence[_ListLine]) -> list[_LineRows]:
         tenant, snapshot, statement = scope
         runs = [(run.key, None if run.last == line.beyond else run.last) for line in lines for run in line.runs]
         keys, lasts = zip(*runs, strict=True)
@@ -191,27 +191,27 @@ class PostgresListReader:
         ends = list(accumulate(len(line.runs) for line in lines))
         starts = [end - len(line.runs) + 1 for end, line in zip(ends, lines, strict=True)]
         columns = zip(*((line.portion, line.beyond, *line.query.shared) for line in lines), strict=True)
-        found = [_Found()] * len(lines)
+        found = [_LineRows()] * len(lines)
         for row in await self._reads.fetch_at_time(snapshot, statement, tenant, keys, lasts, starts, ends, *columns):
             if row["ids"]:
-                found[row["place"] - 1] = _Found(row["places"], row["ids"], row["counts"])
+                found[row["place"] - 1] = _LineRows(row["places"], row["ids"], row["counts"])
         return found
 
 
-def _size_of(lines: Sequence[_Line]) -> int:
+def _size_of(lines: Sequence[_ListLine]) -> int:
     return sum(line.max_ids for line in lines)
 
 
-def _lines_of(merge: Merge[RunQuery], beyond: str) -> Iterator[_Line]:
+def _lines_of(merge: Merge[RunQuery], beyond: str) -> Iterator[_ListLine]:
     for query, runs in groupby(merge.pending, key=attrgetter("query")):
-        yield _Line(merge, query, list(runs), merge.portion, beyond)
+        yield _ListLine(merge, query, list(runs), merge.portion, beyond)
 
 
-def _statements(lines: Iterable[_Line]) -> Iterator[Sequence[_Line]]:
+def _statements(lines: Iterable[_ListLine]) -> Iterator[Sequence[_ListLine]]:
     """Group lines so that one statement can read each group: lines of one statement, with a bounded number of ids."""
     by_statement = attrgetter("statement")
     for _, alike in groupby(sorted(lines, key=by_statement), key=by_statement):
-        together: list[_Line] = []
+        together: list[_ListLine] = []
         room = _MAX_IDS
         for line in alike:
             runs = line.runs

@@ -99,7 +99,7 @@ class Collector:
                 return CollectionReport(horizon, tuples, attributes)
 
 
-class _Removed(NamedTuple):
+class _CollectedRows(NamedTuple):
     """How many rows of each table a step removed."""
 
     tuples: int
@@ -108,7 +108,7 @@ class _Removed(NamedTuple):
     transactions: int
 
 
-_NOTHING = _Removed(0, 0, 0, 0)
+_NOTHING = _CollectedRows(0, 0, 0, 0)
 
 
 async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> Snapshot:
@@ -133,13 +133,13 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
     return horizon
 
 
-async def _remove(connection: asyncpg.Connection, *, horizon: Snapshot, limit: int) -> _Removed:
+async def _remove(connection: asyncpg.Connection, *, horizon: Snapshot, limit: int) -> _CollectedRows:
     """Remove some of the rows that no snapshot from the horizon on can see. The horizon must be committed."""
     if not await connection.fetchval(_TRY_LOCK):
         return _NOTHING
     wire = wire_of(horizon)
     await connection.execute(_FORGET_DELETIONS, wire)
-    return _Removed(
+    return _CollectedRows(
         tuples=_count(await connection.execute(_REMOVE_TUPLES, wire, limit)),
         attributes=_count(await connection.execute(_REMOVE_ATTRIBUTES, wire, limit)),
         schedule=_count(await connection.execute(_REMOVE_SCHEDULE, wire, limit)),

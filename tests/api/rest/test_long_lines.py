@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 import aiohttp
 import pytest
 
-from ringward.api.limits.send_budget import LargeResponse, Room, SendBudget
+from ringward.api.limits.send_budget import LargeResponse, SendBudget, StreamAllowance
 from ringward.api.rest import long_lines
 from ringward.api.streams import StreamOpened
 from ringward.model.errors import Unavailable
@@ -40,7 +40,7 @@ async def watchers(monkeypatch):
     async def watch(request):
         yield StreamOpened(PATIENCE_S)
         raw = WatchResponse(changes={"snap_token": request.snap_token * LENGTH}).SerializeToString()
-        yield LargeResponse(WatchResponse, raw, Room(SendBudget(), "t1"))
+        yield LargeResponse(WatchResponse, raw, StreamAllowance(SendBudget(), "t1"))
         sent.release()
         raise Unavailable("the end")
 

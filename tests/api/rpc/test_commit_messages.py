@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from ringward.api.limits.send_budget import LargeResponse, Room, SendBudget
+from ringward.api.limits.send_budget import LargeResponse, SendBudget, StreamAllowance
 from ringward.api.rpc import commit_messages
 from ringward.api.rpc.commit_messages import CommitEncoder
 from ringward.model.snapshot import Snapshot, encode_snap_token
@@ -33,7 +33,7 @@ async def messages_of(commit):
 
 
 def responses_of(messages, kind=WatchResponse, admits=None, budget=None):
-    return messages.responses(kind, "before", admits=admits, room=Room(budget or SendBudget(), "t1"))
+    return messages.responses(kind, "before", admits=admits, room=StreamAllowance(budget or SendBudget(), "t1"))
 
 
 async def received(messages, kind=WatchResponse, admits=None, budget=None):

@@ -5,7 +5,7 @@ from itertools import islice
 
 import pytest
 
-from ringward.bench.load.load import REFUSED, TIMED_OUT, CallRecord, Schedule
+from ringward.bench.load.load import REFUSED, TIMED_OUT, CallResult, Schedule
 from ringward.bench.options import BenchOptions
 from ringward.bench.report.figures import sample_figures
 from ringward.bench.report.overload import overload_sample, overload_schedule
@@ -19,7 +19,7 @@ SCHEDULE = overload_schedule(Schedule(10, arrivals="constant"), offered=2, capac
 
 
 def measured(outcome, **others):
-    calls = [CallRecord(at_s, *outcome(number, at_s)) for number, at_s in enumerate(SCHEDULE.starts_s())]
+    calls = [CallResult(at_s, *outcome(number, at_s)) for number, at_s in enumerate(SCHEDULE.starts_s())]
     return overload_sample(replace(sample(), **others), calls, schedule=SCHEDULE, capacity_per_s=100)
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from ringward.transfer.files.reading import ReadOptions
+from ringward.transfer.files.reading import FileOptions
 from ringward.transfer.opening import open_source
 
 CORE = "entity user {}\nentity org {\n  relation member @user\n}\n"
@@ -99,5 +99,5 @@ def test_a_wrong_list_in_a_validation_file_is_refused(run, value):
 
 
 def test_the_schema_files_are_among_those_that_decide_whether_an_import_resumes():
-    source = open_source("test.yaml", ReadOptions(), lambda *_: None)
+    source = open_source("test.yaml", FileOptions(), lambda *_: None)
     assert {each.place for each in source.files} == {"test.yaml", *FILES}

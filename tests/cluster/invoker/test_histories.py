@@ -39,7 +39,7 @@ from ringward.cluster.invoker.index import (
     versioned_records,
 )
 from ringward.cluster.invoker.index.packed import packer
-from ringward.cluster.invoker.results import CheckResults, NoAnswer, Pending, completed
+from ringward.cluster.invoker.results import CheckResults, NoAnswer, PendingResult, completed
 from ringward.cluster.invoker.routing import placement
 from ringward.cluster.invoker.routing.handover import Handover
 from ringward.cluster.invoker.routing.placement import Placement
@@ -375,7 +375,7 @@ class History:
             self.seen["some types held"] += bool(loaded.missing and loaded.relationships)
             self.seen["gaps of some types"] += bool(loaded.unread and not loaded.unread.concerns("unused"))
         answered = invoker.submit(request, arrived)
-        if isinstance(answered, Pending):
+        if isinstance(answered, PendingResult):
             self.seen["forwarded"] += answered.peer is not None
             answered = await answered
         elif not any(answered.cached):

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from helm.dashboards.drawing import draw
-from helm.dashboards.panels import Dashboard, Form, Panel, PanelRow, Query, Unit
+from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelRow, PanelStyle, Unit
 
-PANEL = Panel("Nodes", "Three.", "Look for the third.", (Query("up{<nodes>}", "{{instance}}"),), Unit.BYTES)
+PANEL = Panel("Nodes", "Three.", "Look for the third.", (PanelQuery("up{<nodes>}", "{{instance}}"),), Unit.BYTES)
 
 
 def drawn(*panels: Panel, picks_rpc: bool = False) -> dict[str, Any]:
@@ -42,23 +42,28 @@ def test_a_panel_is_described_and_queries_the_selected_nodes() -> None:
 
 @pytest.mark.parametrize(
     ("form", "kind"),
-    [(Form.LINES, "timeseries"), (Form.STACK, "timeseries"), (Form.NUMBER, "stat"), (Form.HEATMAP, "heatmap")],
+    [
+        (PanelStyle.LINES, "timeseries"),
+        (PanelStyle.STACK, "timeseries"),
+        (PanelStyle.NUMBER, "stat"),
+        (PanelStyle.HEATMAP, "heatmap"),
+    ],
 )
-def test_each_form_maps_to_a_panel_type(form: Form, kind: str) -> None:
+def test_each_form_maps_to_a_panel_type(form: PanelStyle, kind: str) -> None:
     assert only(replace(PANEL, form=form))["type"] == kind
 
 
 def test_only_the_stack_form_enables_stacking() -> None:
     modes = [
         only(replace(PANEL, form=form))["fieldConfig"]["defaults"]["custom"].get("stacking", {}).get("mode")
-        for form in (Form.LINES, Form.STACK)
+        for form in (PanelStyle.LINES, PanelStyle.STACK)
     ]
     assert modes == [None, "normal"]
 
 
 def test_numbers_use_instant_queries_and_heatmaps_the_heatmap_format() -> None:
-    (number,) = only(replace(PANEL, form=Form.NUMBER))["targets"]
-    (buckets,) = only(replace(PANEL, form=Form.HEATMAP))["targets"]
+    (number,) = only(replace(PANEL, form=PanelStyle.NUMBER))["targets"]
+    (buckets,) = only(replace(PANEL, form=PanelStyle.HEATMAP))["targets"]
     assert number["instant"] is True
     assert buckets["format"] == "heatmap"
 

@@ -12,7 +12,7 @@ from ringward.engine.plan import Plan
 from ringward.insight.explain.causes import causes_of
 from ringward.insight.explain.changes import candidate_changes
 from ringward.insight.explain.dependents import place_of
-from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explain import explain, with_other_paths
 from ringward.insight.explain.explanation import ExplainRequest, FactChange, Paths
 from ringward.insight.explain.members import MemberOf, Members
@@ -112,7 +112,7 @@ def test_facts_reported_missing_by_a_denial_are_absent(runner, case):
     for question in _denied(case):
         check = CheckRequest("t1", (question,), DEEP, context=case.context)
         reader = MemoryReader(case.tuples, case.attributes)
-        members = Members(Evaluation(reader, Plan(schema), Snapshot.at_commit(1), check))
+        members = Members(ExplainEvaluation(reader, Plan(schema), Snapshot.at_commit(1), check))
         place = (question.entity, question.permission)
         runner.run(members.evaluation.answer())
         runner.run(candidate_changes(members, place, read_all=False))
@@ -130,7 +130,7 @@ def test_other_paths_are_those_that_survive_a_removal(runner, case):
             continue
         request = ExplainRequest(CheckRequest("t1", (question,), DEEP, context=case.context))
         reader = MemoryReader(case.tuples, case.attributes)
-        evaluation = Evaluation(reader, Plan(_compiled(case.schema)), Snapshot.at_commit(1), request.check)
+        evaluation = ExplainEvaluation(reader, Plan(_compiled(case.schema)), Snapshot.at_commit(1), request.check)
         found = runner.run(with_other_paths(evaluation, runner.run(_explained(case, request))))
         for one in found.witness:
             without = _naive(case, question, *_changed(case, [FactChange(adds=False, fact=one.fact)]))

@@ -12,7 +12,7 @@ from ringward.model.attributes import AttributeKind
 from ringward.model.errors import InvalidSchema
 from ringward.schema.rules import rule_cost
 from ringward.schema.rules.cel_tree import Comprehension, Constant, FunctionCall, Ident, Literal, Node, Select, tree_of
-from ringward.schema.rules.rule_cost import MAX_STATES, Estimate, RuleExpression, states_of
+from ringward.schema.rules.rule_cost import MAX_STATES, CostEstimate, RuleExpression, states_of
 from ringward.schema.rules.rules import Rule
 
 PARAMETERS = {"n": AttributeKind.INTEGER, "s": AttributeKind.STRING, "ns": AttributeKind.INTEGER_ARRAY}
@@ -23,7 +23,12 @@ def tree(body: str) -> Node:
 
 
 def work(body: str, size: int) -> int:
-    inputs = {"n": Estimate(1), "s": Estimate(size), "ns": Estimate(size, element=1), "context": Estimate(size)}
+    inputs = {
+        "n": CostEstimate(1),
+        "s": CostEstimate(size),
+        "ns": CostEstimate(size, element=1),
+        "context": CostEstimate(size),
+    }
     return RuleExpression(tree(body)).bound(inputs)
 
 
@@ -74,14 +79,14 @@ def test_nested_macros_are_walked_once() -> None:
     calls = 0
     walk = rule_cost._estimate
 
-    def counted(*given: Any) -> Estimate:
+    def counted(*given: Any) -> CostEstimate:
         nonlocal calls
         calls += 1
         return walk(*given)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(rule_cost, "_estimate", counted)
-        workload.bound({"ns": Estimate(2)})
+        workload.bound({"ns": CostEstimate(2)})
     assert calls < 500
 
 
@@ -97,8 +102,8 @@ def test_macro_accumulators_are_inaccessible_to_rules() -> None:
 
 def test_known_values_are_estimated_as_they_are() -> None:
     workload = RuleExpression(tree("s.matches(context.data.p)"))
-    inputs = {"s": Estimate(10), "context": Estimate.of({"data": {"p": "^a+$", "other": "x" * 800}})}
-    assert workload.bound(inputs) < workload.bound({**inputs, "context": Estimate(100)}) / 100
+    inputs = {"s": CostEstimate(10), "context": CostEstimate.of({"data": {"p": "^a+$", "other": "x" * 800}})}
+    assert workload.bound(inputs) < workload.bound({**inputs, "context": CostEstimate(100)}) / 100
 
 
 @given(
@@ -107,11 +112,11 @@ def test_known_values_are_estimated_as_they_are() -> None:
     )
 )
 def test_a_value_is_as_large_as_its_parts(value: object) -> None:
-    size = Estimate.of(value).size
+    size = CostEstimate.of(value).size
     assert size >= 1
-    assert Estimate.of([value, value]) == Estimate(2 * size + 1, element=size, length=2)
-    assert Estimate.of({"k": value}).size == size + 2
-    assert Estimate.of({"k": value}).fields == {"k": Estimate.of(value)}
+    assert CostEstimate.of([value, value]) == CostEstimate(2 * size + 1, element=size, length=2)
+    assert CostEstimate.of({"k": value}).size == size + 2
+    assert CostEstimate.of({"k": value}).fields == {"k": CostEstimate.of(value)}
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from ringward.model.attributes import AttributeKind
-from ringward.transfer.files.reading import ReadOptions
+from ringward.transfer.files.reading import FileOptions
 from ringward.transfer.opening import open_source
 from ringward.transfer.source import Rejected
 
@@ -17,7 +17,7 @@ ATTRIBUTE = 'document:1$tags|string[]:a,b"'
 def read(tmp_path: Path, *lines: object, templates: tuple[str, ...] = ()) -> list[str]:
     file = tmp_path / "lines"
     file.write_text("\n".join(line if isinstance(line, str) else json.dumps(line) for line in lines))
-    source = open_source(str(file), ReadOptions(templates=templates), lambda *_: AttributeKind.STRING_ARRAY)
+    source = open_source(str(file), FileOptions(templates=templates), lambda *_: AttributeKind.STRING_ARRAY)
     items = (item for row in source.rows(0) for item in row.items)
     return [f"[{item.reason}]" if isinstance(item, Rejected) else str(item) for item in items]
 

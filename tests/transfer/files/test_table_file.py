@@ -8,7 +8,7 @@ import pytest
 
 from ringward.model.attributes import AttributeKind
 from ringward.text.documents import UnusableFile
-from ringward.transfer.files.reading import ReadOptions
+from ringward.transfer.files.reading import FileOptions
 from ringward.transfer.opening import open_source
 from ringward.transfer.source import Rejected
 
@@ -29,7 +29,7 @@ def read(tmp_path: Path) -> Read:
         file = tmp_path / "rows"
         file.write_bytes(content if isinstance(content, bytes) else content.encode())
         kinds = {"public": AttributeKind.BOOLEAN, "tags": AttributeKind.STRING_ARRAY, "title": AttributeKind.STRING}
-        source = open_source(str(file), ReadOptions(columns, templates), lambda _, name: kinds.get(name), **more)
+        source = open_source(str(file), FileOptions(columns, templates), lambda _, name: kinds.get(name), **more)
         rows = source.rows(after)
         return [f"[{item.reason}]" if isinstance(item, Rejected) else str(item) for row in rows for item in row.items]
 
@@ -85,7 +85,7 @@ def test_templates_map_custom_columns(read: Read) -> None:
 def test_a_separator_in_a_cell_stays_part_of_the_id(tmp_path: Path) -> None:
     file = tmp_path / "rows"
     file.write_text("id,who\n1,ann#admin\n", encoding="utf-8")
-    source = open_source(str(file), ReadOptions((), ["document:{id}#owner@user:{who}"]), lambda *_: None)
+    source = open_source(str(file), FileOptions((), ["document:{id}#owner@user:{who}"]), lambda *_: None)
     (item,) = (item for row in source.rows(0) for item in row.items)
     assert str(item) == "document:1#owner@user:ann#admin"
     assert (item.key.subject_id, item.key.subject_relation) == ("ann#admin", "")  # an id that the node refuses

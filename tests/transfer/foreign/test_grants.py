@@ -12,7 +12,7 @@ from uuid import uuid4
 import pytest
 
 from ringward.schema.compiler import compile_schema
-from ringward.transfer.files.reading import ReadOptions
+from ringward.transfer.files.reading import FileOptions
 from ringward.transfer.foreign.spicedb import translate_spicedb
 from ringward.transfer.opening import open_source
 from ringward.transfer.source import Rejected
@@ -178,7 +178,7 @@ def test_a_rejected_row_keeps_its_condition(vans: Run) -> None:
 
 
 def test_a_resumed_import_knows_the_earlier_rows(tmp_path: Path) -> None:
-    source = open_source(file(f"{LIMITED}\n{KIM}\n", str(tmp_path / "rows")), ReadOptions(), lambda *_: None)
+    source = open_source(file(f"{LIMITED}\n{KIM}\n", str(tmp_path / "rows")), FileOptions(), lambda *_: None)
     source.use_schema(compile_schema(translate_spicedb(SCHEMA, "").text))
     assert [type(item) for row in source.rows(1) for item in row.items] == [Rejected]
 

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from ringward.text.documents import UnusableFile
-from ringward.transfer.files.reading import ReadOptions
+from ringward.transfer.files.reading import FileOptions
 from ringward.transfer.opening import open_source
-from ringward.transfer.source import Rejected, Source
+from ringward.transfer.source import ImportSource, Rejected
 
 SPICEDB = """schema: |-
   definition user {}
@@ -64,10 +64,10 @@ def test_a_file_of_tuples_alone_is_read(tmp_path: Path) -> None:
     assert str(row.items[0]) == "document:1#reader@user:ann"
 
 
-def opened(tmp_path: Path, content: str) -> Source:
+def opened(tmp_path: Path, content: str) -> ImportSource:
     file = tmp_path / "store.yaml"
     file.write_text(content)
-    return open_source(str(file), ReadOptions(), lambda *_: None)
+    return open_source(str(file), FileOptions(), lambda *_: None)
 
 
 def test_a_list_of_schema_files_makes_a_validation_file(tmp_path: Path) -> None:

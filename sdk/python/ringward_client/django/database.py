@@ -162,7 +162,7 @@ def has_table(name: str, using: str) -> bool:
     return name in connections[using].introspection.table_names(include_views=True)
 
 
-class _Catalog:
+class _DjangoCatalog:
     """Implements ``Catalog``. An inherited field is stored in the table of the model that defines it."""
 
     def __init__(self, *, is_sqlite: bool) -> None:
@@ -190,7 +190,7 @@ def _spelled(field: Any) -> Any:
 @cache
 def plain_watches(*, is_sqlite: bool) -> Sequence[Watch]:
     """Return the watches with the versions that they had in 0.3.0."""
-    return watches_of(declarations().values(), _Catalog(is_sqlite=is_sqlite))
+    return watches_of(declarations().values(), _DjangoCatalog(is_sqlite=is_sqlite))
 
 
 setting_changed.connect(lambda **_: plain_watches.cache_clear(), weak=False)

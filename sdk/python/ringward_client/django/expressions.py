@@ -32,7 +32,7 @@ class DjangoExpressions:
     def one_of(self, column: Any, ids: Sequence[str]) -> Any:
         """See Expressions."""
         field = target_of(column)
-        return Q(_InSet(column.attname, field, keys_of(ids, partial(key_of, field))))
+        return Q(_InSetLookup(column.attname, field, keys_of(ids, partial(key_of, field))))
 
     def is_true(self, column: Any) -> Any:
         """See Expressions."""
@@ -52,7 +52,7 @@ def key_of(field: Any, text: str) -> object:
         raise ValueError(text) from error
 
 
-class _InSet(Func):  # type: ignore[misc]  # Django has no types
+class _InSetLookup(Func):  # type: ignore[misc]  # Django has no types
     """A column holds one of some values, which are one parameter on PostgreSQL and SQLite.
 
     Text is compared twice: in the column's collation, which its index has, and byte by byte.

@@ -50,7 +50,7 @@ def _wrapped(original: Callable[..., Any], tracked: Callable[..., Any]) -> Calla
     return method
 
 
-class _Change:
+class _OrmChange:
     """The rows that one call of the ORM may change."""
 
     def __init__(self, using: str) -> None:
@@ -83,10 +83,10 @@ class _Change:
 
 
 @contextmanager
-def _tracked(using: str) -> Iterator[_Change]:
+def _tracked(using: str) -> Iterator[_OrmChange]:
     """An error that the application catches leaves its own transaction as it would be without this."""
     with nullcontext() if connections[using].in_atomic_block else atomic(using, savepoint=False):
-        transaction, change = DjangoTransaction(using), _Change(using)
+        transaction, change = DjangoTransaction(using), _OrmChange(using)
         if transaction.is_sqlite:
             transaction.execute(WRITE_LOCK)
         yield change

@@ -28,14 +28,14 @@ def holds(column: Any, ids: Iterable[str]) -> ColumnElement[bool]:
     if isinstance(kind, Integer):  # PostgreSQL hashes an array of the column's own type; a larger id must not fail
         is_narrow = not isinstance(kind, BigInteger) and all(abs(each) < 2**31 for each in values)
         kind = Integer() if is_narrow else BigInteger()
-    whole = bindparam(None, values, type_=_Values(kind))
+    whole = bindparam(None, values, type_=_ValuesParameter(kind))
     # From its sixth run on, PostgreSQL may plan a prepared statement without the array, and then searches it for each
     # row. So a statement with a large set gets a text of its own.
     unique: list[Any] = [bindparam(None, next(_numbers), literal_execute=True)] if len(values) > _FEW_VALUES else []
     return _InSet(column, whole, bindparam(None, values, type_=kind, expanding=True), *unique).as_comparison(1, 2)
 
 
-class _Values(TypeDecorator[Any]):
+class _ValuesParameter(TypeDecorator[Any]):
     """Values of a type as one parameter: an array on PostgreSQL, and else JSON."""
 
     impl, cache_ok = Text, True

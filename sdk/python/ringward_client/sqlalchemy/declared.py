@@ -33,7 +33,7 @@ _CONSTANTS: Mapping[type, object] = {True_: True, False_: False, Null: None}
 
 def declarations_of(mappers: Iterable[Any]) -> Mapping[str, Declaration]:
     """Return those of the declared classes and their subjects, by type. Raises InvalidDeclaration."""
-    resolver = _Resolver(mappers)
+    resolver = _MapperResolver(mappers)
     found: dict[str, Declaration] = {}
     for mapper in resolver.mappers:
         entity, parent = getattr(mapper.class_, "__ringward__", None), None if mapper.concrete else mapper.inherits
@@ -68,7 +68,7 @@ def declaring_mapper(mapper: Any, entity_type: str) -> Any:
     return next((each for each in reversed([*lineage(mapper)]) if _type_of(each) == entity_type), None)
 
 
-class _Resolver:
+class _MapperResolver:
     """subjects: the mappers that resolved relations lead to."""
 
     def __init__(self, mappers: Iterable[Any]) -> None:

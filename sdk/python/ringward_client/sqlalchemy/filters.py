@@ -56,7 +56,7 @@ async def permitted_async(
     return _expression(found, column, columns=columns, entity_type=entity_type)
 
 
-class _Expressions:
+class _SqlAlchemyExpressions:
     """Implements ``Expressions``."""
 
     def any_of(self, operands: Sequence[ColumnElement[bool]]) -> ColumnElement[bool]:
@@ -79,7 +79,7 @@ def _expression(
     found: Condition, key: Any, *, columns: Mapping[str, Any] | None, entity_type: str
 ) -> ColumnElement[bool]:
     """Rows of a sibling class have the columns of a single-table subclass too, but not its relations."""
-    expression = translated(found, {**(columns or {}), ID: key}, _Expressions())
+    expression = translated(found, {**(columns or {}), ID: key}, _SqlAlchemyExpressions())
     if not columns or (condition := discriminator_condition(declaring_mapper(key.parent.mapper, entity_type))) is None:
         return expression
     return and_(expression, ClauseAdapter(key.parent.selectable).traverse(condition))

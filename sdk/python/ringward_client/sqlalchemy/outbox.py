@@ -28,7 +28,7 @@ log = logging.getLogger("ringward_client")
 T = TypeVar("T")
 
 
-class _Base:
+class _OutboxBase:
     def __init__(self, client: Client | AsyncClient, engine: Any, base: Any, *, delivery_engine: Any = None) -> None:
         """Deliver the engine's commits from now on. base: the declarative base; its metadata gets two tables.
 
@@ -74,7 +74,7 @@ class _Base:
         await_only(asyncio.shield(task))
 
 
-class Outbox(_Base):
+class Outbox(_OutboxBase):
     """The outbox of an ``Engine``. Methods raise CallFailed."""
 
     def verify(self) -> None:
@@ -114,7 +114,7 @@ class Outbox(_Base):
         return command(self._delivery)
 
 
-class AsyncOutbox(_Base):
+class AsyncOutbox(_OutboxBase):
     """The outbox of an ``AsyncEngine``, with the methods of ``Outbox``."""
 
     async def verify(self) -> None:

@@ -27,7 +27,7 @@ from ringward.api.limits.admission import AdmissionControl
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED, Flow, FlowKey, flow_key
 from ringward.api.observation.observation import CallHead, CallRecord, GroupRecord, RpcRecords
 from ringward.api.observation.traces import describe
-from ringward.cluster.invoker.results import Checked, CheckResults, PeerCall, Pending
+from ringward.cluster.invoker.results import Checked, CheckResults, PeerCall, PendingResult
 from ringward.cluster.invoker.state.state import PeerTerms
 from ringward.model.caller import Caller, Role, set_caller
 from ringward.model.check import CheckRequest
@@ -140,7 +140,7 @@ class BatchedCall(ABC):
     def _submit(self, arrived: float | None) -> None:
         try:
             results = self._handler.submit(self._request, arrived, self._bound, self._terms)
-            if isinstance(results, Pending) and results.peer is not None:
+            if isinstance(results, PendingResult) and results.peer is not None:
                 message = self._received_message() if self._handler.is_forwarded_as_it_is(self._request) else None
                 self._sent = results.peer
                 self._sent.send(

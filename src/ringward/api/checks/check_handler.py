@@ -13,7 +13,7 @@ from ringward.api.checks.batches import CheckBatches
 from ringward.api.errors import explanation_of, reason_of, shorten, status_of
 from ringward.api.headers import note_reason, note_state, staleness_bound
 from ringward.api.observation.observation import CallHead
-from ringward.cluster.invoker.results import Checked, CheckResults, Pending, completed
+from ringward.cluster.invoker.results import Checked, CheckResults, PendingResult, completed
 from ringward.cluster.invoker.state.state import PeerTerms
 from ringward.convert import RESULTS
 from ringward.model.caller import Caller
@@ -120,7 +120,7 @@ class CheckHandler:
         try:
             return self.pipeline.submit(request, arrived, bound, terms)
         except AuthzError as error:
-            return Pending(partial(_raise, [error]))
+            return PendingResult(partial(_raise, [error]))
 
     def recorded(self, request: CheckRequest, outcome: Checked, began_s: float) -> Checked:
         """The results once they are in the decision log, if there is one."""
@@ -128,7 +128,7 @@ class CheckHandler:
             isinstance(outcome, CheckResults) and self.recorder.try_record(self.method, request, outcome, began_s)
         ):
             return outcome
-        return Pending(partial(self._record_later, request, outcome, began_s))
+        return PendingResult(partial(self._record_later, request, outcome, began_s))
 
     def is_forwarded_as_it_is(self, request: CheckRequest) -> bool:
         """Whether a request travels to its owner as a message of this RPC; several questions go as a BulkCheck."""

@@ -98,7 +98,7 @@ class GrpcChecks:
             and admission.admit_all(count)
         ):
             for group in [parts] if bound == EXACT else [[part] for part in parts]:
-                self.transport.groups.add(_RepeatedChecks(self, group, bound=bound, caller=caller))
+                self.transport.groups.add(_ReplayedCalls(self, group, bound=bound, caller=caller))
             return
         for part in parts:
             for call, message in part.take():
@@ -157,7 +157,7 @@ class _GrpcCheck(ClientCheck):
             answers.put(self._message, response, request.tenant, revision, mark)
 
 
-class _RepeatedChecks:
+class _ReplayedCalls:
     """Admitted calls with remembered responses; a ``BatchEntry`` and a ``CallGroup``. parts: one for each tenant."""
 
     __slots__ = ("_batch", "_caller", "_checks", "_record", "parts")

@@ -23,7 +23,7 @@ from time import perf_counter
 
 import structlog
 
-from ringward.api.errors import Refusal
+from ringward.api.errors import LimitRefusal
 from ringward.model.current_call import current_call
 from ringward.telemetry.histogram import SECONDS, Histogram
 
@@ -44,7 +44,7 @@ TIGHT_DEADLINE_S = 3.0
 Other calls get one once the queue has grown for _MAX_GROWING_S, and they wait for _LONG_WAIT_S.
 """
 
-OVERLOADED = Refusal("this node is overloaded; the call had no effect, please retry later", retry_after_ms=250)
+OVERLOADED = LimitRefusal("this node is overloaded; the call had no effect, please retry later", retry_after_ms=250)
 
 _WINDOW_S = 0.25
 _MAX_GROWING_S = 5.0  # longer than a client takes to send a burst
@@ -65,7 +65,7 @@ def flow_key(tenant: str, rpc: str, left_s: float | None) -> FlowKey:
 
 
 @dataclass(slots=True)
-class _Window:
+class _LoadWindow:
     """Sums over the calls that have ended since ``from_s``.
 
     missed_s: the waits of those that missed their deadlines, or nearly. wanted_s: how long the answered ones would have
@@ -92,7 +92,7 @@ class QueueLimit:
         self.most = self.since_s = self.until_s = inf
         self._least = least
         self._fitting = float(least)
-        self._window = _Window(now_s)
+        self._window = _LoadWindow(now_s)
         self._late_since_s = inf
         self.last_arrival_s = self._growing_since_s = self._grown_at_s = now_s
         self._first_peak = self._peak = 0
@@ -123,7 +123,7 @@ class QueueLimit:
                 arriving_s = self.last_arrival_s - self._growing_since_s  # a burst grows while it is read, too
                 is_overloaded = min(growing_s, arriving_s) >= _MAX_GROWING_S and waited_s >= _LONG_WAIT_S
         if now_s - window.from_s >= _WINDOW_S:
-            self._window = _Window(now_s)
+            self._window = _LoadWindow(now_s)
             fitting = max(self._least, window.wanted_s / (now_s - window.from_s))  # Little's law
             if fitting > self._fitting or window.took_s > window.wanted_s:  # else there were only fewer calls
                 self._fitting = (self._fitting + fitting) / 2

@@ -62,7 +62,7 @@ class SendBudget:
                 del self._waiting[tenant]
 
 
-class Room:
+class StreamAllowance:
     """What one stream has of the budget. It never waits while it has any, so streams cannot deadlock."""
 
     def __init__(self, budget: SendBudget, tenant: str) -> None:
@@ -98,7 +98,7 @@ class Room:
 class LargeResponse:
     """A serialized response that has room. kind: its type. raw: empty once it is handed over."""
 
-    def __init__(self, kind: type[Message], raw: bytes, room: Room) -> None:
+    def __init__(self, kind: type[Message], raw: bytes, room: StreamAllowance) -> None:
         self.kind = kind
         self.raw = raw
         self._room = room

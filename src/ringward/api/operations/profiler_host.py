@@ -64,7 +64,7 @@ class ProfilerHost(HttpServer):
         self._making = asyncio.Lock()
         self._is_over = asyncio.Event()
         guards = (
-            [Middleware(Guard, settings.token)]
+            [Middleware(TokenGuard, settings.token)]
             if settings.token
             else [Middleware(TrustedHostMiddleware, allowed_hosts=_NAMES_OF_LOOPBACK)]
         )
@@ -155,7 +155,7 @@ def _file(body: bytes | str, media_type: str, name: str) -> Response:
     return Response(body, headers=headers, media_type=media_type)
 
 
-class Guard:
+class TokenGuard:
     """Asks for a token before an application is: ``Bearer TOKEN``, or ``Basic`` with it as the password of anybody."""
 
     def __init__(self, app: ASGIApp, token: str) -> None:

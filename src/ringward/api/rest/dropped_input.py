@@ -17,7 +17,14 @@ from google.protobuf.message import Message
 
 from ringward.api.ignored_input import warn_ignored, warn_of_headers
 from ringward.api.rest.field_names import DroppedField
-from ringward.api.rest.filter_names import RESTRICTIONS, WRAPPERS, Restriction, is_comment, key_of, restriction_named
+from ringward.api.rest.filter_names import (
+    RESTRICTIONS,
+    WRAPPERS,
+    RestrictingField,
+    is_comment,
+    key_of,
+    restriction_named,
+)
 from ringward.api.rest.request import HttpRequest
 from ringward.model.errors import InvalidRequest
 
@@ -134,7 +141,7 @@ def _is_empty(value: Any, level: int = 0) -> bool:
     return not value
 
 
-def _lost_restriction(rpc: str, path: str, request: Message) -> Restriction | None:
+def _lost_restriction(rpc: str, path: str, request: Message) -> RestrictingField | None:
     """The restriction that a name stands for, unless the request has it."""
     if len(path) > _MAX_PATH_LENGTH:
         return None
@@ -157,7 +164,7 @@ def _value_at(request: Message, path: str) -> Any:
     return value
 
 
-def _advice(rpc: str, restriction: Restriction) -> str:
+def _advice(rpc: str, restriction: RestrictingField) -> str:
     if restriction.field:
         return f"did you mean {restriction.field!r}?"
     fields = ", ".join(each.field for each in RESTRICTIONS[rpc] if each.field)

@@ -12,7 +12,7 @@ import structlog
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
-from ringward.api.errors import Refusal, code_of, refusal_of, rich_status, status_of, status_of_bug
+from ringward.api.errors import LimitRefusal, code_of, refusal_of, rich_status, status_of, status_of_bug
 from ringward.api.ignored_input import warn_ignored
 from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.time_limits import parse_timeout
@@ -92,7 +92,7 @@ class Exchange:
         record.failed(code_of(error), error)
         self.respond(refusal.body, refusal.http_status, refusal.headers.items())
 
-    def send_refusal(self, refusal: Refusal) -> None:
+    def send_refusal(self, refusal: LimitRefusal) -> None:
         """Send the response for a limit, cheaply."""
         http_status, headers, body = _response_to(refusal)
         self.request.respond(http_status, self._encoded(()) + headers, body)
@@ -163,7 +163,7 @@ class ErrorResponse(NamedTuple):
 
 
 @lru_cache(256)
-def _response_to(refusal: Refusal) -> tuple[int, bytes, bytes]:
+def _response_to(refusal: LimitRefusal) -> tuple[int, bytes, bytes]:
     response = ErrorResponse.of(refusal.error, "")
     return response.http_status, encode_headers(response.headers.items()), response.body
 

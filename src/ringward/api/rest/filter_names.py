@@ -24,7 +24,7 @@ _PUNCTUATION = str.maketrans(".[]", "   ", "-_")
 _MIN_LENGTH_FOR_TYPOS = 5  # letters; a shorter name is one typo away from too many other words
 
 
-class Restriction(NamedTuple):
+class RestrictingField(NamedTuple):
     """A field that restricts a call.
 
     field: its path; empty for restrictions that the call does not have. synonyms: a regular expression for keys in the
@@ -43,7 +43,7 @@ def key_of(path: str) -> str:
     return "".join([step for step in steps[:-1] if step not in WRAPPERS] + steps[-1:])
 
 
-def restriction_named(rpc: str, path: str) -> Restriction | None:
+def restriction_named(rpc: str, path: str) -> RestrictingField | None:
     """The restriction of an RPC that a name stands for, by its whole path or else by its last part."""
     restrictions = RESTRICTIONS[rpc]
     for name in dict.fromkeys((path, path.replace(".", "_"), path.rpartition(".")[2])):
@@ -75,84 +75,84 @@ _UNTIL = "to|before|end(?:time)?"
 _ANY_FILTER = "|".join((_PREFIX, _TYPE, _ID, _ENTITY, _RELATION, _SUBJECT, "attribute|filter|match|where|pattern"))
 
 _READS = (
-    Restriction("entity_id_prefix", _PREFIX),
-    Restriction("relations", f"{_RELATION}|permission", "filter.relation"),
-    Restriction("snap_token", _SNAPSHOT),
-    Restriction("filter", "tuplefilter|tuple|match|where|pattern"),
-    Restriction("filter.entity", _ENTITY),
-    Restriction("filter.entity.type", _TYPE),
-    Restriction("filter.entity.ids", f"{_ID}|ids|filterid"),
-    Restriction("filter.subject", "user"),
-    Restriction("filter.subject.type", "usertype"),
-    Restriction("filter.subject.ids", "userid"),
-    Restriction("filter.subject.relation", "subjectrel"),
-    Restriction("", "attribute|attributefilter|pending"),
+    RestrictingField("entity_id_prefix", _PREFIX),
+    RestrictingField("relations", f"{_RELATION}|permission", "filter.relation"),
+    RestrictingField("snap_token", _SNAPSHOT),
+    RestrictingField("filter", "tuplefilter|tuple|match|where|pattern"),
+    RestrictingField("filter.entity", _ENTITY),
+    RestrictingField("filter.entity.type", _TYPE),
+    RestrictingField("filter.entity.ids", f"{_ID}|ids|filterid"),
+    RestrictingField("filter.subject", "user"),
+    RestrictingField("filter.subject.type", "usertype"),
+    RestrictingField("filter.subject.ids", "userid"),
+    RestrictingField("filter.subject.relation", "subjectrel"),
+    RestrictingField("", "attribute|attributefilter|pending"),
 )
 _TIMES = (
-    Restriction("relationships.starts_at", "starts?at"),
-    Restriction("relationships.ends_at", "ends?at|until|expiresat"),
+    RestrictingField("relationships.starts_at", "starts?at"),
+    RestrictingField("relationships.ends_at", "ends?at|until|expiresat"),
 )
-_ERASURES = (Restriction("dry_run"), Restriction("keep_bans"), Restriction("node_count", "nodes"))
-_TENANTS = Restriction("", f"{_PREFIX}|filter|search|tenantsearch")
+_ERASURES = (RestrictingField("dry_run"), RestrictingField("keep_bans"), RestrictingField("node_count", "nodes"))
+_TENANTS = RestrictingField("", f"{_PREFIX}|filter|search|tenantsearch")
 
-RESTRICTIONS: Mapping[str, tuple[Restriction, ...]] = {
+RESTRICTIONS: Mapping[str, tuple[RestrictingField, ...]] = {
     "/ringward.v1.Relationships/Read": _READS,
     "/ringward.v1.Relationships/Count": _READS,
     "/ringward.v1.Feed/Watch": (
-        Restriction("entity_types", f"{_TYPE}|{_ENTITY}"),
-        Restriction("relations", _RELATION),
-        Restriction("snap_token", f"{_SNAPSHOT}|since|resumetoken"),
-        Restriction("", f"{_ANY_FILTER}|{_USER}"),
+        RestrictingField("entity_types", f"{_TYPE}|{_ENTITY}"),
+        RestrictingField("relations", _RELATION),
+        RestrictingField("snap_token", f"{_SNAPSHOT}|since|resumetoken"),
+        RestrictingField("", f"{_ANY_FILTER}|{_USER}"),
     ),
     "/ringward.v1.Insight/History": (
-        Restriction("entity", f"{_ENTITY}|{_TYPE}|{_ID}"),
-        Restriction("subject", f"{_SUBJECT}|{_USER}"),
-        Restriction("involving", "involve|involved"),
-        Restriction("relation", f"{_RELATION}|attribute"),
-        Restriction("caller", "author|actor"),
-        Restriction("request_id"),
-        Restriction("kinds"),
-        Restriction("operation", "written|deleted"),
-        Restriction("since", _SINCE),
-        Restriction("until", _UNTIL),
-        Restriction("", _ANY_FILTER),
+        RestrictingField("entity", f"{_ENTITY}|{_TYPE}|{_ID}"),
+        RestrictingField("subject", f"{_SUBJECT}|{_USER}"),
+        RestrictingField("involving", "involve|involved"),
+        RestrictingField("relation", f"{_RELATION}|attribute"),
+        RestrictingField("caller", "author|actor"),
+        RestrictingField("request_id"),
+        RestrictingField("kinds"),
+        RestrictingField("operation", "written|deleted"),
+        RestrictingField("since", _SINCE),
+        RestrictingField("until", _UNTIL),
+        RestrictingField("", _ANY_FILTER),
     ),
     "/ringward.v1.Insight/Decisions": (
-        Restriction("entity", f"{_ENTITY}|{_TYPE}|{_ID}"),
-        Restriction("subject", f"{_SUBJECT}|{_USER}"),
-        Restriction("permission", f"{_RELATION}|action"),
-        Restriction("id", "decisionid"),
-        Restriction("request_id"),
-        Restriction("can", "allowed|denied|verdict|result"),
-        Restriction("failed", "onlyfailed"),
-        Restriction("since", _SINCE),
-        Restriction("until", _UNTIL),
-        Restriction("limit"),
-        Restriction("", f"{_ANY_FILTER}|caller|actor|involving"),
+        RestrictingField("entity", f"{_ENTITY}|{_TYPE}|{_ID}"),
+        RestrictingField("subject", f"{_SUBJECT}|{_USER}"),
+        RestrictingField("permission", f"{_RELATION}|action"),
+        RestrictingField("id", "decisionid"),
+        RestrictingField("request_id"),
+        RestrictingField("can", "allowed|denied|verdict|result"),
+        RestrictingField("failed", "onlyfailed"),
+        RestrictingField("since", _SINCE),
+        RestrictingField("until", _UNTIL),
+        RestrictingField("limit"),
+        RestrictingField("", f"{_ANY_FILTER}|caller|actor|involving"),
     ),
-    "/ringward.v1.Insight/Explain": (Restriction("at"), Restriction("without")),
-    "/ringward.v1.Insight/Replay": (Restriction("schema", "draft"),),
-    "/ringward.v1.Insight/CompareSchema": (Restriction("schema_version", "version"),),
-    "/ringward.v1.Inspect/ListIds": (Restriction("prefix", f"{_PREFIX}|search"), Restriction("type", _TYPE)),
-    "/ringward.v1.Inspect/DescribeCluster": (Restriction("tenant_search", "search"),),
-    "/ringward.v1.Inspect/ValidateSchema": (Restriction("find_orphans", "orphan|failonorphan"),),
-    "/ringward.v1.Lookup/Filter": (Restriction("", f"scope|{_PREFIX}|{_ID}"),),
+    "/ringward.v1.Insight/Explain": (RestrictingField("at"), RestrictingField("without")),
+    "/ringward.v1.Insight/Replay": (RestrictingField("schema", "draft"),),
+    "/ringward.v1.Insight/CompareSchema": (RestrictingField("schema_version", "version"),),
+    "/ringward.v1.Inspect/ListIds": (RestrictingField("prefix", f"{_PREFIX}|search"), RestrictingField("type", _TYPE)),
+    "/ringward.v1.Inspect/DescribeCluster": (RestrictingField("tenant_search", "search"),),
+    "/ringward.v1.Inspect/ValidateSchema": (RestrictingField("find_orphans", "orphan|failonorphan"),),
+    "/ringward.v1.Lookup/Filter": (RestrictingField("", f"scope|{_PREFIX}|{_ID}"),),
     "/ringward.v1.Lookup/Subjects": (
-        Restriction("subject_reference.relation", f"{_RELATION}|subjectrelation"),
-        Restriction("", f"scope|{_PREFIX}|subjectid"),
+        RestrictingField("subject_reference.relation", f"{_RELATION}|subjectrelation"),
+        RestrictingField("", f"scope|{_PREFIX}|subjectid"),
     ),
-    "/ringward.v1.Backup/ListSchemas": (Restriction("version", "schemaversion"),),
+    "/ringward.v1.Backup/ListSchemas": (RestrictingField("version", "schemaversion"),),
     "/ringward.v1.Backup/ListTenants": (_TENANTS,),
-    "/ringward.v1.Bundles/List": (Restriction("", f"{_PREFIX}|filter|name"),),
+    "/ringward.v1.Bundles/List": (RestrictingField("", f"{_PREFIX}|filter|name"),),
     "/ringward.v1.Changes/Apply": (
-        Restriction("preconditions", "mustexist|mustnotexist|require|forbid"),
-        Restriction("not_after"),
+        RestrictingField("preconditions", "mustexist|mustnotexist|require|forbid"),
+        RestrictingField("not_after"),
         *_TIMES,
-        Restriction("", f"dryrun|{_PREFIX}"),
+        RestrictingField("", f"dryrun|{_PREFIX}"),
     ),
-    "/ringward.v1.Changes/Add": (*_TIMES, Restriction("", "dryrun|notafter|precondition|mustexist|mustnotexist")),
+    "/ringward.v1.Changes/Add": (*_TIMES, RestrictingField("", "dryrun|notafter|precondition|mustexist|mustnotexist")),
     "/ringward.v1.Changes/Delete": (
-        Restriction("", f"dryrun|notafter|precondition|mustexist|mustnotexist|{_ANY_FILTER}"),
+        RestrictingField("", f"dryrun|notafter|precondition|mustexist|mustnotexist|{_ANY_FILTER}"),
     ),
     "/ringward.v1.Erasure/Erase": _ERASURES,
     "/ringward.v1.Erasure/EraseSubject": _ERASURES,

@@ -53,7 +53,7 @@ _WITHOUT_TENANT = re.compile(r"/v1/(?:tenants/+)?(.+)")
 _RpcHandler = Callable[[Exchange], Coroutine[Any, Any, None] | None]
 
 
-class _Route(NamedTuple):
+class _RpcRoute(NamedTuple):
     method: str
     pattern: re.Pattern[str]
     handler: _RpcHandler
@@ -81,7 +81,7 @@ class RestHost:
         long_lines = LongLines(edge.admission.memory.max_received)
         context = HttpCallContext(edge.admission, self._limits, max_message_bytes, long_lines)
         self._server = HttpServer(
-            _Router(edge, context, settings, is_encrypted=ssl_context is not None).handle,
+            _HttpRouter(edge, context, settings, is_encrypted=ssl_context is not None).handle,
             host=host,
             port=settings.port,
             ssl_context=ssl_context,
@@ -106,13 +106,13 @@ class RestHost:
         await self._server.stop(grace_s, self._limits.end_all)
 
 
-class _Router:
+class _HttpRouter:
     """Routes the calls of RPCs and AuthZEN. Starlette serves health, descriptions, preflights and unknown paths."""
 
     def __init__(
         self, edge: ApiContext, context: HttpCallContext, settings: RestSettings, *, is_encrypted: bool
     ) -> None:
-        self._routes: list[_Route] = []
+        self._routes: list[_RpcRoute] = []
         for endpoint in edge.services.endpoints.values():
             binding = Binding.of(endpoint.rpc.descriptor)
             handler: _RpcHandler
@@ -122,10 +122,10 @@ class _Router:
                 handler = RestChecks.of(endpoint, binding, context, edge.observation)
             else:
                 handler = UnaryCall(endpoint, binding, context, edge.observation)
-            self._routes.append(_Route(binding.method, compile_path(binding.path)[0], handler))
+            self._routes.append(_RpcRoute(binding.method, compile_path(binding.path)[0], handler))
         for path, handler in authzen_handlers(edge, context).items():
             for template in (path, "/{tenant}" + path):
-                self._routes.append(_Route("POST", compile_path(template)[0], handler, AuthzenExchange))
+                self._routes.append(_RpcRoute("POST", compile_path(template)[0], handler, AuthzenExchange))
         self._match_cached = lru_cache(_PATHS_REMEMBERED)(self._match)
         discovery = discovery_routes(settings.public_url, is_encrypted=is_encrypted)
         console = console_routes(is_enabled=settings.console)
@@ -148,7 +148,7 @@ class _Router:
         cors_headers = self._cors.response_headers(request.headers.get("origin"))
         return route.handler(route.exchange_type(request, fields, cors_headers))
 
-    def _match(self, method: str, path: str) -> tuple[_Route, PathFields] | None:
+    def _match(self, method: str, path: str) -> tuple[_RpcRoute, PathFields] | None:
         for route in self._routes:
             if route.method == method and (found := route.pattern.match(path)):
                 return route, tuple(found.groupdict().items())

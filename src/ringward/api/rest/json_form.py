@@ -144,7 +144,7 @@ class _Shape(Enum):
     MAP = auto()
 
 
-class _Part(NamedTuple):
+class _MessageField(NamedTuple):
     """A field that holds messages."""
 
     name: str
@@ -154,11 +154,11 @@ class _Part(NamedTuple):
 
 
 @cache
-def _parts(message: Descriptor) -> tuple[_Part, ...]:
+def _parts(message: Descriptor) -> tuple[_MessageField, ...]:
     return tuple(_message_fields(message))
 
 
-def _message_fields(message: Descriptor) -> Iterator[_Part]:
+def _message_fields(message: Descriptor) -> Iterator[_MessageField]:
     for field in message.fields:
         held = field.message_type
         if held is None:
@@ -167,7 +167,7 @@ def _message_fields(message: Descriptor) -> Iterator[_Part]:
         if held.GetOptions().map_entry:
             shape, held = _Shape.MAP, held.fields_by_name["value"].message_type
         if held is not None:
-            yield _Part(field.name, field.json_name, shape, held)
+            yield _MessageField(field.name, field.json_name, shape, held)
 
 
 def _type_of(message: Message) -> Descriptor:

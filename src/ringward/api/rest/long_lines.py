@@ -27,7 +27,7 @@ def line_of(response: Message) -> bytes:
     return b'{"result":' + to_json(response) + b"}\n"
 
 
-class _Line(bytearray):
+class _SharedLine(bytearray):
     """A line that can be referred to weakly. requests: those that were given it."""
 
     def __init__(self, text: bytes) -> None:
@@ -40,8 +40,8 @@ class LongLines:
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max(max_bytes, _MIN_BYTES)
-        self._lines: WeakValueDictionary[_Key, _Line] = WeakValueDictionary()  # oldest first
-        self._printing: SingleFlight[_Key, _Line] = SingleFlight()
+        self._lines: WeakValueDictionary[_Key, _SharedLine] = WeakValueDictionary()  # oldest first
+        self._printing: SingleFlight[_Key, _SharedLine] = SingleFlight()
         self._printer = asyncio.Lock()  # printing takes many times the memory of its line, and threads gain nothing
 
     async def line_for(self, request: HttpRequest, response: LargeResponse) -> bytearray:
@@ -52,10 +52,10 @@ class LongLines:
         response.hand_over()
         return line
 
-    async def _print(self, key: _Key) -> _Line:
+    async def _print(self, key: _Key) -> _SharedLine:
         kind, raw = key
         async with self._printer:
-            line = _Line(await asyncio.to_thread(lambda: line_of(kind.FromString(raw))))
+            line = _SharedLine(await asyncio.to_thread(lambda: line_of(kind.FromString(raw))))
         self._make_room(len(raw) + len(line))
         self._lines[key] = line
         return line

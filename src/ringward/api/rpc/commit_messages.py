@@ -17,7 +17,7 @@ from functools import partial
 from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
-from ringward.api.limits.send_budget import SMALL_RESPONSE_BYTES, LargeResponse, Room
+from ringward.api.limits.send_budget import SMALL_RESPONSE_BYTES, LargeResponse, StreamAllowance
 from ringward.api.rpc.pages import MAX_RESPONSE_BYTES
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.convert import attribute_to_proto, fill_period, fill_tuple
@@ -84,7 +84,7 @@ class CommitMessages:
         return self._first.size_bytes
 
     async def responses(
-        self, kind: type[Response], token_before: str, *, admits: Admits | None, room: Room
+        self, kind: type[Response], token_before: str, *, admits: Admits | None, room: StreamAllowance
     ) -> AsyncGenerator[tuple[Response | LargeResponse, str]]:
         """The messages for one stream, each with its token; none if a filter admits no change.
 
@@ -111,7 +111,7 @@ class CommitMessages:
             room.release()
 
     async def _gather(
-        self, kind: type[Response], place: _Place, *, admits: Admits | None, room: Room
+        self, kind: type[Response], place: _Place, *, admits: Admits | None, room: StreamAllowance
     ) -> tuple[list[bytes], _Place | None]:
         """Return the chunks of one message, and where the next one begins, if there is one."""
         gathered, size_bytes = list[bytes](), 0
@@ -186,7 +186,7 @@ async def _stretch_from(part: Commit, *, read_until_bytes: int) -> _Stretch:
 
 
 def _response(
-    kind: type[Response], chunks: Sequence[bytes], *, token: str, is_last: bool, room: Room
+    kind: type[Response], chunks: Sequence[bytes], *, token: str, is_last: bool, room: StreamAllowance
 ) -> Response | LargeResponse:
     """Join chunks into the bytes that protobuf would write. Parsing them would take several times their size."""
     fields = [DataChanges(snap_token=token).SerializeToString(), *chunks]

@@ -62,7 +62,7 @@ async def fill_page(
 ) -> str:
     """Read a page into a response, or a shorter one if it is too large. Returns the token of the next page."""
     while True:
-        found, room = await read(page), Room()
+        found, room = await read(page), ResponseSpace()
         if await room.add(messages, found.items, fill):
             return found.next_token
         page = PageRequest(len(messages), page.token)
@@ -74,7 +74,7 @@ def copying(message_of: Callable[[T], M]) -> Fill[M, T]:
     return lambda message, item: message.CopyFrom(message_of(item))
 
 
-class Room:
+class ResponseSpace:
     """What is left of the size of one response."""
 
     def __init__(self) -> None:

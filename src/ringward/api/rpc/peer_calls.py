@@ -82,7 +82,7 @@ class PeerCalls:
         self.known = invoker.resolver.heads.known
         self.count_received = count_received
         self.is_loading = is_loading
-        self.new_call = partial(_PeerCall, self)
+        self.new_call = partial(_IncomingCall, self)
         self._me = me
         self._tracer = tracer
         self._parse_cached = lru_cache(REMEMBERED)(self._parse)
@@ -106,7 +106,7 @@ class PeerCalls:
         return handler.form(request_type.FromString(raw))
 
 
-class _PeerCall(BatchedCall):
+class _IncomingCall(BatchedCall):
     """Fulfils ``ForwardedCall``."""
 
     __slots__ = ("_calls", "_id", "_send", "_span", "_tenant")

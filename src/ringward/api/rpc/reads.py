@@ -13,7 +13,7 @@ from ringward.api.headers import note_state, staleness_bound
 from ringward.api.rpc.pages import PageCursor
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.lookups import Request
-from ringward.cluster.invoker.results import PeerCall, Pending
+from ringward.cluster.invoker.results import PeerCall, PendingResult
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder, common_fields, fields_of
@@ -82,9 +82,9 @@ class ReadHandler(Generic[R, M]):
 
         await resolver.refresh([wanted.tenant], bound)
         if resolver.heads.outage.is_lost:
-            return await Pending(partial(self.answer, request, bound), call(None))
+            return await PendingResult(partial(self.answer, request, bound), call(None))
         return await resolver.answer(
-            wanted, lambda at: Pending(partial(self._work, request, at), call(at.state)), arrived=arrived
+            wanted, lambda at: PendingResult(partial(self._work, request, at), call(at.state)), arrived=arrived
         )
 
     async def _work(self, request: R, at: ResolvedRequest) -> tuple[M, State]:

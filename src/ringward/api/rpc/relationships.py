@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from ringward.api.atomic_change import ensure_can_match
-from ringward.api.rpc.pages import Room, page_request
+from ringward.api.rpc.pages import ResponseSpace, page_request
 from ringward.api.rpc.reads import read_rows
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.convert import ensure_names, fill_period, fill_tuple, tuple_filter_from_proto
@@ -25,7 +25,7 @@ from ringward.storage.tables import TUPLES, Table
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
 
-class _Selection(NamedTuple):
+class _RequestFilter(NamedTuple):
     """The filter of a request."""
 
     tenant: str
@@ -75,7 +75,7 @@ class RelationshipService:
         before = partial(self._ensure_can_match, selection)
         return await read_rows(self._invoker, request.tenant_id, count, snap_token=request.snap_token, before=before)
 
-    async def _ensure_can_match(self, selection: _Selection, version: str) -> None:
+    async def _ensure_can_match(self, selection: _RequestFilter, version: str) -> None:
         """A mistyped name would otherwise look like an empty result."""
         tenant, where = selection.tenant, selection.where
         filters = [replace(where, relation=each) for each in selection.relations] or [where]
@@ -85,11 +85,11 @@ class RelationshipService:
         await ensure_can_match(self._storage.schemas, tenant, plan.schema, filters)
 
     async def _read(
-        self, request: pb.ReadRelationshipsRequest, selection: _Selection, size: int, snapshot: Snapshot
+        self, request: pb.ReadRelationshipsRequest, selection: _RequestFilter, size: int, snapshot: Snapshot
     ) -> pb.ReadRelationshipsResponse:
         """A page; if it is too large, only the relationships that fit, without a snap token."""
         snap_token = encode_snap_token(snapshot, self._storage.mark)
-        response, room = pb.ReadRelationshipsResponse(is_narrowed=selection.is_narrowed), Room()
+        response, room = pb.ReadRelationshipsResponse(is_narrowed=selection.is_narrowed), ResponseSpace()
         found, (_, state, position) = response.relationships, _cursor_of(request)
         if state == ACTIVE:
             page = await self._read_active(selection, snapshot, PageRequest(size, position))
@@ -109,14 +109,18 @@ class RelationshipService:
         response.continuous_token = "" if is_last else token_of(f"{snap_token} {state} {position}")
         return response
 
-    async def _read_active(self, selection: _Selection, snapshot: Snapshot, page: PageRequest) -> Page[RelationTuple]:
+    async def _read_active(
+        self, selection: _RequestFilter, snapshot: Snapshot, page: PageRequest
+    ) -> Page[RelationTuple]:
         if not selection.is_narrowed:
             return await self._storage.read_tuples(selection.tenant, snapshot, selection.where, page)
         where = selection.in_table(TUPLES)
         found = await read_rows_by_key(self._storage.keys, selection.tenant, snapshot, where=where, page=page)
         return Page([*map(RelationTuple._make, found.items)], found.next_token)
 
-    async def _read_pending(self, selection: _Selection, snapshot: Snapshot, page: PageRequest) -> Page[Relationship]:
+    async def _read_pending(
+        self, selection: _RequestFilter, snapshot: Snapshot, page: PageRequest
+    ) -> Page[Relationship]:
         if not selection.is_narrowed:
             return await self._storage.schedule.read_pending(selection.tenant, snapshot, selection.where, page)
         where = selection.in_table(SCHEDULE)
@@ -125,7 +129,7 @@ class RelationshipService:
         return Page([*map(relationship_of, found.items)], found.next_token)
 
 
-def _selection_of(request: pb.ReadRelationshipsRequest | pb.CountRelationshipsRequest) -> _Selection:
+def _selection_of(request: pb.ReadRelationshipsRequest | pb.CountRelationshipsRequest) -> _RequestFilter:
     """Raises InvalidRequest for parts that contradict each other."""
     where, prefix = tuple_filter_from_proto(request.filter), request.entity_id_prefix
     problem = ""
@@ -138,7 +142,7 @@ def _selection_of(request: pb.ReadRelationshipsRequest | pb.CountRelationshipsRe
     if problem:
         raise InvalidRequest(problem, ErrorCode.VALIDATION)
     ensure_names("relations", request.relations)
-    return _Selection(request.tenant_id, where, prefix, tuple(dict.fromkeys(request.relations)))
+    return _RequestFilter(request.tenant_id, where, prefix, tuple(dict.fromkeys(request.relations)))
 
 
 def _cursor_of(request: pb.ReadRelationshipsRequest) -> tuple[str, str, str]:

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from math import inf
 
-from ringward.api.limits.send_budget import LargeResponse, Room, SendBudget
+from ringward.api.limits.send_budget import LargeResponse, SendBudget, StreamAllowance
 from ringward.api.rpc.commit_messages import CommitMessages, Response
 from ringward.api.rpc.feed_options import FeedOptions
 from ringward.api.settings import WatchSettings
@@ -60,7 +60,7 @@ class WatchService:
             token = encode_snap_token(cursor.at, self._mark)
             try:
                 yield StreamOpened(settings.stall_timeout_s)
-                room = Room(self._budget, request.tenant_id)
+                room = StreamAllowance(self._budget, request.tenant_id)
                 async with aclosing(self._responses(cursor, token, feed, room)) as responses:
                     async for response, its_token in responses:
                         yield response
@@ -72,7 +72,7 @@ class WatchService:
                 raise type(error)(f"{error}; {_remedy(token)}", error.code) from error
 
     async def _responses(
-        self, cursor: ChangeCursor[CommitMessages], token: str, feed: FeedOptions | None, room: Room
+        self, cursor: ChangeCursor[CommitMessages], token: str, feed: FeedOptions | None, room: StreamAllowance
     ) -> AsyncGenerator[tuple[Response | LargeResponse, str]]:
         """Yield each message with its token.
 

@@ -267,7 +267,7 @@ async def _repair_counter(work: Repair, counter: Counter, *, is_dry: bool, is_ve
     if counter.is_lowering:
         say(f"at once, with the server stopped: pg_resetwal --epoch={counter.epoch_beyond} --pgdata=…", style="yellow")
     if not is_dry:
-        counter = await work.run(_Progress(is_verbose))
+        counter = await work.run(_RepairProgress(is_verbose))
         say(f"repaired: the next transaction is {counter.next_id}")
 
 
@@ -278,7 +278,7 @@ def _what_it_takes(counter: Counter) -> str:
     return f"{found}, so the stored ids are lowered: about {about_s} s, and {_S_PER_MILLION} s for each million tuples"
 
 
-class _Progress:
+class _RepairProgress:
     """Prints how many ids are still missing after each portion, and what the repair waits for."""
 
     def __init__(self, is_verbose: bool) -> None:

@@ -50,7 +50,7 @@ Exit code: 0 it takes requests, 1 it does not, 2 it was not reached."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Target:
+class _HealthTarget:
     """The node to ask. credentials: None without encryption. server_name: the name in its certificate."""
 
     address: str
@@ -59,7 +59,7 @@ class _Target:
 
 
 @dataclass(frozen=True, slots=True)
-class _Tls:
+class _TlsOptions:
     """The options for TLS."""
 
     tls: bool
@@ -68,13 +68,13 @@ class _Tls:
     key: Path | None
     server_name: str
 
-    def completed(self, saved: Mapping[str, str | bool]) -> _Tls:
+    def completed(self, saved: Mapping[str, str | bool]) -> _TlsOptions:
         """With the options of a saved context in the place of those that are not given."""
 
         def file(name: str) -> Path | None:
             return Path(str(saved[name])) if name in saved else None
 
-        return _Tls(
+        return _TlsOptions(
             self.tls or click.BOOL(saved.get("tls", False)),
             self.ca or file("tls_ca"),
             self.cert or file("tls_cert"),
@@ -134,7 +134,7 @@ def health(context: str, address: str | None, timeout: float, output: str, confi
         warn_of_unused_tls("no address is given, and the settings of the node here decide")
     if not is_local_by_flag and (variable := timeout_from_variable(flags=flags)):
         timeout = parse_duration(variable["timeout"])
-    tls = _Tls(**given).completed(saved)
+    tls = _TlsOptions(**given).completed(saved)
     if bool(tls.cert) != bool(tls.key):
         raise click.UsageError("--cert and --key go together")
     if not address and (tls.tls or tls.ca or tls.server_name):
@@ -148,7 +148,7 @@ def health(context: str, address: str | None, timeout: float, output: str, confi
     raise click.exceptions.Exit(0 if state == "serving" else NOT_SERVING)
 
 
-def _state_of(target: _Target, timeout_s: float) -> str:
+def _state_of(target: _HealthTarget, timeout_s: float) -> str:
     """The answer of the node. Ends the process if there is none."""
     options: list[tuple[str, int | str]] = [("grpc.enable_http_proxy", 0)]
     if target.server_name:
@@ -168,23 +168,23 @@ def _state_of(target: _Target, timeout_s: float) -> str:
     return _STATES.get(answer, "unknown")
 
 
-def _target_at(address: str, tls: _Tls) -> _Target:
+def _target_at(address: str, tls: _TlsOptions) -> _HealthTarget:
     """The node at an address, encrypted if any TLS option is given."""
     if not (tls.tls or tls.ca or tls.cert or tls.server_name):
-        return _Target(address)
+        return _HealthTarget(address)
     credentials = grpc.ssl_channel_credentials(_read(tls.ca) if tls.ca else None, *tls.shown())
-    return _Target(address, credentials, tls.server_name)
+    return _HealthTarget(address, credentials, tls.server_name)
 
 
-def _own_target(config: Path | None, tls: _Tls) -> _Target:
+def _own_target(config: Path | None, tls: _TlsOptions) -> _HealthTarget:
     """The node on this machine, by its settings. Only its own certificate is trusted."""
     settings = _Settings(config)
     host = str(settings["server.host"])
     address = f"{'localhost' if host in _EVERYWHERE else host}:{settings['server.grpc.port']}"
     if settings["server.grpc.tls.enabled"] is not True:
-        return _Target(address)
+        return _HealthTarget(address)
     cert = _read(Path(str(settings["server.grpc.tls.cert"])).expanduser())
-    return _Target(address, grpc.ssl_channel_credentials(cert, *tls.shown()), _name_in(cert))
+    return _HealthTarget(address, grpc.ssl_channel_credentials(cert, *tls.shown()), _name_in(cert))
 
 
 class _Settings:

@@ -30,7 +30,7 @@ from ringward.validation.clients import GrpcClient
 from ringward.validation.file import ValidationFile
 
 if TYPE_CHECKING:
-    from ringward.demo.layout import Layout, NodeLayout
+    from ringward.demo.layout import ClusterLayout, NodeLayout
 
 _SERVER_S = 30.0
 _NODE_S = 60.0  # they migrate, and find each other
@@ -47,7 +47,7 @@ def local_cluster(once: bool) -> None:
     Exit code: 0 after an orderly stop, also by Ctrl-C or SIGTERM; 1 on error.
     """
     require_unix("running a node")
-    from ringward.demo.layout import Layout  # noqa: PLC0415 - needs Unix, and --help imports this module
+    from ringward.demo.layout import ClusterLayout  # noqa: PLC0415 - needs Unix, and --help imports this module
 
     try:
         file, programs = read_sample(), Programs.found()
@@ -56,11 +56,11 @@ def local_cluster(once: bool) -> None:
     except Misconfigured as error:
         give_up(str(error))
     with tempfile.TemporaryDirectory(prefix="ringward-cluster-", ignore_cleanup_errors=True) as folder:
-        run_until_signal(partial(_run_unless_told, file, programs, Layout.of(Path(folder)), once))
+        run_until_signal(partial(_run_unless_told, file, programs, ClusterLayout.of(Path(folder)), once))
 
 
 async def _run_unless_told(
-    file: ValidationFile, programs: Programs, layout: Layout, once: bool, stop: asyncio.Event
+    file: ValidationFile, programs: Programs, layout: ClusterLayout, once: bool, stop: asyncio.Event
 ) -> None:
     """Run until a signal comes, which may be during the start. All processes have ended when this returns."""
     async with asyncio.TaskGroup() as group:
@@ -71,7 +71,7 @@ async def _run_unless_told(
         cluster.cancel()
 
 
-async def _run_cluster(file: ValidationFile, programs: Programs, layout: Layout, once: bool) -> None:
+async def _run_cluster(file: ValidationFile, programs: Programs, layout: ClusterLayout, once: bool) -> None:
     layout.folder.chmod(0o755)
     layout.write(programs.serf)
     say("starting PostgreSQL, Redis, three nodes with a serf agent each, and HAProxy")
@@ -99,7 +99,7 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Layout,
             await _tell_who_ends(nodes)
 
 
-async def _start_servers(stack: AsyncExitStack, programs: Programs, layout: Layout) -> None:
+async def _start_servers(stack: AsyncExitStack, programs: Programs, layout: ClusterLayout) -> None:
     """Start PostgreSQL and Redis with data that is not kept."""
     folder = layout.folder / "postgres"
     folder.mkdir()
@@ -122,7 +122,7 @@ async def _start_servers(stack: AsyncExitStack, programs: Programs, layout: Layo
 
 
 @asynccontextmanager
-async def _node(layout: Layout, node: NodeLayout) -> AsyncIterator[ChildProcess]:
+async def _node(layout: ClusterLayout, node: NodeLayout) -> AsyncIterator[ChildProcess]:
     command = [*_RINGWARD, "serve", "--config", str(layout.file_of(node))]
     async with running(node.name, command, layout.folder) as started:
         yield started
@@ -134,7 +134,7 @@ def _tell_to_stop(nodes: list[ChildProcess]) -> None:
         node.tell_to_stop()
 
 
-async def _wait_for_ring(layout: Layout) -> None:
+async def _wait_for_ring(layout: ClusterLayout) -> None:
     """Wait until each node has all nodes in its ring. Raises Unavailable if that takes too long."""
     try:
         async with asyncio.timeout(_RING_S):
@@ -145,7 +145,7 @@ async def _wait_for_ring(layout: Layout) -> None:
         raise Unavailable(f"the nodes have not found each other within {_RING_S:g} s") from None
 
 
-async def _sees_all(layout: Layout, node: NodeLayout) -> bool:
+async def _sees_all(layout: ClusterLayout, node: NodeLayout) -> bool:
     try:
         first, *_ = await _described(layout, node)
     except NoAnswer:
@@ -153,12 +153,12 @@ async def _sees_all(layout: Layout, node: NodeLayout) -> bool:
     return isinstance(first, NodeReport) and len(first.places) == len(layout.nodes)
 
 
-async def _described(layout: Layout, node: NodeLayout) -> list[NodeReport | UnreachableNode]:
+async def _described(layout: ClusterLayout, node: NodeLayout) -> list[NodeReport | UnreachableNode]:
     configuration = load_configuration(flags={}, file=layout.file_of(node), environment={})
     return list(await cluster_admin_of(cluster_access(configuration)).describe(with_others=True))
 
 
-def _tell(layout: Layout, nodes: list[ChildProcess]) -> None:
+def _tell(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
     first, second, third = layout.nodes
     say("\nWhere it is:", style="bold")
     say(f"  gRPC      127.0.0.1:{layout.grpc} (balanced over the nodes)")

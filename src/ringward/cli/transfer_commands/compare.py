@@ -26,17 +26,17 @@ from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.export_file import ExportFile, encode_row
 from ringward.transfer.backup.folder import read_folder
 from ringward.transfer.backup.schema_versions import is_same_schema
-from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
-from ringward.transfer.comparing import Comparison, compare
+from ringward.transfer.backup.state import Omission, TenantState, client_for, read_state
+from ringward.transfer.comparing import SetComparison, compare
 
 DIFFERENT = 1
 
 _MAX_LINES = 50  # of differences, for each tenant
 
 _NOT_COMPARED = {
-    Gap.REGISTRATION: "its name and creation time, which exports of older releases lack",
-    Gap.BUNDLES: "all its bundles, which one side does not list",
-    Gap.SNAPSHOT: "its rows at one moment, since one side gave no snap token",
+    Omission.REGISTRATION: "its name and creation time, which exports of older releases lack",
+    Omission.BUNDLES: "all its bundles, which one side does not list",
+    Omission.SNAPSHOT: "its rows at one moment, since one side gave no snap token",
 }
 
 _EPILOG = """\b
@@ -49,7 +49,7 @@ Exit code: 0 all is equal, 1 there are differences, 2 it failed or could not com
 
 
 @dataclass(frozen=True, slots=True)
-class _Source:
+class _ComparedSource:
     """What the node is compared with. is_complete: whether ``tenants`` is known to lack none."""
 
     tenants: Collection[str]
@@ -76,15 +76,17 @@ def compare_node(node: NodeClient, place: str | None, other: str | None, all_ten
             if not place:
                 second = stack.enter_context(connected_to(str(other), tenant="" if all_tenants else node.tenant))
                 listed = list_tenant_ids(second) if all_tenants else ([node.tenant], True)
-                source = _Source(*listed, lambda tenant: read_state(client_for(second, tenant)))
+                source = _ComparedSource(*listed, lambda tenant: read_state(client_for(second, tenant)))
             elif Path(place).is_dir():
                 all_tenants = all_tenants or tenant_in_folder(node) is None
                 files, is_complete = read_folder(place, only=None if all_tenants else node.tenant)
-                source = _Source(files, is_complete or not all_tenants, lambda tenant: _read_file(files[tenant]))
+                source = _ComparedSource(
+                    files, is_complete or not all_tenants, lambda tenant: _read_file(files[tenant])
+                )
             elif all_tenants:
                 raise click.UsageError(f"--all-tenants needs a folder or --source, and {place} is no folder")
             else:
-                source = _Source([node.tenant], is_complete=True, read=lambda _: _read_file(place))
+                source = _ComparedSource([node.tenant], is_complete=True, read=lambda _: _read_file(place))
             _compare_tenants(node, source, all_tenants=all_tenants)
     except (InvalidRequest, NotPrintable) as error:
         give_up(str(error), code=FAILED)
@@ -97,7 +99,7 @@ def _read_file(place: str) -> TenantState:
     return export.state
 
 
-def _compare_tenants(node: NodeClient, source: _Source, *, all_tenants: bool) -> None:
+def _compare_tenants(node: NodeClient, source: _ComparedSource, *, all_tenants: bool) -> None:
     """Print the differences. Ends the command with its exit code unless all is equal."""
     tenants, is_complete = list_tenant_ids(node) if all_tenants else ([], True)
     unknown = [] if is_complete and source.is_complete else ["cannot tell whether both sides list all their tenants"]
@@ -117,19 +119,19 @@ def _compare_tenants(node: NodeClient, source: _Source, *, all_tenants: bool) ->
         give_up(*unknown, code=FAILED if is_equal else DIFFERENT)
 
 
-def _compare_tenant(expected: TenantState, found: TenantState, gaps: Collection[Gap]) -> bool:
+def _compare_tenant(expected: TenantState, found: TenantState, gaps: Collection[Omission]) -> bool:
     """Print the differences of one tenant; return whether there are none."""
     if found.is_absent:
         say_line(f"{found.id}: missing tenant")
         return False
     rows = _compare_rows(expected, found)
     differences = [
-        *_version_differences(expected, found, is_exact=Gap.SCHEMA_LAYOUT not in gaps),
+        *_version_differences(expected, found, is_exact=Omission.SCHEMA_LAYOUT not in gaps),
         *_bundle_differences(expected, found),
         *(f"missing {_row_text(item)}" for item in rows.missing),
         *(f"surplus {_row_text(item)}" for item in rows.surplus),
     ]
-    if expected.id == found.id and Gap.REGISTRATION not in gaps and expected.registration != found.registration:
+    if expected.id == found.id and Omission.REGISTRATION not in gaps and expected.registration != found.registration:
         differences.insert(0, f"is {_described(found.registration)}; the source is {_described(expected.registration)}")
     for difference in differences[:_MAX_LINES]:
         say_line(f"{found.id}: {difference}")
@@ -137,11 +139,13 @@ def _compare_tenant(expected: TenantState, found: TenantState, gaps: Collection[
         say_line(f"{found.id}: differences: {'' if rows.is_complete else 'more than '}{len(differences)}")
     else:
         counts = f"schema versions: {len(expected.versions)}, rows: {rows.count}"
-        say_line(f"{found.id}: equal ({counts}{'' if Gap.BUNDLES in gaps else f', bundles: {len(expected.bundles)}'})")
+        say_line(
+            f"{found.id}: equal ({counts}{'' if Omission.BUNDLES in gaps else f', bundles: {len(expected.bundles)}'})"
+        )
     return not differences
 
 
-def _compare_rows(expected: TenantState, found: TenantState) -> Comparison:
+def _compare_rows(expected: TenantState, found: TenantState) -> SetComparison:
     """What has ended by this machine's clock is not missing. It can be surplus, since the clock may be ahead."""
     now = time.time()
     ended_in_source: set[DataItem] = set()
@@ -185,9 +189,9 @@ def _version_differences(expected: TenantState, found: TenantState, *, is_exact:
 def _bundle_differences(expected: TenantState, found: TenantState) -> Iterator[str]:
     wanted = {bundle.name: bundle for bundle in expected.bundles}
     stored = {bundle.name: bundle for bundle in found.bundles}
-    if Gap.BUNDLES not in found.gaps:
+    if Omission.BUNDLES not in found.gaps:
         yield from _only_in(wanted, stored, "missing bundle")
-    if Gap.BUNDLES not in expected.gaps:
+    if Omission.BUNDLES not in expected.gaps:
         yield from _only_in(stored, wanted, "surplus bundle")
     yield from (f"bundle {name} differs" for name, bundle in wanted.items() if stored.get(name, bundle) != bundle)
 

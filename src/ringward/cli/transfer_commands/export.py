@@ -27,7 +27,7 @@ from ringward.text.documents import STANDARD_INPUT
 from ringward.text.text_file import Emit, written_text
 from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.export_file import ExportRun, write_export
-from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
+from ringward.transfer.backup.state import Omission, TenantState, client_for, read_state
 
 _TELL_EVERY = 1000
 _VALIDATION_SUFFIXES = (".yaml", ".yml")
@@ -105,14 +105,14 @@ def _export(node: NodeClient, file: str, *, bundles: Sequence[str], run: ExportR
     state = read_state(node, bundles)
     if state.is_absent and run is None:
         raise InvalidRequest("it is not registered and has no schema")
-    if Gap.SNAPSHOT in state.gaps:
+    if Omission.SNAPSHOT in state.gaps:
         warn(f"{node.address} gives no snap token for tenant {state.id!r}: the export may not show a single moment")
     counted = replace(state, read_rows=lambda: _with_progress(state.read_rows()))
     with written_text(file) as emit:
         if file.endswith(_VALIDATION_SUFFIXES):
             _write_yaml(counted, emit)
             return
-        if Gap.BUNDLES in state.gaps and not bundles:
+        if Omission.BUNDLES in state.gaps and not bundles:
             warn(f"{node.address} does not list its bundles: name those to export with --bundle")
         write_export(counted, emit, run)
 

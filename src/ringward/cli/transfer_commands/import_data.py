@@ -39,7 +39,7 @@ from ringward.transfer.backup.restoring import can_resume, remove_example_tenant
 from ringward.transfer.backup.state import client_for
 from ringward.transfer.file_source import FileSource
 from ringward.transfer.files.columns import KindOf
-from ringward.transfer.files.reading import ReadOptions, RowFilter
+from ringward.transfer.files.reading import FileOptions, RowFilter
 from ringward.transfer.files.time_columns import parse_date_format, parse_zone
 from ringward.transfer.import_log import ImportLog
 from ringward.transfer.importing import import_rows
@@ -184,7 +184,7 @@ def _import_one(
     node: NodeClient, place: str, *, rejected: Path | None, calls: int, from_start: bool, dry_run: bool, **given: Any
 ) -> None:
     options = _read_options(given)
-    target = _Target(node)
+    target = _ImportTarget(node)
     file = TextFile(place, given["encoding"])
     warnings: Iterable[str] = ()
     log = None
@@ -228,7 +228,7 @@ def _import_one(
 
 
 def _open_checked(
-    file: TextFile, options: ReadOptions, *, kind_of: KindOf, encoding: str, tenant: str
+    file: TextFile, options: FileOptions, *, kind_of: KindOf, encoding: str, tenant: str
 ) -> ExportFile | FileSource:
     """Open a file whose columns all fit the options. Raises UnusableFile."""
     if is_export(file):
@@ -241,11 +241,11 @@ def _open_checked(
     return source
 
 
-def _read_options(given: Mapping[str, Any]) -> ReadOptions:
+def _read_options(given: Mapping[str, Any]) -> FileOptions:
     delimiter = given["delimiter"].replace("\\t", "\t")
     if len(delimiter) > 1:
         raise click.UsageError(f"--delimiter is one character, got {delimiter!r}")
-    return ReadOptions(
+    return FileOptions(
         columns=given["columns"].split(",") if given["columns"] else (),
         templates=given["row"],
         delimiter=delimiter,
@@ -262,7 +262,7 @@ def _read_options(given: Mapping[str, Any]) -> ReadOptions:
     )
 
 
-class _Target:
+class _ImportTarget:
     """The tenant that is written to. schema: its latest, compiled here; None if that cannot be done."""
 
     def __init__(self, node: NodeClient) -> None:

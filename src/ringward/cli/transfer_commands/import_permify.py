@@ -17,7 +17,7 @@ from ringward.cli.terminal import give_up, say, say_line, warn
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.retries import PAUSES_S, TRANSIENT
 from ringward.text.documents import UnusableFile
-from ringward.transfer.comparing import Comparison
+from ringward.transfer.comparing import SetComparison
 from ringward.transfer.permify.database import PermifyAway, PermifyDatabase, PermifySnapshot
 from ringward.transfer.permify.mirror import Mirror, MirrorOptions, TenantReport
 
@@ -149,7 +149,7 @@ def _tell_changes(mirror: Mirror) -> None:
     say(f"changes taken over: {written} written, {deleted} deleted", is_error=True)
 
 
-def _print_comparison(tenant: str, found: Comparison) -> bool:
+def _print_comparison(tenant: str, found: SetComparison) -> bool:
     """Print the differences, the first of them one by one; return whether there are none."""
     if found.is_equal:
         say_line(f"{tenant}: equal, {found.count} relationships and attributes")

@@ -8,7 +8,7 @@ from typing import cast
 
 from ringward.engine.decisions import ALLOWED, DENIED
 from ringward.insight.explain.dependents import kind_of, place_of, reverse_schema
-from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import FactChange
 from ringward.insight.explain.members import (
     AllOf,
@@ -67,13 +67,13 @@ class Reversal:
         return NOTHING_NEEDED if self._members.outcomes[place] == (ALLOWED if wanted else DENIED) else IMPOSSIBLE
 
 
-def breadth_of(changes: Iterable[FactChange], evaluation: Evaluation) -> int:
+def breadth_of(changes: Iterable[FactChange], evaluation: ExplainEvaluation) -> int:
     """Whom changes are about: 0 the subject, 1 a userset, 2 everybody, as with most attributes and parent links."""
     facts = (one.fact for one in changes if not _is_personal(one, evaluation))
     return max((1 if isinstance(one, RelationTuple) and one.subject_relation else 2 for one in facts), default=0)
 
 
-def _is_personal(change: FactChange, evaluation: Evaluation) -> bool:
+def _is_personal(change: FactChange, evaluation: ExplainEvaluation) -> bool:
     subject, place = evaluation.subject, place_of(change)
     if isinstance(change.fact, Attribute) and subject == (*place[0], ""):
         return reverse_schema(evaluation.plan).is_private(kind_of(place))
@@ -127,7 +127,9 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
             return found if len(found) < _MAX_ALTERNATIVES else [*dict.fromkeys(found + best(weakest))]
 
 
-async def confirmed_changes(evaluation: Evaluation, place: Place, candidates: Sequence[Changes]) -> Sequence[Changes]:
+async def confirmed_changes(
+    evaluation: ExplainEvaluation, place: Place, candidates: Sequence[Changes]
+) -> Sequence[Changes]:
     """The candidates that allow the place, in order, each reduced until none of its changes can be left out."""
     enough: list[Changes] = []
     for changes in candidates:
@@ -167,12 +169,12 @@ def _undesired(members: Members, formula: Formula, *, wanted: bool) -> Iterator[
             yield from _undesired(members, operand, wanted=not wanted)
 
 
-async def _allows(evaluation: Evaluation, place: Place, changes: Sequence[FactChange]) -> bool:
+async def _allows(evaluation: ExplainEvaluation, place: Place, changes: Sequence[FactChange]) -> bool:
     answer = await evaluation.changed(changes).answer_about(place)
     return answer.outcome is Verdict.ALLOWED
 
 
-def _only_add(evaluation: Evaluation, place: Place, changes: Sequence[FactChange]) -> bool:
+def _only_add(evaluation: ExplainEvaluation, place: Place, changes: Sequence[FactChange]) -> bool:
     """True for new relationships that cannot exclude anybody from a place. They need not be tried out."""
     excluding = exclusions_of(evaluation.plan, (place[0].type, place[1])).members
     return evaluation.overlay.fits_schema and all(
@@ -181,7 +183,7 @@ def _only_add(evaluation: Evaluation, place: Place, changes: Sequence[FactChange
     )
 
 
-async def _completed(evaluation: Evaluation, place: Place, changes: Changes) -> Sequence[Changes]:
+async def _completed(evaluation: ExplainEvaluation, place: Place, changes: Changes) -> Sequence[Changes]:
     """The changes with those that they make necessary in turn, if that comes to an end."""
     for _ in range(_MAX_ATTEMPTS):
         further = await candidate_changes(Members(evaluation.changed(changes)), place, read_all=False)
@@ -193,7 +195,7 @@ async def _completed(evaluation: Evaluation, place: Place, changes: Changes) -> 
     return []
 
 
-async def _pruned(evaluation: Evaluation, place: Place, changes: Changes) -> Changes:
+async def _pruned(evaluation: ExplainEvaluation, place: Place, changes: Changes) -> Changes:
     """The changes without those that are not needed."""
     for change in changes if len(changes) > 1 else ():
         fewer = tuple(one for one in changes if one != change)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from cachetools import LRUCache
 
 from ringward.engine.plan import Plan
-from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import FactChange
 from ringward.insight.explain.members import Place
 from ringward.insight.explain.witness import negated_leaves
@@ -131,7 +131,7 @@ def kind_of(place: Place) -> MemberKind:
 
 
 async def influences_of(
-    changes: Iterable[FactChange], evaluation: Evaluation, list_ids: ListIds
+    changes: Iterable[FactChange], evaluation: ExplainEvaluation, list_ids: ListIds
 ) -> tuple[Sequence[Influence], bool]:
     """What the changes can affect, nearest first, and whether that is all of it."""
     reverse = reverse_schema(evaluation.plan)
@@ -167,14 +167,14 @@ async def influences_of(
     return list(found), is_complete
 
 
-def _at_question(edge: Edge, source: EntityRef, evaluation: Evaluation, *, grants: bool) -> Iterator[Influence]:
+def _at_question(edge: Edge, source: EntityRef, evaluation: ExplainEvaluation, *, grants: bool) -> Iterator[Influence]:
     """Of all the entities that an arrow to the subject affects, the one that is asked about."""
     (question,) = evaluation.request.questions
     if question.subject == (*source, "") and question.entity.type == edge.kind[0]:
         yield Influence((question.entity, edge.kind[1]), grants, on_others=False)
 
 
-def _direct_influences(change: FactChange, evaluation: Evaluation) -> Iterator[Influence]:
+def _direct_influences(change: FactChange, evaluation: ExplainEvaluation) -> Iterator[Influence]:
     place = place_of(change)
     if isinstance(change.fact, Attribute):
         yield Influence(place, change.adds and bool(change.fact.value.value), on_others=True)
@@ -185,7 +185,7 @@ def _direct_influences(change: FactChange, evaluation: Evaluation) -> Iterator[I
 
 
 async def _follow(
-    remote: Mapping[tuple[Edge, str, bool, bool], Sequence[str]], evaluation: Evaluation, list_ids: ListIds
+    remote: Mapping[tuple[Edge, str, bool, bool], Sequence[str]], evaluation: ExplainEvaluation, list_ids: ListIds
 ) -> tuple[list[Influence], bool]:
     """The influences at the other ends of stored and contextual tuples, and whether all of these were listed."""
     listings = [
@@ -203,7 +203,7 @@ async def _follow(
     return found, all(one.through is None for one in ranges.values())
 
 
-def _contextual_ids(listing: EntitiesHolding, evaluation: Evaluation) -> Iterator[str]:
+def _contextual_ids(listing: EntitiesHolding, evaluation: ExplainEvaluation) -> Iterator[str]:
     shape = (listing.entity_type, listing.relation, listing.subject_type, listing.subject_relation)
     for row in evaluation.request.context.tuples:
         has_shape = (row.entity_type, row.relation, row.subject_type, row.subject_relation) == shape

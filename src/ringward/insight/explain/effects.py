@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from ringward.engine.decisions import FAILED, Outcome
 from ringward.insight.explain.changes import Changes, breadth_of, privileged_names_in
 from ringward.insight.explain.dependents import Influence, ListIds, influences_of, kind_of, place_of, reverse_schema
-from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import Effect, Proposal
 from ringward.insight.explain.members import Place
 from ringward.model.errors import LimitExceeded
@@ -22,7 +22,7 @@ _FEW_PROPOSALS = 3  # in a short explanation
 
 
 async def ranked_proposals(
-    evaluation: Evaluation, candidates: Sequence[Changes], list_ids: ListIds, *, shows_all: bool
+    evaluation: ExplainEvaluation, candidates: Sequence[Changes], list_ids: ListIds, *, shows_all: bool
 ) -> Sequence[Proposal]:
     """The candidates that grant least, with their effects. Those of equal rank keep their order.
 
@@ -44,7 +44,7 @@ async def ranked_proposals(
     return proposals[:most]
 
 
-def _rank(evaluation: Evaluation, proposal: Proposal) -> tuple[int, ...]:
+def _rank(evaluation: ExplainEvaluation, proposal: Proposal) -> tuple[int, ...]:
     reverse = reverse_schema(evaluation.plan)
     effects = [one for one in proposal.effects if reverse.is_permission((one.entity.type, one.name))]
     gained = [(one.entity.type, one.name) for one in effects if one.grants]
@@ -55,7 +55,7 @@ def _rank(evaluation: Evaluation, proposal: Proposal) -> tuple[int, ...]:
 
 
 async def _proposal(
-    evaluation: Evaluation, changes: Changes, found: Sequence[Influence], *, is_complete: bool
+    evaluation: ExplainEvaluation, changes: Changes, found: Sequence[Influence], *, is_complete: bool
 ) -> Proposal:
     reverse = reverse_schema(evaluation.plan)
     changed = set(map(place_of, changes))
@@ -72,7 +72,7 @@ async def _proposal(
     return Proposal(changes, effects, is_complete, is_broad=bool(breadth_of(changes, evaluation)))
 
 
-async def _outcomes(evaluation: Evaluation, places: Sequence[Place]) -> dict[Place, Outcome]:
+async def _outcomes(evaluation: ExplainEvaluation, places: Sequence[Place]) -> dict[Place, Outcome]:
     await give_way()
     try:
         return dict(zip(places, await evaluation.outcomes(places) if places else (), strict=True))

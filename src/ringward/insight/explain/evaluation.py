@@ -27,7 +27,7 @@ from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import EntityRead, Facts, GraphReader, IdRange, Listing, Wanted
 
 
-class Evaluation:
+class ExplainEvaluation:
     """The questions of one explanation. request: its context counts for all of them, and its question is the first.
 
     tally: what the evaluation of the questions has cost so far. answer: that of the request's own question, once asked.
@@ -125,7 +125,7 @@ class Evaluation:
         read = partial(self._reader.read, self.request.tenant, self._snapshot)
         return await wildcard_reader(read, self.plan.schema)(wanted)
 
-    def changed(self, changes: Collection[FactChange]) -> Evaluation:
+    def changed(self, changes: Collection[FactChange]) -> ExplainEvaluation:
         """The same question as if the stored data had been changed."""
         added = [change.fact for change in changes if change.adds]
         removed = {_key_of(change.fact) for change in changes if not change.adds}
@@ -137,7 +137,7 @@ class Evaluation:
         )
         return self._other(laid_over, self._reader.without(removed))
 
-    def reduced_to(self, facts: Collection[Fact]) -> Evaluation:
+    def reduced_to(self, facts: Collection[Fact]) -> ExplainEvaluation:
         """The same question as if nothing but these facts were stored."""
         context = self.request.context
         laid_over = Context(
@@ -147,9 +147,9 @@ class Evaluation:
         )
         return self._other(laid_over, _NothingStored())
 
-    def _other(self, context: Context, reader: GraphReader) -> Evaluation:
+    def _other(self, context: Context, reader: GraphReader) -> ExplainEvaluation:
         request = replace(self.request, context=context)
-        return Evaluation(reader, self.plan, self._snapshot, request)
+        return ExplainEvaluation(reader, self.plan, self._snapshot, request)
 
 
 _FactKey = RelationTuple | EntityAttribute

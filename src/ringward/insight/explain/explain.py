@@ -15,7 +15,7 @@ from ringward.insight.explain.causes import causes_of
 from ringward.insight.explain.changes import candidate_changes, confirmed_changes
 from ringward.insight.explain.dependents import MAX_ENTITIES, ListIds
 from ringward.insight.explain.effects import ranked_proposals
-from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import (
     Evidence,
     ExplainRequest,
@@ -60,15 +60,15 @@ async def explain(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: 
     ``check`` raises.
     """
     list_ids = partial(reader.list_ids, request.check.tenant, snapshot, beyond="", about=4 * MAX_ENTITIES)
-    return await _explain(Evaluation(reader, plan, snapshot, request.check, request.without), request, list_ids)
+    return await _explain(ExplainEvaluation(reader, plan, snapshot, request.check, request.without), request, list_ids)
 
 
 async def sentence_of(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: CheckRequest) -> str:
     """The sentence of a check's explanation, without the cost of its proposals. Raises as ``explain``."""
-    return (await _explain(Evaluation(reader, plan, snapshot, request), ExplainRequest(request), None)).sentence
+    return (await _explain(ExplainEvaluation(reader, plan, snapshot, request), ExplainRequest(request), None)).sentence
 
 
-async def with_other_paths(evaluation: Evaluation, allowed: Explanation) -> Explanation:
+async def with_other_paths(evaluation: ExplainEvaluation, allowed: Explanation) -> Explanation:
     """Mark the stored facts without which a check is still allowed, and tell whether it has another path."""
     place = (allowed.question.entity, allowed.question.permission)
     stored = [one.fact for one in allowed.witness if not one.is_contextual]
@@ -92,7 +92,7 @@ async def with_other_paths(evaluation: Evaluation, allowed: Explanation) -> Expl
     )
 
 
-async def _explain(evaluation: Evaluation, request: ExplainRequest, list_ids: ListIds | None) -> Explanation:
+async def _explain(evaluation: ExplainEvaluation, request: ExplainRequest, list_ids: ListIds | None) -> Explanation:
     """The explanation; without ``list_ids`` it has no proposals."""
     began_s = perf_counter()
     answer = await evaluation.answer()
@@ -112,7 +112,7 @@ async def _explain(evaluation: Evaluation, request: ExplainRequest, list_ids: Li
     return replace(explanation, cost=cost)
 
 
-async def _allowed(evaluation: Evaluation, place: Place, question: Question, *, shows_all: bool) -> Explanation:
+async def _allowed(evaluation: ExplainEvaluation, place: Place, question: Question, *, shows_all: bool) -> Explanation:
     members = Members(evaluation, evaluates=False)
     found = None if shows_all else await known_witness_of(members, place)
     if found is None:
@@ -130,7 +130,7 @@ async def _allowed(evaluation: Evaluation, place: Place, question: Question, *, 
 
 
 async def _denied(
-    evaluation: Evaluation, place: Place, question: Question, list_ids: ListIds | None, *, shows_all: bool
+    evaluation: ExplainEvaluation, place: Place, question: Question, list_ids: ListIds | None, *, shows_all: bool
 ) -> Explanation:
     members = Members(evaluation)
     candidates = await candidate_changes(members, place, read_all=shows_all)
@@ -212,7 +212,7 @@ def _holding(members: Members, formula: Formula, seen: set[Place]) -> Iterator[t
             yield from _holding(members, members.read[place].formula, seen)
 
 
-async def _explained_rule(evaluation: Evaluation, question: Question, verdict: Verdict) -> Explanation:
+async def _explained_rule(evaluation: ExplainEvaluation, question: Question, verdict: Verdict) -> Explanation:
     """The explanation of a question that names a rule."""
     members = Members(evaluation)
     rule = await members.rule(question.entity, question.permission, tuple(question.arguments))

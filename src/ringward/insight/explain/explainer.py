@@ -13,7 +13,7 @@ from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.engine.plan import Plan
-from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explain import explain, with_other_paths
 from ringward.insight.explain.explanation import Evidence, ExplainRequest, Explanation, Fact, Step, entities_in
 from ringward.insight.explain.forecast import forecast_of
@@ -140,7 +140,7 @@ class Explainer:
     async def _with_causes(self, request: ExplainRequest, moment: _Moment, explanation: Explanation) -> Explanation:
         """Add the other paths of an allowed check or the removals behind a denial, and the forecast."""
         tenant, history = request.check.tenant, self._store.history
-        evaluation = Evaluation(self._store, moment.plan, moment.snapshot, request.check, request.without)
+        evaluation = ExplainEvaluation(self._store, moment.plan, moment.snapshot, request.check, request.without)
         if explanation.verdict is Verdict.ALLOWED:
             explanation = await with_other_paths(evaluation, explanation)
         else:

@@ -18,7 +18,7 @@ from typing import Any, Protocol
 
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
-from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import Event, EventKind, ExplainRequest, Forecast
 from ringward.insight.explain.witness import exclusions_of
 from ringward.model.check import Verdict
@@ -151,7 +151,7 @@ class _Timeline:
         """
         await give_way()
         reader, question = _ReaderAtTime(self, time, inverted), self._request.question
-        evaluation = Evaluation(reader, self._plan, self._snapshot, self._request.check, self._request.without)
+        evaluation = ExplainEvaluation(reader, self._plan, self._snapshot, self._request.check, self._request.without)
         outcome = (await evaluation.answer_about((question.entity, question.permission))).outcome
         return outcome if isinstance(outcome, Verdict) else None, reader.timed
 

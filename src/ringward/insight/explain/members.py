@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
 from ringward.engine.rewrites import RuleLeaf
-from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import Fact
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue, EntityAttribute
 from ringward.model.errors import AuthzError
@@ -22,10 +22,10 @@ from ringward.schema.compiled import (
     ComputedAttribute,
     ComputedUserset,
     EntityDefinition,
-    Operator,
     RelationTarget,
     Rewrite,
     RewriteLeaf,
+    RewriteOperator,
     RuleCall,
     SetOperation,
     SubjectArrow,
@@ -121,7 +121,7 @@ class Members:
     evaluates: False to leave what no check has needed undecided, which is FAILED, instead of evaluating it.
     """
 
-    def __init__(self, evaluation: Evaluation, *, evaluates: bool = True) -> None:
+    def __init__(self, evaluation: ExplainEvaluation, *, evaluates: bool = True) -> None:
         self.evaluation = evaluation
         self.evaluates = evaluates
         self.read: dict[Place, ReadMember] = {}
@@ -233,9 +233,9 @@ class Members:
         match rewrite:
             case SetOperation(operator, operands):
                 formulas = [self._rewrite(operand, entity, definition, facts) for operand in operands]
-                if operator is Operator.UNION:
+                if operator is RewriteOperator.UNION:
                     return AnyOf(formulas)
-                if operator is Operator.EXCLUSION:
+                if operator is RewriteOperator.EXCLUSION:
                     formulas[1:] = map(Not, formulas[1:])
                 return AllOf(formulas)
             case ComputedUserset(name):

@@ -10,7 +10,7 @@ from itertools import dropwhile, pairwise, takewhile
 from typing import cast
 
 from ringward.engine.decisions import ALLOWED
-from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explanation import (
     Event,
     EventKind,
@@ -119,7 +119,12 @@ def _of_callers(entries: Iterable[HistoryEntry]) -> Sequence[HistoryEntry]:
 
 
 async def revocations_of(
-    store: HistoryStore, evaluation: Evaluation, request: ExplainRequest, denial: Explanation, *, until: datetime | None
+    store: HistoryStore,
+    evaluation: ExplainEvaluation,
+    request: ExplainRequest,
+    denial: Explanation,
+    *,
+    until: datetime | None,
 ) -> Sequence[HistoryEntry]:
     """Return deletions of relationships that together would allow a denied check; empty if none are found.
 
@@ -165,7 +170,7 @@ async def _recent_deletions(
     return newest
 
 
-def _is_admitted(evaluation: Evaluation, row: RelationTuple) -> bool:
+def _is_admitted(evaluation: ExplainEvaluation, row: RelationTuple) -> bool:
     try:
         admit_tuple(evaluation.plan.schema, row)
     except (NotFound, InvalidRequest):  # the schema has changed since
@@ -173,7 +178,7 @@ def _is_admitted(evaluation: Evaluation, row: RelationTuple) -> bool:
     return True
 
 
-async def _allows(evaluation: Evaluation, denial: Explanation, rows: Iterable[RelationTuple]) -> bool:
+async def _allows(evaluation: ExplainEvaluation, denial: Explanation, rows: Iterable[RelationTuple]) -> bool:
     restored = evaluation.changed([FactChange(adds=True, fact=row) for row in rows])
     with suppress(LimitExceeded):
         return await restored.outcomes([(denial.question.entity, denial.question.permission)]) == [ALLOWED]

@@ -7,7 +7,7 @@ from itertools import chain, islice, product
 from math import isfinite
 from typing import cast
 
-from ringward.insight.explain.evaluation import Evaluation
+from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.members import RuleResult
 from ringward.model.attributes import INT32_MAX, INT32_MIN, Attribute, AttributeKind, AttributeValue, PlainValue, Scalar
 from ringward.model.errors import AuthzError
@@ -27,7 +27,7 @@ _MAX_VALUES = 300  # tried for the attributes of a rule, some microseconds each
 _CONNECTIVES = frozenset({"_&&_", "_||_", "!_", "_?_:_"})
 
 
-def values_for(result: RuleResult, evaluation: Evaluation, *, wanted: bool) -> Sequence[Attribute]:
+def values_for(result: RuleResult, evaluation: ExplainEvaluation, *, wanted: bool) -> Sequence[Attribute]:
     """New values for stored attributes that make a rule come out as wanted; empty if none are found.
 
     An attribute is tried only with values that the rule compares it to, and their neighbours, the nearest to its

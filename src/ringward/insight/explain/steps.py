@@ -23,16 +23,16 @@ from ringward.insight.explain.members import (
 from ringward.insight.explain.search import Search
 from ringward.insight.explain.witness import rank_of_proof
 from ringward.model.check import Verdict
-from ringward.schema.compiled import SourceLine
+from ringward.schema.compiled import MemberSource
 
 _MAX_STEPS = 8  # beside each other in a short explanation
 _MAX_STEPS_IN_ALL = 100
 _MAX_UNFOLDED = 1_000  # steps after which what is denied is shown as in a short explanation
 _MAX_LEVELS = 80  # clients read messages in messages up to a hundred levels deep
-_NO_LINE = SourceLine(0, "")
+_NO_LINE = MemberSource(0, "")
 
 
-class _Operand(NamedTuple):
+class _ShownOperand(NamedTuple):
     """A leaf to show, or a way to another entity. is_excluded: it stands behind a ``not``."""
 
     formula: Leaf | MemberOf | StoredFact
@@ -66,7 +66,7 @@ class Steps:
         entity, member_name = place
         line = self._lines.get((entity.type, member_name), _NO_LINE)
         member = self._members.read.get(place)
-        shown: Sequence[_Operand] = []
+        shown: Sequence[_ShownOperand] = []
         if member is not None and self._is_unfolded(place, is_excluded=is_excluded) and level < _MAX_LEVELS:
             self._shown.add(place)
             shown = list(self._relevant(member.formula, is_excluded=False))
@@ -93,7 +93,7 @@ class Steps:
         question = self._members.evaluation.request.questions[0]
         return not is_excluded and (place[0] in (question.entity, question.subject[:2]) or place in self._way)
 
-    def _operand(self, operand: _Operand, level: int) -> Step:
+    def _operand(self, operand: _ShownOperand, level: int) -> Step:
         formula, is_excluded = operand
         match formula:
             case MemberOf(place, link):
@@ -146,7 +146,7 @@ class Steps:
             values=[(one, _value_text(value)) for one, value in {**values, **seen}.items()],
         )
 
-    def _relevant(self, formula: Formula, *, is_excluded: bool) -> Iterator[_Operand]:
+    def _relevant(self, formula: Formula, *, is_excluded: bool) -> Iterator[_ShownOperand]:
         """What decided a formula: of a union that holds the operand with the shortest proof, else all operands."""
         match formula:
             case AnyOf(operands) if not self._shows_all and self._members.outcome(formula) == ALLOWED:
@@ -160,7 +160,7 @@ class Steps:
             case StoredFact(holds=False):
                 pass
             case MemberOf() | Leaf() | StoredFact():
-                yield _Operand(formula, is_excluded)
+                yield _ShownOperand(formula, is_excluded)
 
     def _may_have_decided(self, operand: Formula, formula: Formula) -> bool:
         """False for an operand that has no outcome, perhaps since none was needed, of a formula that has one."""

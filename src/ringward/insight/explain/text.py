@@ -31,7 +31,7 @@ _INDENT = " " * len("To allow: ")
 _RECENT = timedelta(days=2)  # before the moment that is explained; what is older is told to the day
 
 
-class _Row(NamedTuple):
+class _TreeLine(NamedTuple):
     """A line of the tree: what was looked at, what was found, and where or since when."""
 
     what: str
@@ -42,9 +42,9 @@ class _Row(NamedTuple):
 def text_of(explanation: Explanation) -> str:
     """The explanation as lines of text. Control characters in ids are escaped, so a terminal shows them as they are."""
     tree, at = explanation.tree, explanation.at
-    rows = [_Row(_definition(tree, "  "), note=f"schema:{tree.line}" if tree.line else "")]
+    rows = [_TreeLine(_definition(tree, "  "), note=f"schema:{tree.line}" if tree.line else "")]
     if not tree.definition:
-        rows = [_Row(f"  {_symbol(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
+        rows = [_TreeLine(f"  {_symbol(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
     rows += chain.from_iterable(_rows(tree, "  ", at))
     lines = [f"{explanation.verdict.name}  {explanation.sentence}", *_aligned(rows)]
     lines += map(_unknown_line, explanation.unknown_ids)
@@ -152,20 +152,20 @@ def _effects_text(effects: Sequence[Effect]) -> str:
     return "; ".join(parts)
 
 
-def _rows(step: Step, indent: str, at: datetime | None) -> Iterator[Sequence[_Row]]:
+def _rows(step: Step, indent: str, at: datetime | None) -> Iterator[Sequence[_TreeLine]]:
     for number, below in enumerate(step.steps, 1):
         is_last = number == len(step.steps) and not step.left_out
         name = f"{indent}{'└─' if is_last else '├─'} {_symbol(below)} {_name(below)}"
         inner = f"{indent}{'   ' if is_last else '│  '}"
         values = ", ".join(f"{name} = {value}" for name, value in below.values)
         first, *others = below.evidence or (None,)
-        yield [_Row(name, *(_evidence([first], at) if first and not values else (values, "")))]
-        yield [_Row(inner, *_evidence([one], at)) for one in others if one and not values]
+        yield [_TreeLine(name, *(_evidence([first], at) if first and not values else (values, "")))]
+        yield [_TreeLine(inner, *_evidence([one], at)) for one in others if one and not values]
         if not isinstance(below.outcome, Verdict):
-            yield [_Row(f"{inner}{below.outcome}")]
+            yield [_TreeLine(f"{inner}{below.outcome}")]
         yield from _rows(below, inner, at)
     if step.left_out:
-        yield [_Row(f"{indent}└─ and {step.left_out} more")]
+        yield [_TreeLine(f"{indent}└─ and {step.left_out} more")]
 
 
 def _definition(step: Step, indent: str) -> str:
@@ -212,7 +212,7 @@ def _minute(moment: datetime) -> str:
     return f"{_day(moment)} {moment.astimezone(UTC):%H:%M}"
 
 
-def _aligned(rows: Sequence[_Row]) -> Iterator[str]:
+def _aligned(rows: Sequence[_TreeLine]) -> Iterator[str]:
     whats = [len(row.what) for row in rows if row.found and len(row.what) <= _WIDEST_COLUMN]
     founds = [max(len(row.what), max(whats, default=0)) + 3 + len(row.found) for row in rows if row.note]
     first, second = max(whats, default=0) + 3, min(max(founds, default=0), 2 * _WIDEST_COLUMN) + 3

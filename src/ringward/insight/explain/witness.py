@@ -29,9 +29,9 @@ from ringward.model.errors import LimitExceeded
 from ringward.schema.compiled import (
     Arrow,
     ComputedUserset,
-    Operator,
     Rewrite,
     RewriteLeaf,
+    RewriteOperator,
     RuleCall,
     SetOperation,
     SubjectArrow,
@@ -232,7 +232,7 @@ def negated_leaves(rewrite: Rewrite, negations: int = 0) -> Iterator[tuple[Rewri
         yield rewrite, negations
         return
     for number, operand in enumerate(rewrite.operands):
-        is_excluded = rewrite.operator is Operator.EXCLUSION and number > 0
+        is_excluded = rewrite.operator is RewriteOperator.EXCLUSION and number > 0
         yield from negated_leaves(operand, negations + is_excluded)
 
 

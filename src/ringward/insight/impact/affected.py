@@ -7,7 +7,7 @@ from itertools import chain
 
 from ringward.engine.plan import Plan
 from ringward.insight.explain.dependents import MemberKind, ReverseSchema, reachable
-from ringward.schema.compiled import CompiledSchema, Operator, RelationTarget, Rewrite, RuleCall, SetOperation
+from ringward.schema.compiled import CompiledSchema, RelationTarget, Rewrite, RewriteOperator, RuleCall, SetOperation
 
 OTHER_SUBJECTS = RelationTarget("")
 """The types of subject that only an attribute or a rule can allow. No entity has an empty name."""
@@ -56,7 +56,7 @@ def _normal_form(schema: CompiledSchema, rewrite: Rewrite) -> Hashable:
     match rewrite:
         case SetOperation(operator, operands):
             parts = [_normal_form(schema, operand) for operand in operands]
-            base = parts.pop(0) if operator is Operator.EXCLUSION else None
+            base = parts.pop(0) if operator is RewriteOperator.EXCLUSION else None
             return operator, base, frozenset(parts)
         case RuleCall(name, arguments):
             rule = schema.rules[name]

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from operator import invert
 
-from ringward.engine.lookup.equations import STRANGER, SubjectSet
+from ringward.engine.lookup.equations import STRANGER, SubjectIds
 from ringward.engine.lookup.solver import SetAlgebra
 from ringward.model.errors import LimitExceeded
 
@@ -58,7 +58,7 @@ class SubjectBits:
             yield self._ids[lowest.bit_length() - 1]
             bits ^= lowest
 
-    def _convert(self, subjects: SubjectSet) -> int:
+    def _convert(self, subjects: SubjectIds) -> int:
         bits = self.of(subjects.ids)
         return ~bits if subjects.is_complement else bits
 

@@ -39,7 +39,7 @@ _BRIEF = {"_&&_", "_||_", "!_", "_?_:_", "@not_strictly_false", "_[_]", "dyn", "
 _LOCKSTEP = {"_==_", "_!=_", "_<_", "_<=_", "_>_", "_>=_", "startsWith", "endsWith"}
 
 
-class Estimate(NamedTuple):
+class CostEstimate(NamedTuple):
     """What an expression can come to: the size of its value and the work to find it.
 
     text: the value itself where it is a string and known. fields: what is known of a map's values. element and length:
@@ -50,13 +50,13 @@ class Estimate(NamedTuple):
     size: int
     work: int = 0
     text: str | None = None
-    fields: Mapping[str, Estimate] | None = None
+    fields: Mapping[str, CostEstimate] | None = None
     element: int | None = None
     length: int | None = None
-    only: Estimate | None = None
+    only: CostEstimate | None = None
 
     @classmethod
-    def of(cls, value: object) -> Estimate:
+    def of(cls, value: object) -> CostEstimate:
         """What is known of an input value, found in one pass over it. Recursive: inputs are held to a depth before."""
         match value:
             case str():
@@ -83,7 +83,7 @@ class Estimate(NamedTuple):
         return min(self.size if self.length is None else self.length, MAX_ITERATIONS)
 
 
-_EMPTY = Estimate(0, element=0, length=0)
+_EMPTY = CostEstimate(0, element=0, length=0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ class RuleExpression:
 
     tree: Node
 
-    def bound(self, inputs: Mapping[str, Estimate]) -> int:
+    def bound(self, inputs: Mapping[str, CostEstimate]) -> int:
         """The work of one evaluation over inputs of these sizes, at most."""
         return _estimate(self.tree, inputs).work + _INPUT_WORK * sum(given.size for given in inputs.values())
 
@@ -102,7 +102,7 @@ class RuleExpression:
         elements: for each input the size of its elements, or None where it is not known.
         """
         for size in _SIZES:
-            inputs = {name: Estimate(size, element=element) for name, element in elements.items()}
+            inputs = {name: CostEstimate(size, element=element) for name, element in elements.items()}
             if self.bound(inputs) <= MAX_WORK:
                 return size
         return 0
@@ -121,12 +121,12 @@ def size_of_text(text: str) -> int:
     return 1 + len(text) // CHARACTERS_PER_UNIT
 
 
-def _estimate(node: Node, scope: Mapping[str, Estimate]) -> Estimate:
+def _estimate(node: Node, scope: Mapping[str, CostEstimate]) -> CostEstimate:
     match node:
         case Constant(text):
-            return Estimate(size_of_text(text or ""), 1, text)
+            return CostEstimate(size_of_text(text or ""), 1, text)
         case Ident(name):
-            return scope.get(name, Estimate(1))._replace(work=1)
+            return scope.get(name, CostEstimate(1))._replace(work=1)
         case Select(operand, field):
             return _selected(_estimate(operand, scope), field)
         case FunctionCall(function, arguments):
@@ -136,19 +136,19 @@ def _estimate(node: Node, scope: Mapping[str, Estimate]) -> Estimate:
             size, work = 1 + sum(part.size for part in parts), len(parts) + sum(part.work for part in parts)
             element = max((part.size for part in parts), default=0)
             only = parts[0] if len(parts) == 1 else None
-            return Estimate(min(size, _CAP), min(work, _CAP), element=element, length=len(parts), only=only)
+            return CostEstimate(min(size, _CAP), min(work, _CAP), element=element, length=len(parts), only=only)
         case Comprehension():
             return _folded(node, scope)
 
 
-def _selected(operand: Estimate, field: str | None) -> Estimate:
+def _selected(operand: CostEstimate, field: str | None) -> CostEstimate:
     """A map's value under a key, or a list's element; at most the whole where map or key is not known."""
-    whole = Estimate(operand.size)
+    whole = CostEstimate(operand.size)
     known = operand.fields.get(field, whole) if operand.fields and field is not None else whole
     return known._replace(work=operand.work + 1)
 
 
-def _called(function: str, arguments: Sequence[Estimate]) -> Estimate:
+def _called(function: str, arguments: Sequence[CostEstimate]) -> CostEstimate:
     sizes = [argument.size for argument in arguments]
     work = 1 + sum(argument.work for argument in arguments)
     if function == "parameters":
@@ -165,7 +165,7 @@ def _called(function: str, arguments: Sequence[Estimate]) -> Estimate:
     return _result(function, arguments)._replace(work=min(work, _CAP))
 
 
-def _result(function: str, arguments: Sequence[Estimate]) -> Estimate:
+def _result(function: str, arguments: Sequence[CostEstimate]) -> CostEstimate:
     """The size of what a function gives and of its elements."""
     match function:
         case "dyn":
@@ -176,33 +176,33 @@ def _result(function: str, arguments: Sequence[Estimate]) -> Estimate:
             chosen = arguments[1:]
             element = max(part.largest_element for part in chosen)
             length = max(part.rounds for part in chosen)
-            return Estimate(max(part.size for part in chosen), element=element, length=length)
+            return CostEstimate(max(part.size for part in chosen), element=element, length=length)
         case "_+_":
             size = min(sum(part.size for part in arguments), _CAP)
             element = max(part.largest_element for part in arguments)
-            return Estimate(size, element=element, length=sum(part.rounds for part in arguments))
+            return CostEstimate(size, element=element, length=sum(part.rounds for part in arguments))
         case "string" | "bytes" | "ipaddress":
-            return Estimate(4 + sum(part.size for part in arguments))
+            return CostEstimate(4 + sum(part.size for part in arguments))
         case _:
-            return Estimate(1)
+            return CostEstimate(1)
 
 
-def _parameters(declaration: Estimate, stored: Estimate, data: Estimate) -> Estimate:
+def _parameters(declaration: CostEstimate, stored: CostEstimate, data: CostEstimate) -> CostEstimate:
     """The map that ``parameters`` returns. Only values that it leaves as they are have a known text."""
     known = None
     if stored.text is not None and data.fields is not None and stored.size * _PARAMETER_WORK <= MAX_WORK:
         with suppress(ValueError, RecursionError):
-            known = {**data.fields, **{key: Estimate.of(item) for key, item in parse_values(stored.text).items()}}
+            known = {**data.fields, **{key: CostEstimate.of(item) for key, item in parse_values(stored.text).items()}}
     fields = {}
     for name, (type_, _) in parse_parameters(declaration.text or "").items():
         largest = max(data.size, stored.size * (1 if type_ == "string" else _VALUES_PER_UNIT))
-        field = Estimate(largest) if known is None else known.get(name, Estimate(1))
+        field = CostEstimate(largest) if known is None else known.get(name, CostEstimate(1))
         may_grow = "duration" in type_ or "ipaddress" in type_  # these are spelt anew
-        fields[name] = Estimate(3 * field.size, length=field.length) if may_grow else field
-    return Estimate(declaration.size + sum(1 + field.size for field in fields.values()), fields=fields)
+        fields[name] = CostEstimate(3 * field.size, length=field.length) if may_grow else field
+    return CostEstimate(declaration.size + sum(1 + field.size for field in fields.values()), fields=fields)
 
 
-def _matching(text: Estimate, pattern: Estimate) -> int:
+def _matching(text: CostEstimate, pattern: CostEstimate) -> int:
     if pattern.text is not None:
         states = states_of(pattern.text)
     else:
@@ -210,19 +210,19 @@ def _matching(text: Estimate, pattern: Estimate) -> int:
     return states * states // 10 + 2 * states * text.size * CHARACTERS_PER_UNIT
 
 
-def _folded(node: Comprehension, scope: Mapping[str, Estimate]) -> Estimate:
+def _folded(node: Comprehension, scope: Mapping[str, CostEstimate]) -> CostEstimate:
     """A fold. Its step is walked once, over an empty accumulator, or nested folds would take time exponential in depth.
 
     That is enough, since only macros make folds and they use the accumulator in one way: as a flag or a counter, or as
     a list that each round may copy and add an element to.
     """
     over, init = _estimate(node.range, scope), _estimate(node.init, scope)
-    inner = {**scope, node.variable: over.only or Estimate(over.largest_element), node.accumulator: _EMPTY}
+    inner = {**scope, node.variable: over.only or CostEstimate(over.largest_element), node.accumulator: _EMPTY}
     step, condition = _estimate(node.step, inner), _estimate(node.condition, inner)
-    folded, copied = Estimate(1), 0
+    folded, copied = CostEstimate(1), 0
     if isinstance(node.init, Literal):
         copied = min(over.rounds * step.size, _CAP)
-        folded = Estimate(copied, element=step.largest_element, length=over.rounds)
+        folded = CostEstimate(copied, element=step.largest_element, length=over.rounds)
     result = _estimate(node.result, {**inner, node.accumulator: folded})
     work = over.work + init.work + over.rounds * (step.work + condition.work + copied) + result.work
     return result._replace(work=min(work, _CAP))

@@ -19,7 +19,7 @@ from ringward.model.errors import ErrorCode, InvalidSchema, RuleFailed
 from ringward.schema.rules.cel_chains import shorten_chains
 from ringward.schema.rules.cel_library import cel, require_cel
 from ringward.schema.rules.cel_tree import context_keys, declared_parameters, tree_of, unwrapped
-from ringward.schema.rules.rule_cost import MAX_INPUT_SIZE, MAX_WORK, Estimate, RuleExpression, size_of_text
+from ringward.schema.rules.rule_cost import MAX_INPUT_SIZE, MAX_WORK, CostEstimate, RuleExpression, size_of_text
 from ringward.schema.rules.rule_errors import failure_reason
 from ringward.schema.rules.rule_functions import MAX_VALUE_DEPTH, Parameter, cel_extension
 from ringward.schema.rules.time_zones import needs_zone_checks, with_zone_checks, zone_extension
@@ -148,7 +148,7 @@ class Rule:
         if size <= self._largest_input:
             return
         if size <= MAX_INPUT_SIZE:
-            known = {name: Estimate.of(value) for name, value in variables.items()}
+            known = {name: CostEstimate.of(value) for name, value in variables.items()}
             if self._workload.bound(known) <= MAX_WORK:
                 return
         raise RuleFailed(f"inputs too large: it could need more than {MAX_WORK} steps")

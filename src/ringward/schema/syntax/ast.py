@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from ringward.schema.compiled import Operator
+from ringward.schema.compiled import RewriteOperator
 from ringward.schema.source import SchemaText, TextSpan
 
 EVERYTHING = "*"
@@ -52,7 +52,7 @@ class RuleCallNode:
 class Binary:
     """``left operator right``; depth is 1 over two leaves and at most tokens.MAX_NESTING."""
 
-    operator: Operator
+    operator: RewriteOperator
     left: Expression
     right: Expression
     span: TextSpan = field(compare=False)

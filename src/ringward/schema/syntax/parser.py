@@ -18,7 +18,7 @@ from lark import Lark, Token, Transformer
 
 from ringward.model.errors import ErrorCode, InvalidSchema
 from ringward.model.turns import give_way_on_thread
-from ringward.schema.compiled import Operator
+from ringward.schema.compiled import RewriteOperator
 from ringward.schema.faults import Faults
 from ringward.schema.source import SchemaText, TextSpan
 from ringward.schema.syntax.ast import (
@@ -189,7 +189,7 @@ class _TreeBuilder(Transformer[Token, object]):
             message = f"expression nests deeper than {MAX_NESTING} levels"
             hint = "group the operands with parentheses, or split the expression into several permissions"
             raise self._fault(_span(operator).start, message, hint)
-        return Binary(Operator(operator.value), left, right, TextSpan(left.span.start, right.span.end), depth)
+        return Binary(RewriteOperator(operator.value), left, right, TextSpan(left.span.start, right.span.end), depth)
 
     def group(self, children: tuple[Token, Expression, Token]) -> Expression:
         opening, expression, closing = children

@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from ringward.model.errors import InvalidSchema, LimitExceeded
-from ringward.schema.compiled import SourceLine
+from ringward.schema.compiled import MemberSource
 from ringward.schema.source import TextSpan
 from ringward.schema.syntax.ast import (
     AttributeNode,
@@ -51,17 +51,17 @@ def shown_text(stored: str) -> str:
         return stored
 
 
-def source_lines(schema: SchemaNode) -> dict[tuple[str, str], SourceLine]:
+def source_lines(schema: SchemaNode) -> dict[tuple[str, str], MemberSource]:
     """Where each member stands in ``readable_text``, by entity type and name. Entities and rules have the type ""."""
     is_generated, source = _is_generated(schema), schema.source
 
-    def line_of(node: Member | EntityNode | RuleNode) -> SourceLine:
+    def line_of(node: Member | EntityNode | RuleNode) -> MemberSource:
         definition = ""
         if isinstance(node, RuleNode):
             definition = _on_one_line(node.body.text)
         elif isinstance(node, PermissionNode):
             definition = _plain(node.expression) if is_generated else _on_one_line(source.at(node.expression.span))
-        return SourceLine(source.position(node.span.start)[0], definition)
+        return MemberSource(source.position(node.span.start)[0], definition)
 
     members = {(entity.name.text, one.name.text): line_of(one) for entity in schema.entities for one in entity.members}
     return members | {("", one.name.text): line_of(one) for one in schema.definitions}

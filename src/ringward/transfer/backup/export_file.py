@@ -35,7 +35,7 @@ from ringward.text.limits import parse_json
 from ringward.text.not_json import wrapped_json_problem
 from ringward.text.text_file import Emit, TextFile
 from ringward.transfer.backup.catalog import parse_time
-from ringward.transfer.backup.state import Gap, TenantState
+from ringward.transfer.backup.state import Omission, TenantState
 from ringward.transfer.files.reading import InputWarnings
 from ringward.transfer.source import Row
 
@@ -46,7 +46,7 @@ _DEFINITION_KEYS = frozenset(
     {"format", "tenant", "snap_token", "name", "created_at", "run", "gaps", "schema", "version", "bundle"}
 )
 _ROW_KEYS = frozenset({"timed", "entity", "attribute", "kind", "value"})
-_GAPS_OF_OLD_FILES = (Gap.REGISTRATION, Gap.SCHEMA_LAYOUT)
+_GAPS_OF_OLD_FILES = (Omission.REGISTRATION, Omission.SCHEMA_LAYOUT)
 
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 
@@ -181,7 +181,7 @@ class ExportFile:
             bundles=[json_format.ParseDict(value["bundle"], DataBundle()) for value in values if "bundle" in value],
             read_rows=lambda: (item for _, item, _ in self._decoded(0)),
             snap_token=header["snap_token"],
-            gaps=frozenset(map(Gap, header.get("gaps", _GAPS_OF_OLD_FILES))),
+            gaps=frozenset(map(Omission, header.get("gaps", _GAPS_OF_OLD_FILES))),
         )
 
     def _verified_lines(self) -> Iterator[str]:

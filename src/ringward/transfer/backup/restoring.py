@@ -20,7 +20,7 @@ from ringward.transfer.backup.catalog import restore_tenant, restore_versions, w
 from ringward.transfer.backup.export_file import ExportFile
 from ringward.transfer.backup.folder import ExportFolder
 from ringward.transfer.backup.schema_versions import VersionRules, is_same_schema, require_rule_support
-from ringward.transfer.backup.state import Gap, TenantState, client_for, read_state
+from ringward.transfer.backup.state import Omission, TenantState, client_for, read_state
 from ringward.transfer.orphans import report_orphans
 
 _log = logging.getLogger(__name__)
@@ -110,7 +110,7 @@ def _missing_versions(state: TenantState, target: TenantState, *, may_replace: b
     if list(stored) == [record.version for record in state.versions[: len(stored)]]:
         return missing  # the tenant is new, or the file continues its schema versions
     if is_same_schema(target.versions[-1].text, state.versions[-1].text):
-        if missing and Gap.SCHEMA_LAYOUT in target.gaps:  # no Backup service: each import would add them all again
+        if missing and Omission.SCHEMA_LAYOUT in target.gaps:  # no Backup service: each import would add them all again
             _log.warning(
                 f"tenant {target.id!r} keeps its schema versions: the node cannot restore those of the file by id"
             )

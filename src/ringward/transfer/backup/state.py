@@ -26,7 +26,7 @@ from ringward.transfer.writing import DELETION_BUNDLE
 _PAGE_SIZE = 2000  # a node sends and frees a page without a pause, about 1.5 ms for each 1 000 rows
 
 
-class Gap(StrEnum):
+class Omission(StrEnum):
     """What a source could not provide. Export files store the values."""
 
     REGISTRATION = "registration"  # whether the tenant is registered, its name and its time
@@ -49,7 +49,7 @@ class TenantState:
     bundles: Sequence[base_pb2.DataBundle]
     read_rows: Callable[[], Iterator[DataItem]]
     snap_token: str
-    gaps: Set[Gap]
+    gaps: Set[Omission]
 
     @property
     def is_absent(self) -> bool:
@@ -67,7 +67,7 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantStat
 
     Raises CallFailed, NotPrintable, and InvalidRequest if the tenant is deleted meanwhile.
     """
-    gaps: set[Gap] = set()
+    gaps: set[Omission] = set()
     if head := _read_head(node):
         tenant, snap_token = head.tenant if head.HasField("tenant") else None, head.snap_token
         versions = _up_to(head.schema_version, read_versions(node))
@@ -75,11 +75,11 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantStat
         tenant = next((each for each in registered_tenants(node) if each.id == node.tenant), None)
         snap_token, versions = _read_by_contract(node)
         if versions:
-            gaps = {Gap.SCHEMA_LAYOUT} if snap_token else {Gap.SCHEMA_LAYOUT, Gap.SNAPSHOT}
+            gaps = {Omission.SCHEMA_LAYOUT} if snap_token else {Omission.SCHEMA_LAYOUT, Omission.SNAPSHOT}
     bundles = None if bundle_names else _list_bundles(node)
     if bundles is None:
         bundles = [_read_bundle(node, name) for name in dict.fromkeys(bundle_names)]
-        gaps.add(Gap.BUNDLES)
+        gaps.add(Omission.BUNDLES)
     return TenantState(
         id=node.tenant,
         registration=Tenant(tenant.id, tenant.name, time_from_proto(tenant.created_at)) if tenant else None,

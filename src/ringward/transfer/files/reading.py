@@ -16,7 +16,7 @@ from ringward.schema.faults import schema_problems
 from ringward.text.documents import UnusableFile
 from ringward.text.text_file import TextFile
 from ringward.transfer.files.columns import KindOf
-from ringward.transfer.source import Row, Source
+from ringward.transfer.source import ImportSource, Row
 
 _MAX_WARNINGS = 100
 
@@ -47,7 +47,7 @@ def filter_value(text: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class ReadOptions:
+class FileOptions:
     """How to read a file; each field is an option of ``ringward import``. Empty values are detected."""
 
     columns: Sequence[str] = ()
@@ -115,7 +115,7 @@ class ReadContext:
     seen all rows, so they need not be examined again. tenant: the one that gets the rows, if any.
     """
 
-    options: ReadOptions
+    options: FileOptions
     kind_of: KindOf
     warnings: InputWarnings = field(default_factory=InputWarnings)
     files: list[TextFile] = field(default_factory=list)
@@ -125,7 +125,7 @@ class ReadContext:
     tenant: str = ""
 
 
-class FileReader(Source):
+class FileReader(ImportSource):
     """Defaults for a Source that has rows only. tenant: the one that the file names, if any."""
 
     columns: Sequence[str] = ("text",)

@@ -42,7 +42,7 @@ _Record = tuple[int, list[str], str]  # the line in which a row ends, its cells,
 
 
 @dataclass(frozen=True, slots=True)
-class _Layout:
+class _TableLayout:
     """How a table is read.
 
     header_line: where its header ends, 0 if it has none. is_escaped: as COPY writes text. first_cell: where the data of
@@ -123,7 +123,7 @@ class TableFile(FileReader):
             for line, cells, fault in self._records(layout, lines, after):
                 yield Row(line, [Rejected(fault)] if fault else layout.items(cells, line), cells)
 
-    def _begin(self, text: Iterator[str]) -> tuple[_Layout | None, Iterator[str]]:
+    def _begin(self, text: Iterator[str]) -> tuple[_TableLayout | None, Iterator[str]]:
         """Return the layout, or None for an empty file, and all lines."""
         blank = 0
         while (first := next(text, "")) and not first.strip(' \t\r\n,;|"\xa0'):
@@ -140,7 +140,7 @@ class TableFile(FileReader):
             layout = replace(layout, is_escaped=True)
         return layout, self._noting_the_last(chain(head, text))
 
-    def _record_shape(self, layout: _Layout) -> None:
+    def _record_shape(self, layout: _TableLayout) -> None:
         shape = self._context.shape
         shape.has_table = True
         shape.is_retry = layout.first_cell > 0
@@ -153,7 +153,7 @@ class TableFile(FileReader):
             self._last_line = line
             yield line
 
-    def _records(self, layout: _Layout, lines: Iterator[str], after: int) -> Iterator[_Record]:
+    def _records(self, layout: _TableLayout, lines: Iterator[str], after: int) -> Iterator[_Record]:
         reader = layout.reader(lines)
         begins = 1
         while True:
@@ -176,7 +176,7 @@ class TableFile(FileReader):
             if line > after and line != layout.header_line and (record := self._record(line, cells, layout)):
                 yield record
 
-    def _record(self, line: int, cells: list[str], layout: _Layout) -> _Record | None:
+    def _record(self, line: int, cells: list[str], layout: _TableLayout) -> _Record | None:
         """Return the record for some cells; None for a blank row or a title."""
         cells = [*map(str.strip, cells)]
         if not any(cells):
@@ -212,14 +212,14 @@ class TableFile(FileReader):
         if "\0" in text:  # a string attribute may have one, but more likely the file is damaged
             self._context.warnings.add("a row has a NUL character", line, next(cell for cell in cells if "\0" in cell))
 
-    def _row_above_header(self, line: int, cells: list[str], layout: _Layout) -> _Record | None:
+    def _row_above_header(self, line: int, cells: list[str], layout: _TableLayout) -> _Record | None:
         if any(not isinstance(item, Rejected) for item in layout.items(cells, line)):
             return line, cells, f"looks like data, but is above the header (line {layout.header_line})"
         if not cells[0].lower().startswith("sep="):
             self._context.warnings.add("a row above the header is taken as a title", line, cells[0])
         return None
 
-    def _layout(self, head: Sequence[str]) -> _Layout:
+    def _layout(self, head: Sequence[str]) -> _TableLayout:
         """Detect how the table is written from its first lines. Raises InvalidRequest."""
         options = self._context.options
         first = 0
@@ -247,7 +247,7 @@ class TableFile(FileReader):
         delimiter = max(delimiters, key=lambda each: len(tops[each]))
         return self._layout_of(delimiter, tops[delimiter], first)  # raises, naming what the likeliest header lacks
 
-    def _layout_of(self, delimiter: str, header: Sequence[str], header_line: int) -> _Layout:
+    def _layout_of(self, delimiter: str, header: Sequence[str], header_line: int) -> _TableLayout:
         """Return the layout for a header. Raises InvalidRequest if its columns cannot be mapped."""
         columns = list(header)
         while columns and not columns[-1]:
@@ -256,9 +256,9 @@ class TableFile(FileReader):
         if not mapper.templates:
             raise InvalidRequest(f"unrecognized columns {', '.join(columns)[:200]}; {_COLUMNS_HELP}")
         names = frozenset(columns[place].lower() for template in mapper.templates for place in template.used)
-        return _Layout(delimiter, columns, mapper, header_line, mapped_names=names if header_line else frozenset())
+        return _TableLayout(delimiter, columns, mapper, header_line, mapped_names=names if header_line else frozenset())
 
-    def _layout_of_rejected(self, head: Sequence[str]) -> _Layout | None:
+    def _layout_of_rejected(self, head: Sequence[str]) -> _TableLayout | None:
         """Return the layout of a file of rejected rows, whatever the format of their source; None for other files."""
         for delimiter, heading in product(_DELIMITERS, _REJECTED_HEADINGS):
             line, cells = next(iter(_first_rows(head, delimiter)), (0, []))
@@ -266,7 +266,7 @@ class TableFile(FileReader):
                 continue
             columns = cells[len(heading) :]
             if columns == ["json"]:
-                return _Layout(delimiter, columns, JsonMapper(self._context), line, first_cell=len(heading))
+                return _TableLayout(delimiter, columns, JsonMapper(self._context), line, first_cell=len(heading))
             with suppress(InvalidRequest):
                 layout = self._layout_of(delimiter, ["relationship"] if columns == ["text"] else columns, line)
                 return replace(layout, first_cell=len(heading))

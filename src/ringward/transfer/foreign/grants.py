@@ -26,7 +26,14 @@ from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.node_access.change_request import PatternChange
 from ringward.node_access.data_text import DataItem, DataPattern
-from ringward.schema.compiled import CompiledSchema, ComputedUserset, Operator, RelationTarget, RuleCall, SetOperation
+from ringward.schema.compiled import (
+    CompiledSchema,
+    ComputedUserset,
+    RelationTarget,
+    RewriteOperator,
+    RuleCall,
+    SetOperation,
+)
 from ringward.schema.rules.rule_functions import Parameter, parse_values, typed_values
 from ringward.transfer.files.condition_cells import VALUES_ADVICE
 from ringward.transfer.files.unmapped_columns import words_of
@@ -171,7 +178,7 @@ def _grant_type(schema: CompiledSchema, target: RelationTarget) -> _GrantType | 
     entity = schema.entities.get(target.type)
     match entity and entity.permissions.get(target.relation):
         case SetOperation(
-            Operator.INTERSECTION,
+            RewriteOperator.INTERSECTION,
             (ComputedUserset(holder), RuleCall(rule, (stored,))) | (RuleCall(rule, (stored,)), ComputedUserset(holder)),
         ):
             if parameters := schema.rules[rule].declared:

@@ -26,7 +26,7 @@ from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
 from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.schema_versions import VersionRules
-from ringward.transfer.comparing import Comparison, compare
+from ringward.transfer.comparing import SetComparison, compare
 from ringward.transfer.import_log import ImportLog, ImportProgress, save_state, state_file
 from ringward.transfer.importing import BATCH_SIZE, Writer, import_rows
 from ringward.transfer.permify.database import PermifySnapshot
@@ -73,7 +73,7 @@ class TenantReport:
     tenant: str
     failure: str = ""
     problems: Sequence[str] = ()
-    rows: Comparison | None = None
+    rows: SetComparison | None = None
 
 
 class ProgressDisplay(Protocol):
@@ -339,7 +339,7 @@ class TenantMirror:
             return []
         return [f"only here: bundle {name!r}; --reconcile deletes it" for name in surplus]
 
-    def _verify_rows(self, snapshot: PermifySnapshot, rules: VersionRules) -> Comparison:
+    def _verify_rows(self, snapshot: PermifySnapshot, rules: VersionRules) -> SetComparison:
         """Compare. To reconcile, repeat while that reduces the differences: one comparison finds a bounded number."""
         writer = BatchWriter(self._node, rules.version_for)
         found = self._compare(snapshot, rules)
@@ -361,7 +361,7 @@ class TenantMirror:
                 break
         return found
 
-    def _compare(self, snapshot: PermifySnapshot, rules: VersionRules) -> Comparison:
+    def _compare(self, snapshot: PermifySnapshot, rules: VersionRules) -> SetComparison:
         """Compare Permify's rows, except the rejected ones, with all that the node has."""
         token = current_snap_token(self._node)
 

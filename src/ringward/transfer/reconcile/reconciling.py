@@ -66,7 +66,7 @@ class ReconcileReport:
     has_written: bool = False
 
 
-class _Batch(NamedTuple):
+class _RepairBatch(NamedTuple):
     """Differences as they were last read. is_written: Ringward was then given their wanted values."""
 
     due_at: float
@@ -99,8 +99,8 @@ class Reconciler:
         self._on_problem = on_problem
         self._clock = clock
         self._sleep = sleep
-        self._waiting: deque[_Batch] = deque()
-        self._writing: tuple[_Batch, Iterator[list[tuple[Difference, str]]]] | None = None
+        self._waiting: deque[_RepairBatch] = deque()
+        self._writing: tuple[_RepairBatch, Iterator[list[tuple[Difference, str]]]] | None = None
         self._deletions = 0
 
     def run(self) -> None:
@@ -146,10 +146,10 @@ class Reconciler:
                 " several, name the others with --with-shard; if the rows are really gone, pass --allow-mass-deletion"
             )
 
-    def _batches(self, candidates: Iterator[Difference], due_at: float) -> Iterator[_Batch]:
+    def _batches(self, candidates: Iterator[Difference], due_at: float) -> Iterator[_RepairBatch]:
         """Yield new batches, and before them the waiting ones that are due."""
         while found := [*islice(candidates, _BATCH_SIZE)]:
-            yield _Batch(due_at, found)
+            yield _RepairBatch(due_at, found)
             while self._waiting and (len(self._waiting) >= _MAX_WAITING or self._waiting[0].due_at <= self._clock()):
                 yield self._waiting.popleft()
         while self._writing or self._waiting:
@@ -157,7 +157,7 @@ class Reconciler:
             if self._waiting:
                 yield self._waiting.popleft()
 
-    def _confirm(self, batch: _Batch, pool: Executor) -> None:
+    def _confirm(self, batch: _RepairBatch, pool: Executor) -> None:
         confirmed: list[Difference] = []
         moved: list[Difference] = []
         for before, now in self._read_again(batch.differences):
@@ -173,7 +173,7 @@ class Reconciler:
         self._finish_write()  # also if there is nothing to write, so that its verification is not put off
         self._start_write(batch._replace(differences=confirmed, is_written=True), pool)
 
-    def _verify(self, batch: _Batch, pool: Executor) -> None:
+    def _verify(self, batch: _RepairBatch, pool: Executor) -> None:
         written = {each[:6]: each for each in batch.differences}
         wanted = self._application.read(written.keys())
         moved = [each for key, each in written.items() if wanted.get(key) != each.wanted]
@@ -205,7 +205,7 @@ class Reconciler:
             return True
         return False
 
-    def _start_write(self, batch: _Batch, pool: Executor) -> None:
+    def _start_write(self, batch: _RepairBatch, pool: Executor) -> None:
         """Write the wanted values in the background, while the next batch is read. No key is in two batches."""
 
         def not_after() -> float:
@@ -229,7 +229,7 @@ class Reconciler:
             self._refuse(f"{each}: {reason}")
         self._requeue(batch._replace(differences=[each for each in batch.differences if each not in refused]))
 
-    def _requeue(self, batch: _Batch) -> None:
+    def _requeue(self, batch: _RepairBatch) -> None:
         if batch.round > _MAX_ROUNDS:
             self.report.unsettled += len(batch.differences)
             for each in batch.differences:

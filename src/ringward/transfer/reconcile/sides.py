@@ -38,7 +38,7 @@ _IDS_PER_CALL = 1000
 _MAX_QUOTED = 100
 
 
-class _Source(NamedTuple):
+class _QuerySource(NamedTuple):
     query: Query
     columns: Sequence[str]
     templates: Sequence[tuple[Declared, RowTemplate]]
@@ -88,7 +88,7 @@ class ApplicationSide:
             if not self._matches[source.query.sql, each.template]
         ]
 
-    def _source(self, query: Query) -> _Source:
+    def _source(self, query: Query) -> _QuerySource:
         with _naming(query):
             declared = [declared_by(text, self._schema) for text in query.templates]
             columns = self._database.columns(query.sql)
@@ -99,12 +99,12 @@ class ApplicationSide:
                     f"no template uses the column {unused[0]!r}; leave it out, and if it restricts access, test it in"
                     " WHERE; starts and ends cannot be reconciled"
                 )
-        return _Source(query, columns, [*zip(declared, templates, strict=True)])
+        return _QuerySource(query, columns, [*zip(declared, templates, strict=True)])
 
     def _kind_of(self, entity_type: str, attribute: str) -> AttributeKind | None:
         return self._schema.entities[entity_type].attributes.get(attribute)
 
-    def _read_source(self, source: _Source, refuse: Callable[[str], object]) -> Iterator[Row]:
+    def _read_source(self, source: _QuerySource, refuse: Callable[[str], object]) -> Iterator[Row]:
         for cells in self._database.rows(source.query.sql, {}):
             is_matched = source.query.skip_unmatched
             for declared, template in source.templates:
@@ -123,7 +123,7 @@ class ApplicationSide:
             if not is_matched:
                 refuse(f"{_described(source, cells)}: matches no template; --skip-unmatched skips such rows")
 
-    def _read_some(self, source: _Source, groups: Mapping[tuple[str, str], Sequence[Key]]) -> Iterator[Row]:
+    def _read_some(self, source: _QuerySource, groups: Mapping[tuple[str, str], Sequence[Key]]) -> Iterator[Row]:
         for declared, template in source.templates:
             keys = groups.get((declared.entity_type, declared.name))
             if not keys:
@@ -213,12 +213,12 @@ def _row_of(item: DataItem) -> Row:
     return (*item.key, "")
 
 
-def _described(source: _Source, cells: Cells) -> str:
+def _described(source: _QuerySource, cells: Cells) -> str:
     row = ", ".join(f"{name}={cell[:_MAX_QUOTED]!r}" for name, cell in zip(source.columns, cells, strict=True))
     return f"{source.query.place}: row {row}"
 
 
-def _placeholder(source: _Source, declared: Declared, cells: Cells) -> Iterator[Row]:
+def _placeholder(source: _QuerySource, declared: Declared, cells: Cells) -> Iterator[Row]:
     """Yield a row for an attribute that cannot be read, so that its stored value does not count as extra."""
     if declared.is_attribute:
         yield declared.entity_type, declared.entity_id.id_in(cells, source.columns), declared.name, "", "", "", INVALID

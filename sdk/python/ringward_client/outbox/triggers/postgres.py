@@ -164,7 +164,7 @@ class _Trigger(NamedTuple):
     is_enabled: bool
 
 
-class _Table(NamedTuple):
+class _WatchedTable(NamedTuple):
     name: str
     is_partition: bool
     file: str
@@ -259,7 +259,9 @@ class PostgresTriggers:
             *(f"DROP FUNCTION {name} CASCADE" for (name,) in self._execute(_ORPHANS, [f"ringward_{watch.name}"])),
         ]
 
-    def _trigger_statements(self, watch: Watch, tables: Sequence[_Table], present: Sequence[_Trigger]) -> list[str]:
+    def _trigger_statements(
+        self, watch: Watch, tables: Sequence[_WatchedTable], present: Sequence[_Trigger]
+    ) -> list[str]:
         (row, truncate), function = self._names(watch), self._function(watch.name)
         wanted = {}
         for table, is_partition, *_ in tables:
@@ -285,9 +287,9 @@ class PostgresTriggers:
         """Return those rows of a query about the table that begin with a watched column."""
         return sorted(tuple(row) for row in self._execute(query, [quoted(*watch.key[:2])]) if row[0] in watch.columns)
 
-    def _tables(self, watch: Watch) -> list[_Table]:
+    def _tables(self, watch: Watch) -> list[_WatchedTable]:
         """The table, and then its partitions or children."""
-        return [*map(_Table._make, self._execute(_TABLES, [quoted(*watch.key[:2])]))]
+        return [*map(_WatchedTable._make, self._execute(_TABLES, [quoted(*watch.key[:2])]))]
 
     def _function(self, name: str) -> str:
         return quoted(self._schema, f"ringward_{name}")

@@ -69,7 +69,7 @@ class EvaluationHandler(CheckHandler):
         return _TRUE if answer.verdict() is _ALLOWED else _FALSE
 
 
-class Evaluator:
+class AuthzenEvaluator:
     """Answers evaluations of calls that have a task. check, bulk_check: the handlers of these RPCs."""
 
     def __init__(self, check: CheckHandler, bulk_check: CheckHandler) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from math import ceil
 
-from ringward.api.errors import Refusal, code_of, explanation_of, shorten, status_of
+from ringward.api.errors import LimitRefusal, code_of, explanation_of, shorten, status_of
 from ringward.api.observation.observation import CallRecord
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.json_form import print_json
@@ -87,7 +87,7 @@ class AuthzenExchange(Exchange):
         message = shorten(explanation_of(error)) if isinstance(error, AuthzError) else refusal.content["message"]
         self.respond(print_json(message), refusal.http_status, refusal.headers.items())
 
-    def send_refusal(self, refusal: Refusal) -> None:
+    def send_refusal(self, refusal: LimitRefusal) -> None:
         """See ``Exchange``."""
         self.respond(print_json(refusal.text), 429, [("Retry-After", str(ceil(refusal.retry_after_ms / 1000)))])
 

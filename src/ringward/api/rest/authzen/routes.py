@@ -11,7 +11,7 @@ from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.context import ApiContext
 from ringward.api.headers import reason_headers, staleness_headers, want_reason
 from ringward.api.observation.observation import EdgeTransport, Observation
-from ringward.api.rest.authzen.evaluations import Evaluator, batch_of
+from ringward.api.rest.authzen.evaluations import AuthzenEvaluator, batch_of
 from ringward.api.rest.authzen.exchange import (
     EVALUATION,
     EVALUATIONS,
@@ -59,7 +59,7 @@ def authzen_handlers(
     handlers: list[Any] = [endpoints[rpc].handler for rpc in _RPCS]
     check, bulk_check, *lookups = handlers
     assert isinstance(check, CheckHandler)
-    evaluator, searcher = Evaluator(check, bulk_check), Searcher(*lookups)
+    evaluator, searcher = AuthzenEvaluator(check, bulk_check), Searcher(*lookups)
     records = observation.records_of(EdgeTransport.HTTP, EVALUATION)
     return {
         EVALUATION: _BatchedEvaluations(
@@ -67,11 +67,13 @@ def authzen_handlers(
             context,
             parse=lambda body, fields: check_of(object_of(body), tenant_of(fields)),
             json_of=bytes,
-            in_task=_Call(EVALUATION, context, observation, read=check_of, answer=evaluator.answer),
+            in_task=_AuthzenCall(EVALUATION, context, observation, read=check_of, answer=evaluator.answer),
         ),
-        EVALUATIONS: _Call(EVALUATIONS, context, observation, read=batch_of, answer=evaluator.answer),
+        EVALUATIONS: _AuthzenCall(EVALUATIONS, context, observation, read=batch_of, answer=evaluator.answer),
         **{
-            path: _Call(path, context, observation, read=partial(search_of, searched=part), answer=searcher.answer)
+            path: _AuthzenCall(
+                path, context, observation, read=partial(search_of, searched=part), answer=searcher.answer
+            )
             for path, part in _SEARCHES.items()
         },
     }
@@ -85,7 +87,7 @@ class _BatchedEvaluations(RestChecks):
         return super().read(exchange)
 
 
-class _Call(HttpCall, Generic[T]):
+class _AuthzenCall(HttpCall, Generic[T]):
     """Serves an endpoint in a task. read: takes the JSON of a request and its tenant."""
 
     def __init__(

@@ -94,7 +94,7 @@ def search_of(request: JsonObject, tenant: str, *, searched: str) -> SearchReque
     return search._replace(limit=size, position=position, is_paged=request.get("page") is not None)
 
 
-class _Page(NamedTuple):
+class _SearchPage(NamedTuple):
     results: Sequence[JsonObject]
     next_position: str
     context: JsonObject | None = None
@@ -126,7 +126,7 @@ class Searcher(NamedTuple):
             response["context"] = page.context
         return await aside(print_json, response, size_bytes=len(page.results) * _BYTES_PER_RESULT)
 
-    async def _subjects(self, search: SearchRequest) -> _Page:
+    async def _subjects(self, search: SearchRequest) -> _SearchPage:
         """AuthZEN cannot say "everyone except these". Then the known subjects are listed, and the context says so."""
         fields = search.fields
         wanted = SubjectsRequest(
@@ -138,9 +138,9 @@ class Searcher(NamedTuple):
         if found.everyone:
             found = await self.lookup_subject(request)
         results = [{"type": fields.subject_type, "id": each} for each in found.subject_ids]
-        return _Page(results, found.continuous_token, context)
+        return _SearchPage(results, found.continuous_token, context)
 
-    async def _resources(self, search: SearchRequest) -> _Page:
+    async def _resources(self, search: SearchRequest) -> _SearchPage:
         fields = search.fields
         wanted = EntitiesRequest(
             search.tenant,
@@ -151,9 +151,11 @@ class Searcher(NamedTuple):
             **_lookup_fields(search),
         )
         found = await self.lookup_entity(_traced(PageOf(wanted, search.limit)))
-        return _Page([{"type": fields.resource_type, "id": each} for each in found.entity_ids], found.continuous_token)
+        return _SearchPage(
+            [{"type": fields.resource_type, "id": each} for each in found.entity_ids], found.continuous_token
+        )
 
-    async def _actions(self, search: SearchRequest) -> _Page:
+    async def _actions(self, search: SearchRequest) -> _SearchPage:
         """Permissions by name; the position is the last name of the page before."""
         fields = search.fields
         wanted = PermissionsRequest(
@@ -162,7 +164,7 @@ class Searcher(NamedTuple):
         results = (await self.subject_permission(_traced(wanted))).results
         names = sorted(name for name in results if name > search.position and results[name] == RESULTS[Verdict.ALLOWED])
         page = names[: search.limit]
-        return _Page([{"name": name} for name in page], page[-1] if len(names) > len(page) else "")
+        return _SearchPage([{"name": name} for name in page], page[-1] if len(names) > len(page) else "")
 
 
 def _lookup_fields(search: SearchRequest) -> JsonObject:

@@ -22,7 +22,7 @@ from ringward.node_access.data_text import DataPattern
 from ringward.node_access.pages import read_items, schema_versions
 from ringward.node_access.schema_diff import statements_of
 from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
-from ringward.schema.compiled import CompiledSchema, Operator, Rewrite, RuleCall, SetOperation
+from ringward.schema.compiled import CompiledSchema, Rewrite, RewriteOperator, RuleCall, SetOperation
 from ringward.schema.compiler import compile_schema
 from ringward.transfer.backup.catalog import read_latest_version, read_versions, write_version
 from ringward.transfer.orphans import Orphans, find_orphans, find_revived
@@ -143,9 +143,9 @@ def fingerprint(text: str) -> str:
 def _needs_no_data(rewrite: Rewrite) -> bool:
     """Whether rules alone may satisfy it. Permissions that it refers to are left to their own call."""
     match rewrite:
-        case SetOperation(Operator.EXCLUSION, operands):
+        case SetOperation(RewriteOperator.EXCLUSION, operands):
             return _needs_no_data(operands[0])
         case SetOperation(operator, operands):
-            return (all if operator is Operator.INTERSECTION else any)(map(_needs_no_data, operands))
+            return (all if operator is RewriteOperator.INTERSECTION else any)(map(_needs_no_data, operands))
         case _:
             return isinstance(rewrite, RuleCall)
