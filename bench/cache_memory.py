@@ -39,10 +39,12 @@ async def bytes_per_answer(tuples: int = TUPLES, checks: int = CHECKS) -> float:
         await storage.schemas.write(TENANT, drive.schema)
         await load(storage, drive.tuples())
         stack = await loaded_stack(storage)
-        cache, invoker = stack.cache, stack.invoker()
+        cache = stack.cache
+        invoker = stack.invoker()
         questions = list(islice(_questions(drive), WARM_UP + checks))
         await _check(invoker, questions[:WARM_UP])
-        entries_before, bytes_before = len(cache.answers) + len(cache.sub_checks), _traced_bytes()
+        entries_before = len(cache.answers) + len(cache.sub_checks)
+        bytes_before = _traced_bytes()
         await _check(invoker, questions[WARM_UP:])
         return (_traced_bytes() - bytes_before) / (len(cache.answers) + len(cache.sub_checks) - entries_before)
     finally:

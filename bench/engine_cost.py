@@ -80,7 +80,8 @@ async def load(storage: Storage, rows: Iterable[RelationTuple]) -> None:
 async def _check_all(invoker: Invoker, questions: Sequence[Question]) -> None:
     """Print the mean of one half, measured as a whole, and percentiles of the other half, measured one by one."""
     asked = [CheckRequest(TENANT, (question,), DEPTH) for question in questions]
-    requests, timed = asked[::2], asked[1::2]
+    requests = asked[::2]
+    timed = asked[1::2]
     await invoker.check(requests.pop())  # compiles the schema
     started = time.process_time()
     answers = [(await invoker.check(request)).answers[0] for request in requests]

@@ -44,7 +44,8 @@ def scoped_key_cost_us() -> float:
         keys = Keys(file=KeyFileSettings(path))
     limits = LimitSettings(calls_per_s=0)
     calls = [(tenant, _FakeCall(key)) for tenant, key in secrets.items()] * (_CALLS // _KEYS)
-    scoped, unscoped = AdmissionControl(keys, limits), AdmissionControl(None, limits)
+    scoped = AdmissionControl(keys, limits)
+    unscoped = AdmissionControl(None, limits)
     rounds = [(_admit_us(scoped, calls), _admit_us(unscoped, calls)) for _ in range(_ROUNDS)]
     return min(first for first, _ in rounds) - min(second for _, second in rounds)
 

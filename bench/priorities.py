@@ -17,7 +17,8 @@ from pathlib import Path
 _PREFERRED, _LOWEST = -10, 19  # nice values
 _USUAL = os.getpriority(os.PRIO_PROCESS, 0)
 _AUTOGROUPS_ENABLED = Path("/proc/sys/kernel/sched_autogroup_enabled")
-_WRITE_PAUSE_S, _WRITE_ATTEMPTS = 0.11, 10
+_WRITE_PAUSE_S = 0.11
+_WRITE_ATTEMPTS = 10
 _RESTORE_AT_END_OF_INPUT = 'read _; for _ in 1 2 3 4 5; do echo "$1" >/proc/self/autogroup && break; sleep 0.2; done'
 
 LOWEST_PRIORITY = ("sh", "-c", '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 39 "$@"', "sh")

@@ -211,7 +211,8 @@ class Runner:
         for turn in range(self._options.runs):
             order = product(_rotated(endpoints, turn), _rotated(range(len(series)), turn))
             for lane in filter(generators.__contains__, order):
-                system, workload = lane[0], lanes[lane]
+                system = lane[0]
+                workload = lanes[lane]
                 where = f"{workload} on {_text(system)}"
                 self._say(f"{where}, {turn + 1} of {self._options.runs}")
                 try:
@@ -271,10 +272,13 @@ class Runner:
         before = await running.check_counts()
         ring_before = await read_ring_counts(running.metrics) if cpu_limit else {}
         with limited_cpu(servers, cpu_limit):
-            meter, overhead = CpuMeter(running.processes), CpuMeter(self._overhead)
-            idle_before_s, began_s = idle_s(), time.monotonic()
+            meter = CpuMeter(running.processes)
+            overhead = CpuMeter(self._overhead)
+            idle_before_s = idle_s()
+            began_s = time.monotonic()
             result = await generator.measure()
-            processes, took_s = meter.read(), time.monotonic() - began_s
+            processes = meter.read()
+            took_s = time.monotonic() - began_s
             cores = {"idle_cores": (idle_s() - idle_before_s) / took_s}
             cores |= {f"{use.name}_cores": use.cpu_s / took_s for use in overhead.read()}
         ring = await read_ring_counts(running.metrics) if cpu_limit else {}
@@ -351,7 +355,8 @@ async def _load_beside(workload: Workload, endpoint: BenchEndpoint) -> AsyncIter
     if workload.beside is None:
         yield
         return
-    requests, is_over = map(endpoint.request, workload.beside.operations(0, 1)), False
+    requests = map(endpoint.request, workload.beside.operations(0, 1))
+    is_over = False
 
     async def keep_sending() -> None:
         while not is_over:

@@ -104,7 +104,8 @@ class ImportLoad:
     async def measure(self) -> LoadResult:
         """Raises GeneratorFailed unless all rows are imported."""
         assert self._running.program is not None
-        command, began_s = (self._running.program, "import", self._file, *self._options), time.monotonic()
+        command = (self._running.program, "import", self._file, *self._options)
+        began_s = time.monotonic()
         try:
             await run_program(command, log=self._file.with_suffix(".log"), within_s=MAX_S)
         except NotStarted as error:

@@ -50,7 +50,8 @@ class SlotClient(Redis):
             raise
 
     async def _follow(self, moved: MovedError) -> None:
-        previous, self._owner = self._owner, None
+        previous = self._owner
+        self._owner = None
         if previous is not None:
             await previous.aclose()
         host = moved.host or self._options["host"]  # a cluster can be configured to announce ports only

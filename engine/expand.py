@@ -61,7 +61,8 @@ async def expand(reader: GraphReader, schema: CompiledSchema, snapshot: Snapshot
     Raises NotFound for an unknown type or name, LimitExceeded for a tree too deep or too large, and what the reader
     raises.
     """
-    entity, permission = request.entity, request.permission
+    entity = request.entity
+    permission = request.permission
     if not schema.definition(entity.type).has_member(permission):
         if permission in schema.rules:
             return Expansion(entity, permission, Values({}))
@@ -81,7 +82,8 @@ class _Expander:
 
     async def expand_place(self, place: Place, *, path: tuple[Place, ...], depth: int) -> Expansion:
         """The tree of a predicate; an empty leaf if there is no such predicate, or if it occurs on its own path."""
-        entity, name = EntityRef(*place[:2]), place[2]
+        entity = EntityRef(*place[:2])
+        name = place[2]
         self._count(depth)
         if self._nodes % NODES_PER_TURN == 0:
             await give_way()
@@ -125,7 +127,8 @@ class _Expander:
 
     async def _relation(self, place: Place, facts: Facts, *, path: tuple[Place, ...], depth: int) -> Expansion:
         """A leaf with the subjects; with usersets a union of their trees and that leaf, which lists them last."""
-        entity, relation = EntityRef(*place[:2]), place[2]
+        entity = EntityRef(*place[:2])
+        relation = place[2]
         subjects = self._subjects(place, facts)
         usersets = [subject for subject in subjects if subject.relation]
         direct = [subject for subject in subjects if not subject.relation]

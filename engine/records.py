@@ -121,7 +121,8 @@ class _Joined:
     """Two collections as one, without a copy: the stored one may be large."""
 
     def __init__(self, first: Collection[EntityKey], second: Collection[EntityKey]) -> None:
-        self._first, self._second = first, second
+        self._first = first
+        self._second = second
 
     def __contains__(self, key: object) -> bool:
         return key in self._first or key in self._second

@@ -114,7 +114,8 @@ class SchemaCatalog:
             self._remove(key)
 
     async def _compile(self, key: _Key, text: str, incarnation: object) -> Plan:
-        digest, keep = text_digest(text), partial(self._keep, key, incarnation)
+        digest = text_digest(text)
+        keep = partial(self._keep, key, incarnation)
         plan = self._by_digest.get(digest)
         if plan is None:
             self._warn_if_evicted(key)

@@ -28,7 +28,9 @@ def schema_bytes(schema: CompiledSchema) -> int:
 
 def derived_bytes(value: object) -> int:
     """About how much memory plain data takes, without the schemas, rules and names that it refers to."""
-    total, seen, level = 0, set[int](), [value]
+    total = 0
+    seen = set[int]()
+    level = [value]
     while level:
         new = {id(one): one for one in level if not issubclass(type(one), _SHARED) and id(one) not in seen}
         seen.update(new)

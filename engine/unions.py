@@ -147,7 +147,8 @@ class _Compiler:
 
     def _inline(self, union: Union, name: str, level: int) -> GatePlan | None:
         """Add a predicate of the same entity; returns the rewrite of a permission, which is still to be added."""
-        predicate, inlined = (union.entity_type, name), self._inlined[union]
+        predicate = (union.entity_type, name)
+        inlined = self._inlined[union]
         plan = self._predicates.get(predicate)
         if plan is None or name in inlined:
             return None
@@ -189,7 +190,8 @@ class _Compiler:
     def _drop_contained_hops(self, union: Union) -> None:
         """Drop each hop whose predicate is inlined in that of an earlier hop through the same slot."""
         covered: dict[str, set[str]] = {}
-        hops, union.hops = union.hops, []
+        hops = union.hops
+        union.hops = []
         for slot, following, levels in hops:
             if following.name not in covered.setdefault(slot, set()):
                 covered[slot] |= self._inlined[following]

@@ -66,7 +66,8 @@ def sizes_table(template: str) -> str:
         "|--|--|--|--|--|--|",
     ]
     for name, size in yaml.safe_load(body[1]).items():
-        asked, cache = size["resources"]["requests"], size["cache"]
+        asked = size["resources"]["requests"]
+        cache = size["cache"]
         cells = (asked["cpu"], asked["memory"], cache["number_of_counters"], cache["max_cost"], size["connections"])
         rows.append(f"| `{name}` | {' | '.join(str(cell) for cell in cells)} |")
     return "\n".join(rows)
@@ -84,7 +85,8 @@ def main() -> None:
 
 def _filled(text: str, name: str, content: str) -> str:
     """The text with what stands between the marks of that name replaced."""
-    begin, end = f"<!-- {name}: made by python -m helm.generate -->", f"<!-- end of {name} -->"
+    begin = f"<!-- {name}: made by python -m helm.generate -->"
+    end = f"<!-- end of {name} -->"
     before, found, rest = text.partition(begin)
     _, ended, after = rest.partition(end)
     if not (found and ended):

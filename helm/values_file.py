@@ -44,7 +44,8 @@ def entries(text: str) -> list[ChartValue]:
 
 def _entries(section: yaml.MappingNode, above: tuple[str, ...], lines: list[str]) -> Iterator[ChartValue]:
     for name, value in section.value:
-        place, comment = (*above, name.value), _comment_above(lines, name.start_mark.line)
+        place = (*above, name.value)
+        comment = _comment_above(lines, name.start_mark.line)
         if isinstance(value, yaml.MappingNode) and not value.flow_style:
             yield ChartValue(place, comment, is_section=True)
             yield from _entries(value, place, lines)

@@ -74,7 +74,8 @@ def generate(target: Path) -> None:
 
 def stale_files(fresh: Path) -> list[str]:
     """The names of generated files here that differ from the fresh folder: changed, missing or left over."""
-    here, there = _contents(SOURCES), _contents(fresh)
+    here = _contents(SOURCES)
+    there = _contents(fresh)
     return sorted(name for name in here.keys() | there.keys() if here.get(name) != there.get(name))
 
 

@@ -98,7 +98,8 @@ class CommitChanges:
 
     def _changes(self, section: Section) -> Iterator[Change]:
         """The old value of a replaced attribute comes right before the new one."""
-        rows, twins = self._rows[section], self._rows[section ^ 1] if section.table is ATTRIBUTES else {}
+        rows = self._rows[section]
+        twins = self._rows[section ^ 1] if section.table is ATTRIBUTES else {}
         operation = ChangeKind.CREATE if section.is_created else ChangeKind.DELETE
         for key, item in rows.items():
             if key not in twins:
@@ -151,9 +152,12 @@ class _PartStart(NamedTuple):
     start: int = 0
 
     async def read(self) -> Commit:
-        section, ids, start = self.sections[self.place], self.ids, self.start
+        section = self.sections[self.place]
+        ids = self.ids
+        start = self.start
         if start >= len(ids):
-            ids, start = await self.rows.ids(section, after=ids[-1] if ids else -1), 0
+            ids = await self.rows.ids(section, after=ids[-1] if ids else -1)
+            start = 0
         end = start + (_ATTRIBUTES_PER_PART if section.table is ATTRIBUTES else _ROWS_PER_PART)
         changes = CommitChanges()
         rest: Callable[[], Awaitable[Commit]] | None = None

@@ -34,7 +34,9 @@ class SubjectEraser:
         self._runner = runner
         self._erasure = erasure
         self._deletion = deletion
-        self._tenant, self._mentions, self._report = erasure.tenant, erasure.mentions, erasure.report
+        self._tenant = erasure.tenant
+        self._mentions = erasure.mentions
+        self._report = erasure.report
         self._of_tenant = Sql("tenant = $1", (erasure.tenant,))
         self._similar_ids: dict[str, set[str]] = defaultdict(set)
 
@@ -81,7 +83,8 @@ class SubjectEraser:
         Inserting the row would fire the trigger that erases a deleted tenant's history. So it is inserted for no tenant
         and then moved, and so is the entry that the trigger writes with the author.
         """
-        table, inserted = "ringward.deletions_of_tenants", f"WHERE tenant = {_NO_TENANT}"
+        table = "ringward.deletions_of_tenants"
+        inserted = f"WHERE tenant = {_NO_TENANT}"
         return (
             Sql(f"INSERT INTO {table} (tenant) VALUES ({_NO_TENANT})"),
             Sql(f"UPDATE {table} SET tenant = $1, {set_number} {inserted}", (self._tenant, self._deletion))
@@ -106,7 +109,8 @@ class SubjectEraser:
                     alike[tuple(row[7:])].append(row[0])
             for (kind, *names, text), ids in alike.items():
                 value = json.loads(text) if kind == ItemKind.ATTRIBUTE else None
-                author, redacted = self._mentions.redact_author(Author(*names)), self._mentions.redact(value)
+                author = self._mentions.redact_author(Author(*names))
+                redacted = self._mentions.redact(value)
                 self._report.similar["callers in the history"] += len(ids) * self._mentions.resembles(author.caller)
                 if self._mentions.resembles([author.request_id, author.reason, redacted]):
                     self._report.similar["reasons, request ids and values in the history"] += len(ids)
@@ -120,7 +124,8 @@ class SubjectEraser:
 
     async def _removals_of_values(self) -> Sequence[Sql]:
         """Return statements that remove other entities' deleted values that mention the subject; report live ones."""
-        removals, live = [], set()
+        removals = []
+        live = set()
         columns = "id, entity_type, entity_id, name, value, expired"
         async for _, rows in self._candidates("attributes", columns, ["value"]):
             ids = []
@@ -144,7 +149,8 @@ class SubjectEraser:
 
     async def _removals_of_rows(self) -> Sequence[Sql]:
         """Count the subject's rows, and return statements that remove them and its history."""
-        removals, is_written_again = [], False
+        removals = []
+        is_written_again = False
         for table, sides in _SIDES.items():
             key = ", ".join(TUPLES.columns) if sides == _BOTH else "entity_type, entity_id, name"
             async for _, rows in self._candidates(table, f"expired, {key}", [f"{side}_id" for side in sides]):

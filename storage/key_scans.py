@@ -128,7 +128,8 @@ async def few_rows(
 
 class _SkipScan:
     def __init__(self, where: KeyFilter) -> None:
-        self._where, self._index = where, _index_for(where)
+        self._where = where
+        self._index = _index_for(where)
         self._allowed = {
             column: sorted({each for each in values if "\0" not in each})
             for column, values in where.restriction.items()
@@ -136,7 +137,8 @@ class _SkipScan:
         columns = self._index.columns
         self._places = [where.table.columns.index(each) for each in columns]
         self._fixed = len([*takewhile(self._is_fixed, columns[:-1])])
-        self._start, self._first_size = self._padded(()), _MIN_STEP
+        self._start = self._padded(())
+        self._first_size = _MIN_STEP
 
     def key_of(self, row: Sequence[Any]) -> Key:
         return tuple(row[place] for place in self._places)
@@ -149,9 +151,12 @@ class _SkipScan:
     async def run(
         self, scanner: KeyScanner, tenant: str, snapshot: Snapshot, *, only_counts: bool
     ) -> AsyncGenerator[KeyStepResult]:
-        where, fixed, max_step = self._where, self._fixed, scanner.max_step(only_counts=only_counts)
+        where = self._where
+        fixed = self._fixed
+        max_step = scanner.max_step(only_counts=only_counts)
         rest = {column: each for column, each in self._allowed.items() if column not in self._index.columns[:fixed]}
-        start, size = self._seek(self._start) if all(self._allowed.values()) else None, self._first_size
+        start = self._seek(self._start) if all(self._allowed.values()) else None
+        size = self._first_size
         while start:
             size = min(size, max_step)
             step = KeyStep(where.table, self._index, start, fixed, size, rest, where.prefix, only_counts)

@@ -18,7 +18,8 @@ from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.tables import TUPLES, Index, Table
 
-PENDING, ACTIVE = "pending", "active"
+PENDING = "pending"
+ACTIVE = "active"
 
 SCHEDULE = Table(
     name="schedule",

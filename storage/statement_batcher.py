@@ -131,7 +131,8 @@ class StatementBatcher(Generic[Q, A]):
             if most < 0:
                 break
             taken += 1
-        company, self._gathered = self._gathered[:taken], self._gathered[taken:]
+        company = self._gathered[:taken]
+        self._gathered = self._gathered[taken:]
         return _still_waiting(company)
 
     def _give_lead(self) -> None:

@@ -51,7 +51,8 @@ async def timed_pages(
     fetch: Fetch, scan: IndexScan, *, source: str, after: Sequence[object] = ()
 ) -> AsyncIterator[Sequence[TimedPair]]:
     """Yield the wanted rows after a key. source: what follows FROM, with ``{table}`` and ``{index}``."""
-    key, table = ", ".join(scan.key), source.format(table=scan.table, index=scan.index_name)
+    key = ", ".join(scan.key)
+    table = source.format(table=scan.table, index=scan.index_name)
     following = f"AND ({key}) > ({', '.join(f'${7 + place}' for place in range(len(scan.key)))})"
     while True:
         # The subquery hides the limit from PostgreSQL's planner, which would sort the range if it expected fewer rows.

@@ -51,10 +51,8 @@ class TypeRange(NamedTuple):
     def all_but(cls, entity_types: Collection[str]) -> Sequence[TypeRange]:
         """Return the ranges before, between and after some types."""
         holes = sorted(map(cls.only, entity_types))
-        firsts, ends = (
-            [ALL_TYPES.first, *(hole.end for hole in holes)],
-            [*(hole.first for hole in holes), ALL_TYPES.end],
-        )
+        firsts = [ALL_TYPES.first, *(hole.end for hole in holes)]
+        ends = [*(hole.first for hole in holes), ALL_TYPES.end]
         return [*map(cls, firsts, ends)]
 
 

@@ -126,7 +126,8 @@ class WriteGroup:
 
     def begin(self) -> Sequence[QueuedWrite]:
         """Return the writes that are still wanted and not refused. Raises Regroup if there are none."""
-        self.has_begun, self.committing = True, ()
+        self.has_begun = True
+        self.committing = ()
         if not (writes := [write for write in self.writes if write.is_wanted and write.refusal is None]):
             raise Regroup
         return writes
@@ -166,7 +167,8 @@ class _TenantQueue:
         now_s, now = time.monotonic(), time.time()
 
         def rank(write: QueuedWrite) -> tuple[bool, float]:
-            waited_s, left_s = now_s - write.arrived_s, min(write.deadline_s - now_s, write.not_after - now)
+            waited_s = now_s - write.arrived_s
+            left_s = min(write.deadline_s - now_s, write.not_after - now)
             if left_s == inf and waited_s < self.hung_up_s:
                 left_s = self.hung_up_s - waited_s
             return (True, -left_s) if left_s < min(waited_s, 2 * self.needed_s) else (False, 0.0)
@@ -217,7 +219,9 @@ class WriteQueue:
     ) -> AppliedChange:
         """See DataWriter."""
         ensure_no_nul(change.writes)
-        loop, now_s, left_s = asyncio.get_running_loop(), time.monotonic(), time_left_s()
+        loop = asyncio.get_running_loop()
+        now_s = time.monotonic()
+        left_s = time_left_s()
         write = QueuedWrite(
             change,
             schema,
@@ -275,7 +279,8 @@ class WriteQueue:
         if (queue := self._queues.get(tenant)) is None:
             return
         while queue.waiting and self._has_room(queue):
-            group, context = WriteGroup(tenant, _next_group(queue.candidates())), Context()
+            group = WriteGroup(tenant, _next_group(queue.candidates()))
+            context = Context()
             for write in group.writes:
                 write.group = group
             queue.waiting = [write for write in queue.waiting if write.group is None]
@@ -342,14 +347,18 @@ class _GroupCall(CurrentCall):
         for write in self._writes:
             if write.call is not None and write.outcome is not None:
                 write.call.wait_for(phase or "queue")
-        before, self.phase = self.phase, phase
+        before = self.phase
+        self.phase = phase
         return before
 
 
 def _next_group(candidates: Iterator[QueuedWrite]) -> Sequence[QueuedWrite]:
     """Return the first write, and those that can share its transaction."""
     first = next(candidates)
-    writes, rows, schema, written = [first], first.rows, first.schema, None
+    writes = [first]
+    rows = first.rows
+    schema = first.schema
+    written = None
     for write in islice(candidates, first.max_group_size - 1):
         if (rows := rows + write.rows) > MAX_GROUP_ROWS:  # skipped writes count too, which bounds the work here
             break

@@ -77,6 +77,7 @@ def _written_by(change: AtomicChange) -> Iterator[DataFilter | EntityAttribute]:
 
 def _pattern_of(where: DataFilter | EntityAttribute) -> _Pattern:
     if isinstance(where, (TupleFilter, AttributeFilter)):
-        table, restriction = table_of(where), restriction_of(where)
+        table = table_of(where)
+        restriction = restriction_of(where)
         return [(table.name,), *(restriction.get(column, ()) for column in table.columns)]
     return [((ATTRIBUTES if isinstance(where, EntityAttribute) else TUPLES).name,), *zip(where)]

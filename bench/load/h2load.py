@@ -73,10 +73,14 @@ class H2load:
         return is_expected(self._endpoint, self._operation, reply)
 
     async def _load(self, duration_s: float, *options: str) -> str:
-        endpoint, request, callers = self._endpoint, self._endpoint.request(self._operation), self._schedule.callers
-        body, headers = request.body, dict(endpoint.headers)
+        endpoint = self._endpoint
+        request = self._endpoint.request(self._operation)
+        callers = self._schedule.callers
+        body = request.body
+        headers = dict(endpoint.headers)
         if endpoint.transport == "grpc":
-            body, headers = _GRPC_PREFIX.pack(0, len(body)) + body, {**headers, **_GRPC_HEADERS}
+            body = _GRPC_PREFIX.pack(0, len(body)) + body
+            headers = {**headers, **_GRPC_HEADERS}
             connections = min(_CONNECTIONS, callers)
             options = (f"-c{connections}", f"-m{-(-callers // connections)}", *options)
         else:
@@ -114,7 +118,9 @@ def read_output(output: str, answer_bytes: int) -> tuple[int, Counter[str]]:
 
 def read_log(log: Path) -> tuple[array[float], float]:
     """Latencies of the successful requests, and the time from the first request to the last answer."""
-    latencies_s, starts_us, ends_us = array("d"), [0], [0]
+    latencies_s = array("d")
+    starts_us = [0]
+    ends_us = [0]
     with log.open(encoding="ascii") as lines:
         for line in lines:
             start_us, status, latency_us = map(int, line.split("\t")[:3])

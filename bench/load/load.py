@@ -104,9 +104,11 @@ class Schedule:
     def starts_s(self) -> Iterator[float]:
         """Intended start times of an open loop, from 0."""
         assert self.rate_per_s is not None
-        chance, began_s = random.Random(self.seed), 0.0
+        chance = random.Random(self.seed)
+        began_s = 0.0
         for duration_s, rate_per_s in filter(None, (self.before, Phase(self.duration_s, self.rate_per_s), self.after)):
-            at_s, numbers = 0.0, count(1)
+            at_s = 0.0
+            numbers = count(1)
             while at_s < duration_s:
                 yield began_s + at_s
                 is_constant = self.arrivals == "constant"
@@ -272,7 +274,8 @@ async def _open_loop(recorder: _Recorder, calls: Iterator[Call], starts_s: Itera
 
 
 async def _closed_loop(recorder: _Recorder, calls: Iterator[Call], schedule: Schedule) -> None:
-    result, pins = recorder.result, schedule.pins_callers
+    result = recorder.result
+    pins = schedule.pins_callers
     result.began_s = result.ended_s = time.monotonic()
     end_s = result.began_s + schedule.duration_s
 

@@ -33,7 +33,8 @@ class PreciseTimer:
         descriptor: int = _LIBC.timerfd_create(_CLOCK_MONOTONIC, os.O_NONBLOCK | os.O_CLOEXEC)
         if descriptor < 0:
             raise OSError(ctypes.get_errno(), "timerfd_create")
-        timer, loop = cls(descriptor), asyncio.get_running_loop()
+        timer = cls(descriptor)
+        loop = asyncio.get_running_loop()
         loop.add_reader(descriptor, timer._expire)
         try:
             yield timer

@@ -32,7 +32,8 @@ CAPACITY_S = 3.0
 
 _DEADLINE_S = 1.0
 _USUAL_LOAD = 0.5
-_BEFORE_S, _AFTER_S = 2.0, 4.0
+_BEFORE_S = 2.0
+_AFTER_S = 4.0
 _WINDOW_S = 0.5
 _SLACK_S = 0.05  # half a period of the CPU limit: a throttled node pauses that long without any queue
 _COLUMNS = {

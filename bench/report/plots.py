@@ -56,10 +56,12 @@ def draw_plots(rows: Sequence[ResultRow]) -> Iterator[str]:
 
 def _overview(rows: Sequence[ResultRow], machine: str) -> Drawing:
     loads = _short_loads(rows)
-    lines, systems = list(dict.fromkeys(loads)), list(dict.fromkeys(map(system_text, rows)))
+    lines = list(dict.fromkeys(loads))
+    systems = list(dict.fromkeys(map(system_text, rows)))
     names = [name for name in _OVERVIEW if any(name in figures_of(row) for row in rows)]
     drawing = Drawing(figsize=(10, 1.3 + len(lines) * (0.12 + 0.15 * len(systems))), layout="constrained")
-    colours, height = dict(zip(systems, cycle(_COLOURS), strict=False)), 0.8 / len(systems)
+    colours = dict(zip(systems, cycle(_COLOURS), strict=False))
+    height = 0.8 / len(systems)
     for name, axes in zip(names, drawing.subplots(1, len(names), sharey=True, squeeze=False)[0], strict=True):
         for row, load in zip(rows, loads, strict=True):
             if value := median(figures_of(row).get(name, (0,))):
@@ -77,7 +79,8 @@ def _beside_jobs(measures: Mapping[str, float], machine: str) -> Drawing:
     values = {name: value for name, value in named.items() if name[-1] in _BESIDE_JOBS}
     systems, jobs = (list(dict.fromkeys(name[place] for name in values)) for place in (0, 1))
     drawing = Drawing(figsize=(10, 1.3 + len(jobs) * (0.12 + 0.15 * len(systems))), layout="constrained")
-    colours, height = dict(zip(systems, cycle(_COLOURS), strict=False)), 0.8 / len(systems)
+    colours = dict(zip(systems, cycle(_COLOURS), strict=False))
+    height = 0.8 / len(systems)
     for (figure, target), axes in zip(_BESIDE_JOBS.items(), drawing.subplots(1, 2, sharey=True), strict=True):
         for (system, job, _), value in (each for each in values.items() if each[0][-1] == figure):
             place = jobs.index(job) - 0.4 + height * (systems.index(system) + 0.5)

@@ -51,7 +51,8 @@ def write_report(run: BenchRun, results: Sequence[TargetResult], folder: Path) -
     """Write the files, replacing older ones only when all are complete. Raises OSError."""
     facts = {"machine": run.machine, "began": run.began, "command": run.command, **run.conditions}
     overview = draw_overview(run)
-    warnings, tables = tuple(_warnings(run)), tuple(_tables(run, results))
+    warnings = tuple(_warnings(run))
+    tables = tuple(_tables(run, results))
     markdown = (
         f"# {_TITLE}",
         "\n".join(f"- {name}: {markdown_text(value)}" for name, value in facts.items()),
@@ -124,7 +125,8 @@ def _ratios(rows: Sequence[ResultRow]) -> Iterator[Sequence[str]]:
             is_peer = not other.system.startswith("ringward")
             is_baseline = other.system == f"{row.system}-baseline"
             if row.system.startswith("ringward") and (is_peer or is_baseline) and is_same_load(row, other):
-                values, references = medians_of(row), medians_of(other)
+                values = medians_of(row)
+                references = medians_of(other)
                 ratios = (
                     f"{values[name] / references[name]:.2f}" if name in values and references.get(name) else MISSING
                     for name in _RATIOS

@@ -80,7 +80,9 @@ def scale_out_tables(rows: Sequence[ResultRow]) -> Iterator[ReportTable]:
 def _summary(rows: Sequence[ResultRow]) -> Iterator[Sequence[str]]:
     cpu_us = {(_load(row), row.system, row.parameters.get("nodes")): medians_of(row).get(_CPU) for row in rows}
     for row in rows:
-        load, nodes, carried = _load(row), row.parameters.get("nodes"), figures_of(row).get("carried")
+        load = _load(row)
+        nodes = row.parameters.get("nodes")
+        carried = figures_of(row).get("carried")
         if nodes and (value := cpu_us[load, row.system, nodes]):
             single = cpu_us.get((load, _same_build(SYSTEMS[0], row), None))
             no_ring = cpu_us.get((load, _same_build(SYSTEMS[1], row), nodes))

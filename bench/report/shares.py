@@ -28,7 +28,8 @@ def _cells(run: BenchRun, row: ResultRow, targets: Targets) -> Sequence[str]:
     name = f"{row.system}-baseline"
     baselines = [other for other in run.rows if other.system == name and is_same_load(row, other)]
     figures = medians_of(row)
-    cpu_us, baseline_us = figures.get("cpu_us"), medians_of(baselines[0]).get("cpu_us") if baselines else None
+    cpu_us = figures.get("cpu_us")
+    baseline_us = medians_of(baselines[0]).get("cpu_us") if baselines else None
     applying = [target for target in targets.target if target.applies_to(row)]
     limits = (
         each.at_most for target in applying for each in target.against if (each.system, each.figure) == (name, "cpu_us")

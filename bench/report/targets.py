@@ -254,19 +254,24 @@ def _absence(run: BenchRun, target: PerformanceTarget) -> str:
 def _absolute(
     row: ResultRow, name: str, limit: float, *, is_maximum: bool, in_every_sample: bool = False
 ) -> TargetResult:
-    value, wanted = medians_of(row).get(name), f"at {'most' if is_maximum else 'least'} {size_text(limit)}"
+    value = medians_of(row).get(name)
+    wanted = f"at {'most' if is_maximum else 'least'} {size_text(limit)}"
     if value is None:
         return _result(row, name, wanted, Outcome.NOT_MEASURED)
     if in_every_sample:
-        value, wanted = (max if is_maximum else min)(figures_of(row)[name]), f"{wanted} in every sample"
-    outcome, note = _outcome(value <= limit if is_maximum else value >= limit), _failures(row)
+        value = (max if is_maximum else min)(figures_of(row)[name])
+        wanted = f"{wanted} in every sample"
+    outcome = _outcome(value <= limit if is_maximum else value >= limit)
+    note = _failures(row)
     if outcome is Outcome.MISSED and name.endswith("_ms") and lateness_ms(row) > limit / 2:
         note = note or f"the load generator itself was {lateness_ms(row):.1f} ms late"
     return _result(row, name, wanted, Outcome.MISSED if _failures(row) else outcome, FIGURES[name].text(value), note)
 
 
 def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterator[TargetResult]:
-    name, is_maximum, factor = relative.figure, not relative.at_least, relative.at_least or relative.at_most
+    name = relative.figure
+    is_maximum = not relative.at_least
+    factor = relative.at_least or relative.at_most
     compared = load_text(relative.system, relative.parameters, None)
     wanted = f"at {'most' if is_maximum else 'least'} {factor:.3g} times {compared}"
     if not _has_system(run, relative.system):
@@ -282,7 +287,8 @@ def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterato
         note = f"{relative.system if other is None else row.system} has no such figure under this load"
         yield _result(row, name, wanted, Outcome.NOT_MEASURED, note=note)
         return
-    reference, text = medians_of(other)[name], FIGURES[name].text
+    reference = medians_of(other)[name]
+    text = FIGURES[name].text
     note = _failures(row) or _failures(other)
     is_met = value <= factor * reference if is_maximum else value >= factor * reference
     outcome = Outcome.MISSED if note else _outcome(is_met)

@@ -53,7 +53,8 @@ def _change(kind: str, number: int) -> sa.Executable:
 
 
 async def _serve(uri: str, address: str, tenant: str, members: str) -> None:
-    engine, client = create_async_engine(uri), AsyncClient(address, tenant=tenant, timeout=120)
+    engine = create_async_engine(uri)
+    client = AsyncClient(address, tenant=tenant, timeout=120)
     outbox = AsyncOutbox(client, engine, _WriterBase)
     await client.write_schema(_SCHEMA)
     async with engine.begin() as connection:

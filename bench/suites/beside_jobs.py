@@ -43,10 +43,13 @@ RATES = "rates"
 """The part that times an import and an export without checks."""
 
 _RATE_PER_S = 500.0
-_UNTOUCHED, _UNTOUCHED_SHARE = DriveData(20_000), 0.2
+_UNTOUCHED = DriveData(20_000)
+_UNTOUCHED_SHARE = 0.2
 _AFTER_S = 2.0  # for the nodes to catch up with a job
 _WARM_UP_CHECKS = 300
-_IDLE_S, _IDLE_SHARE, _SETTLE_S = 0.3, 0.1, 20.0
+_IDLE_S = 0.3
+_IDLE_SHARE = 0.1
+_SETTLE_S = 20.0
 
 
 class JobsRunner:
@@ -54,7 +57,8 @@ class JobsRunner:
 
     def __init__(self, options: BenchOptions) -> None:
         self._options = options
-        patterns, parts = options.workloads or ("*",), (*JOBS, RATES)
+        patterns = options.workloads or ("*",)
+        parts = (*JOBS, RATES)
         for pattern in patterns:
             if not any(fnmatchcase(part, pattern) for part in parts):
                 raise ValueError(f"no workload fits {pattern!r}; ringward bench --jobs --list shows them")
@@ -80,7 +84,8 @@ class JobsRunner:
         progress.set_total(len(jobs) * len(self._systems))
         try:
             async with AsyncExitStack() as stack:
-                started, pids = {}, [os.getpid()]
+                started = {}
+                pids = [os.getpid()]
                 for system in self._systems if jobs else ():
                     progress.describe(f"filling the database of {system.name}")
                     database = await stack.enter_async_context(self._database())
@@ -112,7 +117,8 @@ class JobsRunner:
     async def _rates(self, folder: Path) -> Mapping[RingwardSystem, Mapping[str, float]]:
         """The single nodes take turns to import into a new tenant, and to export it."""
         async with AsyncExitStack() as stack:
-            database, jobs = await stack.enter_async_context(self._database()), {}
+            database = await stack.enter_async_context(self._database())
+            jobs = {}
             for system in (each for each in self._systems if not each.cluster_size):
                 running = await stack.enter_async_context(system.start_on(database.server, folder))
                 jobs[system] = Jobs(system, running, database, folder)
@@ -190,7 +196,8 @@ class _Callers:
         """Have the nodes follow what was prepared, and wait until they are idle."""
         for endpoint, checks in self._streams:
             await _send(endpoint, islice(checks, _WARM_UP_CHECKS), Schedule(MAX_S, callers=4))
-        nodes, used_s = self._running.server_pids, 0.0
+        nodes = self._running.server_pids
+        used_s = 0.0
         for _ in range(round(_SETTLE_S / _IDLE_S)):
             if (now_s := cpu_s(nodes)) - used_s <= _IDLE_S * _IDLE_SHARE:
                 return

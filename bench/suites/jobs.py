@@ -30,8 +30,12 @@ from ringward.proto.base.v1.service_pb2 import SchemaWriteRequest
 Work = Callable[[], Awaitable[None]]
 
 _USUAL_SIZE = 1_100_000  # the rows of the jobs are given for this size, and scale with it
-_IMPORTED, _DELETED, _INSERTED_AT_ONCE, _LOADED = 200_000, 60_000, 10_000, 500_000
-_SCHEMA_WRITES, _SCHEMA_TYPES = 60, 100
+_IMPORTED = 200_000
+_DELETED = 60_000
+_INSERTED_AT_ONCE = 10_000
+_LOADED = 500_000
+_SCHEMA_WRITES = 60
+_SCHEMA_TYPES = 100
 _QUIET_S = 8.0
 _POLL_S = 0.2
 _BUSY_LOOP = ("sh", "-c", "while :; do :; done")
@@ -147,7 +151,8 @@ class Jobs:
         merges = partial(self._running.metric_total, "ringward_index_merges_total")
 
         async def work() -> None:
-            before, limit = await merges(), self._inserted + self.imported_rows
+            before = await merges()
+            limit = self._inserted + self.imported_rows
             while self._inserted < limit and await merges() == before:
                 await self._database.insert(rows := round(_INSERTED_AT_ONCE * self._scale), offset=self._inserted)
                 self._inserted += rows

@@ -59,10 +59,12 @@ class MeasuredNode:
 
     async def load(self) -> Mapping[str, float]:
         """Start the load, wait for its end, and warm up. Time and memory are reported only for a complete tenant."""
-        first, began_s = self._next_checks(1), time.monotonic()
+        first = self._next_checks(1)
+        began_s = time.monotonic()
         await self._send(first)
         await wait_until_loaded(self._running)
-        took_s, peak = time.monotonic() - began_s, self.peak_bytes
+        took_s = time.monotonic() - began_s
+        peak = self.peak_bytes
         await self._send(self._next_checks(self._batch))
         figures = await self._completeness("a load")
         if not await self._is_complete():
@@ -115,9 +117,11 @@ class MeasuredNode:
 
     async def merge(self, rows: int) -> Mapping[str, float]:
         """Add the rows, and wait until a merge has ended. Without a merge, only failures are reported."""
-        before, added = await self._metric("merges_total"), 0
+        before = await self._metric("merges_total")
+        added = 0
         reset_peak(self._pid)
-        deadline_s, merges = math.inf, 0.0
+        deadline_s = math.inf
+        merges = 0.0
         while await self._is_complete() and (added < rows or (not merges and time.monotonic() < deadline_s)):
             if batch := min(self._batch, rows - added):
                 await self._database.insert(batch, offset=added)
@@ -128,7 +132,8 @@ class MeasuredNode:
             await self._send(self._next_checks(1))  # a node follows changes when it reads the head
             merges = await self._metric("merges_total") - before
         await self._send(self._next_checks(self._batch))  # time to follow the last rows
-        merges, failures = await self._metric("merges_total") - before, await self._completeness("a merge")
+        merges = await self._metric("merges_total") - before
+        failures = await self._completeness("a merge")
         peak: dict[str, float] = {}
         if merges and await self._is_complete():  # only now, since the small types merge first
             peak["peak bytes a relationship in a merge"] = await self._per_relationship(self.peak_bytes)

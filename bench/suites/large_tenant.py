@@ -153,7 +153,8 @@ class _LargeSuite:
                 yield system, _of_part("partial", figures)
 
     async def _against_baseline(self, part: str) -> _Figures:
-        system, budget = self.systems[0], self._budget(_BASELINE_PARTS[part])
+        system = self.systems[0]
+        budget = self._budget(_BASELINE_PARTS[part])
         async with self._loaded(self.systems[-1], budget) as baseline, self._loaded(system, budget) as node:
             for kind in _KINDS:
                 figures = await node.compare(baseline, kind=kind, runs=self.options.runs, against="the baseline")
@@ -167,14 +168,17 @@ class _LargeSuite:
             yield system, _of_part("memory-limit", {**figures, "peak resident memory, GiB": node.peak_bytes / 2**30})
 
     async def _merge(self) -> _Figures:
-        system, rows = self.systems[0], self.database.data.size // 10
+        system = self.systems[0]
+        rows = self.database.data.size // 10
         async with self._loaded(system, self._budget(_WHOLE_BYTES, added=rows)) as node:
             yield system, await node.merge(rows)
             await node.require_complete()
 
     async def _import(self) -> _Figures:
-        system, rows = self.systems[0], min(_IMPORTED, self.database.data.size // 5)
-        file, rate_per_s = self.folder / "import.csv", self.options.rate or _RATE_PER_S
+        system = self.systems[0]
+        rows = min(_IMPORTED, self.database.data.size // 5)
+        file = self.folder / "import.csv"
+        rate_per_s = self.options.rate or _RATE_PER_S
         async with self._loaded(system, self._budget(_WHOLE_BYTES, added=rows)) as node:
             await node.require_complete()
             yield system, await node.beside_import(rows, file=file, rate_per_s=rate_per_s)

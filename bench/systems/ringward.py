@@ -61,7 +61,8 @@ class RingwardSystem:
     def name(self) -> str:
         """Such as ``ringward-postgres-away-baseline``."""
         kind = _RINGS[self.ring] if self.cluster_size else "-postgres" if self.has_postgres else ""
-        away, baseline = "-away" if self.database_delay_ms else "", "-baseline" if self.baseline else ""
+        away = "-away" if self.database_delay_ms else ""
+        baseline = "-baseline" if self.baseline else ""
         return f"ringward{kind}{away}{baseline}"
 
     @property
@@ -74,7 +75,8 @@ class RingwardSystem:
         """Run the nodes with an empty store. Raises NotStarted."""
         async with AsyncExitStack() as stack:
             processes: dict[str, int] = {}
-            database, store = None, f"--database-uri={folder / 'ringward.db'}"
+            database = None
+            store = f"--database-uri={folder / 'ringward.db'}"
             if self.has_postgres:
                 server = start_postgres()
                 database = stack.enter_context(new_database(server, "-".join(map(str, (self.name, self.cluster_size)))))
@@ -128,7 +130,8 @@ class RingwardSystem:
             return replace(endpoint, rest_addresses=rest)
 
         async with AsyncExitStack() as nodes:
-            measures, began_s = {}, time.monotonic()
+            measures = {}
+            began_s = time.monotonic()
             await restart(None)
             if not self.cluster_size:
                 measures["start to ready, s"] = time.monotonic() - began_s

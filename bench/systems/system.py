@@ -328,7 +328,8 @@ class PeerProgram:
                 self.connect(f"127.0.0.1:{port}", database) as load,
             ):
                 processes = {"server": pid, "database": server.pid}
-                version, counts = _go_version(self.where, self.module), None
+                version = _go_version(self.where, self.module)
+                counts = None
                 if self.cache_metrics:
                     lookups, hits = self.cache_metrics
                     counts = partial(read_cache_counts, f"127.0.0.1:{metrics_port}", lookups=lookups, hits=hits)

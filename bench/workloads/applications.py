@@ -222,7 +222,10 @@ class ProjectsApplication(Application):
 
     def facts(self, tenant: int) -> Iterator[Fact]:
         """Generate teams, projects and tickets."""
-        chance, users, teams, projects = random.Random(tenant), self.users, self.groups, max(3, self.size // 60)
+        chance = random.Random(tenant)
+        users = self.users
+        teams = self.groups
+        projects = max(3, self.size // 60)
         for team in range(teams):
             for user in chance.sample(range(users), min(users // 4, chance.randrange(10, 20))):
                 yield RelationTuple("team", f"g{team}", "member", "user", f"u{user}")

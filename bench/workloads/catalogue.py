@@ -47,7 +47,8 @@ _BATCH = 500
 _WIDTH = 300  # groups that an expensive check visits
 _SATURATING_CALLERS = 64  # for each node: they must last for a period of its CPU limit, also while peers are throttled
 _OFFERED = (0.5, 0.9, 1.3, 2, 3)
-_FLOOD, _QUIET = 2, 0.05
+_FLOOD = 2
+_QUIET = 0.05
 
 
 def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
@@ -120,7 +121,8 @@ def cluster_workloads(size: int, names: Sequence[str]) -> Sequence[Workload]:
 
 
 def _overload_workloads(size: int) -> Iterator[Workload]:
-    data, callers = TwoDrivesApplication(size // 2), _SATURATING_CALLERS
+    data = TwoDrivesApplication(size // 2)
+    callers = _SATURATING_CALLERS
     for part, offered in enumerate(_OFFERED, 2):
         yield Workload("overload", {"offered": offered}, data, UnevenChecks(data, part=part), callers_per_node=callers)
     both = UnevenChecks(data, part=1, quiet_share=_QUIET / (_FLOOD + _QUIET))
@@ -131,7 +133,9 @@ def _scale_out_workloads(size: int, callers: int) -> Iterator[Workload]:
     def scaled(name: str, data: Dataset, source: OperationSource, **others: Any) -> Workload:
         return Workload(f"scale-{name}", {"tuples": size}, data, source, callers_per_node=callers, **others)
 
-    drive, roles, wide = DriveApplication(size), RolesApplication(10_000), OpenTeamsData(widths=(_WIDTH,))
+    drive = DriveApplication(size)
+    roles = RolesApplication(10_000)
+    wide = OpenTeamsData(widths=(_WIDTH,))
     yield scaled("new", drive, NewRequests(drive, part=1))
     yield scaled(
         "skewed", drive, Repeats(NewRequests(drive, part=2), size // 5, "zipf", size // 50), requests=size // 10
@@ -145,7 +149,8 @@ def _scale_out_workloads(size: int, callers: int) -> Iterator[Workload]:
 
 
 def _write_workloads(size: int) -> Iterator[Workload]:
-    data, tuples = DriveData(size), {"tuples": size}
+    data = DriveData(size)
+    tuples = {"tuples": size}
     yield Workload("single-write", tuples, data, DriveWrites(data, 1))
     yield Workload("single-write-one-caller", tuples, data, DriveWrites(data, 1, "alone"), callers=1)
     yield Workload("conditional-write", tuples, data, DriveCreations(data), has_preconditions=True)
@@ -171,7 +176,9 @@ def _company_workloads() -> Iterator[Workload]:
         yield checks(name, CompanyChecks(data, "team", part, writes), **others)
         yield checks(name, CompanyChecks(data, "all", part + 1, writes), **others)
 
-    company, changed, tenfold = CompanyData(), ChangedCompanyData(), TenfoldCompanyData()
+    company = CompanyData()
+    changed = ChangedCompanyData()
+    tenfold = TenfoldCompanyData()
     yield from pair("company", company)
     yield checks("company", CompanyChecks(company, "500-teams", 2))
     yield from pair("company-no-index", company, index_share=0)  # after its restart all questions are new again
@@ -238,7 +245,8 @@ def _with_peaks(options: BenchOptions) -> Iterator[tuple[Workload, Workload]]:
 
 
 def _drive_workloads(size: int) -> Iterator[Workload]:
-    data, tuples = DriveData(size), {"tuples": size}
+    data = DriveData(size)
+    tuples = {"tuples": size}
     yield Workload("cached", {**tuples, "popularity": "uniform"}, data, DriveChecks(data, cached=1))
     yield Workload("cached", {**tuples, "popularity": "zipf"}, data, DriveChecks(data, cached=1, popularity="zipf"))
     yield Workload("never-seen", tuples, data, DriveChecks(data))

@@ -36,7 +36,9 @@ Audience: TypeAlias = Literal["team", "500-teams", "all"]
 
 _TEAMS = 2_000
 _ASKING_TEAMS = 500
-_TEAM_SIZE, _DEPARTMENT_SIZE, _DIVISION_SIZE = 10, 20, 10
+_TEAM_SIZE = 10
+_DEPARTMENT_SIZE = 20
+_DIVISION_SIZE = 10
 _WIDE_FOLDERS = 20  # with 500 teams each
 _OUTSIDE = "x"  # the prefix of outsiders and their groups
 _MANY_GROUPS = 5_000
@@ -84,7 +86,8 @@ class ChangedCompanyData(CompanyData):
 
     def writes(self) -> Iterator[Write]:
         """Generate the import, a write for each of these folders, and the changes."""
-        narrow, wide = _part(self.teams, 0), _part(self.teams, 1)
+        narrow = _part(self.teams, 0)
+        wide = _part(self.teams, 1)
         created = {*(_folder("team", team) for team in narrow), *(_folder("all", team) for team in wide)}
         yield from map(Write, batches(row for row in self.tuples() if row.entity not in created))
         yield from (Write((row,), creates=row.entity) for row in self.tuples() if row.entity in created)
@@ -132,7 +135,8 @@ class CompanyChecks:
 
     def _askers(self) -> Iterator[tuple[int, str, str]]:
         """A team, one of its members, and an outsider without the prefix."""
-        inside, outside = _part(self.data.teams, self.part), _part(_TEAMS, self.part)
+        inside = _part(self.data.teams, self.part)
+        outside = _part(_TEAMS, self.part)
         for seat, number in product(range(_TEAM_SIZE), range(_ASKING_TEAMS)):
             place = number * 191 % _ASKING_TEAMS  # spreads even the few checks of a slow system over the company
             yield inside[place], _person(inside[place], seat), _person(outside[place], seat)

@@ -98,7 +98,8 @@ class DriveData:
         asked: set[tuple[str, str]] = set()
         while len(asked) < len(documents) * self.users // 2:
             document = f"d{chance.choice(documents)}"
-            owned_by, place = [owners[document]], parents.get(document)
+            owned_by = [owners[document]]
+            place = parents.get(document)
             while place is not None:
                 owned_by.append(owners[place])
                 place = parents.get(place)

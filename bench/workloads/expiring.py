@@ -44,7 +44,8 @@ class ExpiringData:
 
     def _grants(self) -> Iterator[RelationTuple]:
         """Like the other tuples, one in ten is about a group and one in ten about a folder."""
-        data, chance = self.drive, random.Random(self.drive.seed)
+        data = self.drive
+        chance = random.Random(self.drive.seed)
         places = (
             ("group", "member", data.groups),
             ("folder", "viewer", data.folders),

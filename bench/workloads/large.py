@@ -58,7 +58,8 @@ class LargeData:
 
     def checks(self) -> Iterator[Check]:
         """The drive's questions with their answers, each in a random copy. None is repeated."""
-        chance, drive = random.Random(1), self.drive
+        chance = random.Random(1)
+        drive = self.drive
         for question in drive.questions():
             yield Check(_in_copy(chance.randrange(self.copies), question), drive.is_allowed(question))
 
@@ -67,7 +68,8 @@ class LargeData:
 
         A page has the document of one of the drive's questions, so that some answers are "allowed", and random others.
         """
-        chance, drive = random.Random(3), self.drive
+        chance = random.Random(3)
+        drive = self.drive
         for first in drive.questions(1, 2):
             others = (f"d{number}" for number in chance.sample(range(drive.documents), min(BULK, drive.documents)))
             names = list(dict.fromkeys((first.entity.id, *others)))[:BULK]

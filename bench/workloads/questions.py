@@ -50,10 +50,12 @@ class NewQuestions:
     def draw(self, tenant: int, other_than: Container[EntityRef] = ()) -> Question:
         """Return a new question. other_than: resources to avoid. Raises QuestionsExhausted."""
         choice = self._chance.choice
-        is_related, permission = self._chance.random() < 0.5, choice(self._permissions)
+        is_related = self._chance.random() < 0.5
+        permission = choice(self._permissions)
         for attempt in range(2 * _ATTEMPTS):
             number = choice(self._resources)
-            resource, residue = self._data.resource(number), (self._part - number) % self._parts
+            resource = self._data.resource(number)
+            residue = (self._part - number) % self._parts
             users: Sequence[int] = self._users[residue :: self._parts]
             if is_related and attempt < _ATTEMPTS:
                 users = self._related_users(tenant, resource.id, residue)

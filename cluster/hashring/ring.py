@@ -135,7 +135,8 @@ def _points_of(address: str) -> Sequence[int]:
 
 def _arcs_of_equals(members: Sequence[Member], points: Mapping[str, Sequence[int]]) -> tuple[array[int], list[str]]:
     """Ends and owners of the arcs. Each point ends an arc of its member; of equal points, the first address wins."""
-    ends, owners = array("Q"), list[str]()
+    ends = array("Q")
+    owners = list[str]()
     for low, high in _parts(points):
         owner_at: dict[int, str] = {}
         for member in reversed(members):

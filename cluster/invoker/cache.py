@@ -128,9 +128,11 @@ class GhostFilter:
     def test_and_add(self, key: CacheKey) -> bool:
         """Add a key, and return whether it was there already."""
         if not self._room:
-            self._words, self._room = array("I", [0]) * self._capacity, self._capacity
+            self._words = array("I", [0]) * self._capacity
+            self._room = self._capacity
         rest, place = divmod(hash(key), self._capacity)
-        word, mask = self._words[place], _GHOST_MASKS[rest % len(_GHOST_MASKS)]
+        word = self._words[place]
+        mask = _GHOST_MASKS[rest % len(_GHOST_MASKS)]
         if word & mask == mask:
             return True
         self._words[place] = word | mask
@@ -201,7 +203,8 @@ class AnswerCache:
     @property
     def counts(self) -> CacheCounts:
         """The figures at this moment."""
-        answers, sub_checks = self.answers, self.sub_checks
+        answers = self.answers
+        sub_checks = self.sub_checks
         return CacheCounts(
             answers=len(answers),
             size_bytes=answers.size_bytes + sub_checks.size_bytes + self.window_bytes,
@@ -265,7 +268,8 @@ class AnswerCache:
         self._shrink()
 
     def _shrink(self) -> None:
-        answers, sub_checks = self.answers, self.sub_checks
+        answers = self.answers
+        sub_checks = self.sub_checks
         while answers.size_bytes + sub_checks.size_bytes > (room := self.max_bytes - self.window_bytes):
             if self.window_bytes > self.window_share_bytes:
                 self.window_bytes -= self.windows.popitem(last=False)[1].size_bytes
@@ -278,7 +282,8 @@ def _holds(entry: CacheEntry, at: ResolvedRequest, subject: SubjectRef) -> bool:
     if at.tenant is None or at.tenant.log is not log or step < entry.since:
         return False
     if step > entry.until:
-        entities, arrows = entry.decision.entities, at.plan.arrow_relations
+        entities = entry.decision.entities
+        arrows = at.plan.arrow_relations
         if not log.is_unchanged(entry.until, entities, f"{subject.type}:{subject.id}", arrows):
             return False
         entry.until = log.step

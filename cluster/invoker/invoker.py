@@ -59,8 +59,12 @@ class Invoker:
     ) -> None:
         self.resolver = resolver
         self.lookups = Lookups(evaluator, cache, mark=resolver.heads.database.mark, router=router)
-        self.now, self.writing, self.forget = resolver.heads.now, resolver.heads.writing, resolver.catalog.forget
-        self.refresh, self.plan, self.plan_for_write = resolver.refresh, resolver.plan, resolver.plan_for_write
+        self.now = resolver.heads.now
+        self.writing = resolver.heads.writing
+        self.forget = resolver.catalog.forget
+        self.refresh = resolver.refresh
+        self.plan = resolver.plan
+        self.plan_for_write = resolver.plan_for_write
         self._router = router
         self._cache = cache
         self._flights = flights
@@ -100,9 +104,11 @@ class Invoker:
 
     def _answer(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
         """Answer on this node: take what the cache has, evaluate the rest, and cache that."""
-        cache, scope = self._cache, scope_for(request, at)
+        cache = self._cache
+        scope = scope_for(request, at)
         cached: list[Decision | None] = []
-        keys, missing = [], []
+        keys = []
+        missing = []
         for question in request.questions:
             key = question_key(scope, question)
             decision = cache.find(cache.answers, key, at, question.subject, request.depth)

@@ -61,7 +61,8 @@ class LookupCache:
             if not ids:
                 return
             window = Window(ids, {one for one in ids if one in window.unsure}, window.beyond, ids[-1])
-        key, windows = self._key(kind), [(window, size_bytes)]
+        key = self._key(kind)
+        windows = [(window, size_bytes)]
         for older, older_bytes in self._cached(key)[: _MAX_WINDOWS - 1]:
             if older.beyond != window.beyond and size_bytes + older_bytes <= max_bytes:
                 windows.append((older, older_bytes))
@@ -75,7 +76,8 @@ class LookupCache:
     def _key(self, kind: ListKind) -> CacheKey:
         """Covers the state and every field of the request except its position."""
         if not self._digest:
-            request, version = self.request, self.at.state.schema_version
+            request = self.request
+            version = self.at.state.schema_version
             asked = replace(request, beyond="", snap_token="", schema_version=version, context=NO_CONTEXT)
             _, xmax, in_progress, time = self.at.snapshot[:4]
             text = repr((asked, request.context.digest, xmax, sorted(in_progress), time))

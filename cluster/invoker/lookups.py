@@ -57,7 +57,8 @@ class Lookups:
 
     def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
         """Ids of entities. about: how many the caller expects to take. They raise as ``engine.lookup.entities``."""
-        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
+        memory = self.memory(at, request)
+        cache = self._lookup_cache(at, request)
         ids = lookup_entities(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
         return self._lookup(at, ids)
 
@@ -73,7 +74,8 @@ class Lookups:
 
     def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:
         """Ids of subjects, as in ``entities``. They raise as ``engine.lookup.subjects``."""
-        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
+        memory = self.memory(at, request)
+        cache = self._lookup_cache(at, request)
         ids = lookup_subjects(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
         return self._lookup(at, ids)
 
@@ -81,7 +83,8 @@ class Lookups:
         self, request: SubjectsRequest, at: ResolvedRequest, *, about: int
     ) -> tuple[SubjectList, Lookup]:
         """The allowed subjects or the exceptions, and the lookup of their ids. Raises as ``subjects``."""
-        memory, cache = self.memory(at, request), self._lookup_cache(at, request)
+        memory = self.memory(at, request)
+        cache = self._lookup_cache(at, request)
         found = await lookup_subject_list(
             memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache
         )

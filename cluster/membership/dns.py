@@ -29,7 +29,8 @@ from ringward.model.errors import Unavailable
 
 _DNS_PORT = 53
 _ANSWER_S = 5.0  # in which the servers of the system are tried one after the other
-_MIN_S, _MAX_S = 1.0, 10.0
+_MIN_S = 1.0
+_MAX_S = 10.0
 _CLUSTER_DOMAIN = "svc.cluster.local."
 
 

@@ -135,18 +135,22 @@ class MemberTable:
 
     def listed(self, view: Iterable[Member], now_s: float) -> None:
         """The backend lists these members, and can be reached again if it was lost."""
-        self._has_view, self._is_backend_lost = True, False
+        self._has_view = True
+        self._is_backend_lost = False
         listed = {member.address: member for member in sorted(view)}
         listed.pop(self._me.member.address, None)
         for address, member in listed.items():
             node = self._nodes.setdefault(address, _NodeRecord())
             if node.listed != member:
-                node.listed, node.timeouts = member, 0
+                node.listed = member
+                node.timeouts = 0
                 node.probe_by(now_s)
         for address in self._nodes.keys() - listed.keys():
             node = self._nodes[address]
             if node.listed is not None:
-                node.listed, node.timeouts, node.refusal = None, 0, ""
+                node.listed = None
+                node.timeouts = 0
+                node.refusal = ""
                 node.probe_by(now_s)
 
     def backend_lost(self) -> None:
@@ -158,10 +162,12 @@ class MemberTable:
         node, probed_at_s = self._probed(address)
         if node is None:
             return
-        node.timeouts, node.refusal = 0, ""
+        node.timeouts = 0
+        node.refusal = ""
         self._answered_at_s = now_s
         objection = self._objection(info)
-        differed_at_s, node.differs_since_s = node.differs_since_s, None
+        differed_at_s = node.differs_since_s
+        node.differs_since_s = None
         if not objection:
             node.described, node.has_left = (
                 info.member,
@@ -203,7 +209,8 @@ class MemberTable:
             return
         if not node.timeouts:
             node.first_timeout_at_s = now_s
-        node.timeouts, node.refusal = node.timeouts + 1, ""
+        node.timeouts = node.timeouts + 1
+        node.refusal = ""
         doublings = min(node.timeouts - 1, 10)
         node.probe_by(now_s + min(_TIMED_OUT_S * 2**doublings, _MAX_TIMED_OUT_S))
         if node.member is None:
@@ -219,7 +226,8 @@ class MemberTable:
         self._vanished.pop(address, None)
         for listed_as, node in self._nodes.items():
             if address in {listed_as, node.address}:
-                node.left_at_s, node.has_left = now_s, True
+                node.left_at_s = now_s
+                node.has_left = True
                 node.leave(now_s)
                 node.probe_by(now_s + _LEAVING_S)
         if address != self._me.member.address:
@@ -247,9 +255,11 @@ class MemberTable:
         self._forget(now_s)
         due = {address: node for address, node in self._nodes.items() if node.is_due(now_s)}
         for node in due.values():
-            node.probed_at_s, node.probe_at_s = now_s, None
+            node.probed_at_s = now_s
+            node.probe_at_s = None
         self._settle(now_s)
-        is_changed, self._published = self._members != self._published, self._members
+        is_changed = self._members != self._published
+        self._published = self._members
         waking = [node.wake_at_s for node in self._nodes.values() if node.wake_at_s is not None]
         if self._change is not None:
             waking.append(self._change.effective_at_s)
@@ -260,7 +270,8 @@ class MemberTable:
         node = self._nodes.get(address)
         if node is None or node.probed_at_s is None:
             return None, _NEVER_S
-        probed_at_s, node.probed_at_s = node.probed_at_s, None
+        probed_at_s = node.probed_at_s
+        node.probed_at_s = None
         node.was_probed = True
         return node, probed_at_s
 
@@ -322,7 +333,8 @@ class MemberTable:
         elif self._change.members != decided:
             self._change = _PendingMembers(decided, self._change.began_at_s, now_s)
         if now_s >= self._change.effective_at_s:
-            self._members, self._change = decided, None
+            self._members = decided
+            self._change = None
 
     def _decided(self) -> frozenset[Member]:
         """All that serve, each once, even if the backend lists it under several names."""

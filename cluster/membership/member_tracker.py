@@ -215,7 +215,8 @@ class MemberTracker:
         log.info("the members have changed", members=len(members), joined=joined, left=left)
         self._joined += len(joined)
         self._left += len(left)
-        self.members, self.ring = members, ring
+        self.members = members
+        self.ring = ring
 
     def _log_refusals(self) -> None:
         refused = self.refused
@@ -261,7 +262,8 @@ class _Retries:
         """Note a success."""
         if self._failing_since_s is not None:
             log.info(f"{self._what} works again", after_s=round(now_s - self._failing_since_s, 1))
-            self._failing_since_s, self._succeeded_at_s = None, now_s
+            self._failing_since_s = None
+            self._succeeded_at_s = now_s
 
 
 def _now_s() -> float:

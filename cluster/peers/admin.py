@@ -270,7 +270,9 @@ def _member_from_proto(place: pb.MemberPlace) -> Member:
 
 
 def _counts_to_proto(counts: NodeCounts) -> pb.Counts:
-    cache, routing, roll = counts.cache, counts.routing, counts.roll
+    cache = counts.cache
+    routing = counts.routing
+    roll = counts.roll
     return pb.Counts(
         cached_answers=cache.answers,
         cached_bytes=cache.size_bytes,

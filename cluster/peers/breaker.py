@@ -135,7 +135,8 @@ class Avoidance:
         """Record that the peer was slow; True if that begins the first of its pauses."""
         if now_s < self.pause_until_s:
             return False
-        before_s, self._slow_at_s = max(self._slow_at_s, self.trial_until_s), now_s
+        before_s = max(self._slow_at_s, self.trial_until_s)
+        self._slow_at_s = now_s
         if now_s - before_s > _REMEMBERED_S:
             self._pauses = 0
             return False

@@ -118,24 +118,32 @@ class _OutgoingCall(Ask, Generic[T]):
         message_of: Callable[[Any], Message],
         parse: Callable[[_OutgoingCall[T], State], T],
     ) -> None:
-        self._forwarder, self._address, self._offer, self._method = forwarder, address, offer, method
-        self._asked, self._message_of, self._parse = request, message_of, parse
+        self._forwarder = forwarder
+        self._address = address
+        self._offer = offer
+        self._method = method
+        self._asked = request
+        self._message_of = message_of
+        self._parse = parse
         self.questions = len(request.questions) if isinstance(request, CheckRequest) else 0
 
     def send(self, on_end: Callable[[], object], left_s: float | None, message: bytes | None) -> None:
         Ask.__init__(self, b"", on_end, timeout_s=_patience_s(left_s), is_patient=not self.questions)
-        span, call = current_span(), current_call()
+        span = current_span()
+        call = current_call()
         self._span = span = span and span.child("peer.ask", SpanKind.CLIENT)
         self._peer: Peer | None = None
         self._refusal: asyncio.Handle | None = None
         request_id = ""
         if call is not None:
-            request_id, call.peer = call.given_id, self._address
+            request_id = call.given_id
+            call.peer = self._address
             call.wait_for("peer")
         if self._method or request_id or span or wants_reasons():
             self.options = pb.AskOptions(method=self._method, request_id=request_id, wants_reasons=wants_reasons())
             if span is not None:
-                self.options.traceparent, self.options.tracestate = span.traceparent, span.tracestate
+                self.options.traceparent = span.traceparent
+                self.options.tracestate = span.tracestate
                 span.set_attribute("network.peer.address", self._address)
                 span.set_attribute("ringward.questions", self.questions)
         try:
@@ -179,7 +187,9 @@ class _OutgoingCall(Ask, Generic[T]):
 
     def _answered_at(self) -> State:
         """Raises NoAnswer if the owner has chosen an older state than the terms accept."""
-        offer, details, reported = self._offer, self.details, None
+        offer = self._offer
+        details = self.details
+        reported = None
         assert offer is not None, "it was not sent without one"
         if details is not None:
             age_s = details.staleness_s if details.HasField("staleness_s") else None

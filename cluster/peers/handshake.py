@@ -138,7 +138,8 @@ class Handshake:
 
     def verify_callee(self, received: Mapping[str, str], nonce: str) -> HandshakeResult:
         """The callee. Raises as ``verify_caller``."""
-        address, theirs = received.get(_ADDRESS, ""), _read_protocols(received.get(_PROTOCOLS, ""))
+        address = received.get(_ADDRESS, "")
+        theirs = _read_protocols(received.get(_PROTOCOLS, ""))
         covered = _with_address(nonce, address) if theirs and _names_calls(theirs) and _Nonce.parse(nonce) else nonce
         return self._verified(received, self.key.callee_proof(covered))
 

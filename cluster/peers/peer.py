@@ -111,7 +111,8 @@ class Peer:
     @property
     def is_avoided(self) -> bool:
         """Whether this node had better answer a call itself, since the peer is slow."""
-        now_s, avoidance = self._clock(), self._avoidance
+        now_s = self._clock()
+        avoidance = self._avoidance
         return now_s < avoidance.trial_until_s and avoidance.avoids(
             now_s, self._stream.in_flight if self._stream else 0
         )
@@ -155,7 +156,8 @@ class Peer:
                 await self._is_wanted.wait()
                 attempt = self._attempt = group.create_task(self._run_stream())
                 if await self._is_to_be_replaced(attempt):
-                    old, self._stream = self._stream, None
+                    old = self._stream
+                    self._stream = None
                     assert old, "a stream is open, so there is one"
                     group.create_task(_end_once_settled(old, attempt))
                 elif self._breaker.state is BreakerState.OPEN:
@@ -239,7 +241,8 @@ class Peer:
 
     def _release(self, reason: str) -> None:
         if (stream := self._stream) is not None:
-            self._stream, self._protocol = None, 0
+            self._stream = None
+            self._protocol = 0
             stream.end(reason)
 
     async def _run_stream(self) -> None:

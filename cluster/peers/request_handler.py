@@ -97,13 +97,16 @@ class PeerRequestHandler:
         if self._is_over.is_set():
             return
         note_checks()
-        frame, running = pb.Asks.FromString(raw), self._running
+        frame = pb.Asks.FromString(raw)
+        running = self._running
         for ask_id in frame.cancellations[:]:
             if (call := running.pop(ask_id, None)) is not None:  # else it was answered meanwhile
                 call.cancel()
                 self._write_soon()
         options = {each.id: each for each in frame.options[:]}
-        terms, places, until_s = frame.terms[:], frame.terms_of_requests[:], perf_counter() + _SLICE_S
+        terms = frame.terms[:]
+        places = frame.terms_of_requests[:]
+        until_s = perf_counter() + _SLICE_S
         if len(places) != len(frame.requests) or max(places, default=-1) >= len(terms):
             raise DecodeError("a request of the frame has no terms")
         for ask_id, (request, place) in enumerate(zip(frame.requests[:], places, strict=True), frame.first_id):
@@ -122,7 +125,9 @@ class PeerRequestHandler:
         size_bytes = len(response) if details is None else len(response) + details.ByteSize()
         if size_bytes > self._settings.max_message_bytes:
             refusal = f"an answer of {size_bytes} bytes is too large to travel"
-            response, details, size_bytes = b"", pb.AnswerDetails(refusal=refusal), len(refusal)
+            response = b""
+            details = pb.AnswerDetails(refusal=refusal)
+            size_bytes = len(refusal)
         self._running.pop(ask_id, None)
         self.answered += 1
         self._ready.append((ask_id, response, details, size_bytes))
@@ -161,9 +166,12 @@ class PeerRequestHandler:
         self._write()
 
     def _next_frame(self) -> pb.Answers:
-        frame, ready = pb.Answers(farewell=self._owes_leave), self._ready
+        frame = pb.Answers(farewell=self._owes_leave)
+        ready = self._ready
         self._owes_frame = self._owes_leave = False
-        ids, responses, room_bytes = frame.ids, frame.responses, self._settings.max_frame_bytes
+        ids = frame.ids
+        responses = frame.responses
+        room_bytes = self._settings.max_frame_bytes
         for number in range(min(len(ready), self._settings.max_asks_per_frame)):
             ask_id, response, details, size_bytes = ready[0]
             room_bytes -= size_bytes

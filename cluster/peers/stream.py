@@ -124,7 +124,9 @@ class PeerStream:
 
     def ask(self, ask: Ask) -> None:
         """Add a call to the next frame. Raises NoAnswer if it is too large, or if too many are in flight."""
-        size_bytes, in_flight, settings = len(ask.request), len(self._waiting) + len(self._sent), self._settings
+        size_bytes = len(ask.request)
+        in_flight = len(self._waiting) + len(self._sent)
+        settings = self._settings
         if size_bytes > settings.max_message_bytes:
             raise NoAnswer(f"a request of {size_bytes} bytes is too large to travel")
         if in_flight >= settings.max_asks or self._waiting_bytes + size_bytes > settings.max_waiting_bytes:
@@ -176,7 +178,8 @@ class PeerStream:
     def _fail(self, ask: Ask, reason: str, *, is_late: bool = False) -> None:
         if ask.stream is self:  # the end of another call may have ended it
             self.give_up(ask)
-            ask.failure, ask.is_late = reason, is_late
+            ask.failure = reason
+            ask.is_late = is_late
             self._on_end(self, ask)
 
     def _tick(self, ticks: int, owed_since_s: float) -> None:
@@ -192,13 +195,15 @@ class PeerStream:
     def _set_timer(self, at_s: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._timer_at_s = None, at_s
+        self._timer = None
+        self._timer_at_s = at_s
         if at_s < inf:
             delay_s = max(_TIMER_STEP_S, at_s - self._clock())
             self._timer = self._loop.call_later(delay_s, self._end_late_calls, context=self._context)
 
     def _end_late_calls(self) -> None:
-        now_s, next_s = self._clock(), inf
+        now_s = self._clock()
+        next_s = inf
         self._set_timer(inf)
         for ask in (*self._sent.values(), *self._waiting):
             if ask.is_patient:
@@ -229,11 +234,14 @@ class PeerStream:
         frame = pb.Asks(first_id=self._next_id)
         if self._cancellations or self._owes_leave:
             frame.cancellations.extend(self._cancellations)
-            frame.farewell, self._owes_leave = self._owes_leave, False
+            frame.farewell = self._owes_leave
+            self._owes_leave = False
             self._cancellations.clear()
         asks: list[Ask] = []
         terms: dict[bytes, int] = {}
-        size_bytes, terms_bytes, settings = 0, 0, self._settings
+        size_bytes = 0
+        terms_bytes = 0
+        settings = self._settings
         for ask in self._waiting:
             terms_bytes += 0 if ask.terms in terms else len(ask.terms)
             if asks and (
@@ -259,7 +267,9 @@ class PeerStream:
 
     def _receive(self, raw: bytes) -> None:
         frame = pb.Answers.FromString(raw)
-        ids, responses, sent = frame.ids[:], frame.responses[:], self._sent
+        ids = frame.ids[:]
+        responses = frame.responses[:]
+        sent = self._sent
         if len(ids) != len(responses):
             raise DecodeError(f"{len(responses)} responses for {len(ids)} calls")
         self._owed_since_s = self._clock()
@@ -268,8 +278,10 @@ class PeerStream:
             self._on_leave()
         for details in frame.details[:]:
             if (ask := sent.get(details.id)) is not None:
-                ask.details, ask.failure = details, details.refusal
+                ask.details = details
+                ask.failure = details.refusal
         for ask_id, response in zip(ids, responses, strict=True):
             if (ask := sent.pop(ask_id, None)) is not None:  # else it was given up meanwhile
-                ask.response, ask.stream = response, None
+                ask.response = response
+                ask.stream = None
                 self._on_end(self, ask)

@@ -71,7 +71,8 @@ def snapshot_from_proto(snapshot: pb.Snapshot) -> Snapshot:
 
 def question_to_proto(question: Question) -> pb.Question:
     """The message of a question."""
-    entity, subject = question.entity, question.subject
+    entity = question.entity
+    subject = question.subject
     return pb.Question(
         entity_type=entity.type,
         entity_id=entity.id,

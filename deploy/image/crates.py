@@ -23,7 +23,8 @@ def linked(metadata: dict[str, Any]) -> list[dict[str, Any]]:
         for node in metadata["resolve"]["nodes"]
     }
     root = metadata["resolve"]["root"]
-    found, waiting = set[str](), [root]
+    found = set[str]()
+    waiting = [root]
     while waiting:
         new = [name for name in needs[waiting.pop()] if name not in found]
         found.update(new)

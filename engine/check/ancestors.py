@@ -40,7 +40,8 @@ def reverse_graph(_: Plan, root: Union) -> ReverseGraph | None:
     if root in unbounded:
         return None
     starts: list[tuple[Edge, EntityKey | None]] = []
-    own, predicates = [], [root]
+    own = []
+    predicates = [root]
     edges: dict[Union, list[Edge]] = {root: []}
     readers = defaultdict(list)
     for predicate in predicates:
@@ -96,7 +97,9 @@ class Ancestors:
 
     def add(self, predicate: Union, entities: Collection[EntityKey]) -> None:
         """Add entities at which the subject may hold a predicate."""
-        found, edges, lookups = self.found[predicate], self._edges[predicate], self.lookups
+        found = self.found[predicate]
+        edges = self._edges[predicate]
+        lookups = self.lookups
         before = len(lookups)
         for entity in entities:
             if entity not in found:
@@ -108,7 +111,8 @@ class Ancestors:
 
 def _required_parts(predicate: Union, unbounded: Set[Union]) -> Iterator[Union]:
     """A predicate, and one operand of each intersection in it. Operands that name subjects tend to be the smallest."""
-    seen, stack = {predicate}, [predicate]
+    seen = {predicate}
+    stack = [predicate]
     while stack:
         yield (part := stack.pop())
         for operands in _required_operands(part):

@@ -189,7 +189,9 @@ class CheckRun:
             span.set_attribute("ringward.entities", self._facts().pending)
 
     def _search_turn(self, turn_steps: int, max_steps: int) -> int:
-        questions, results, steps = self._request.questions, self._results, 0
+        questions = self._request.questions
+        results = self._results
+        steps = 0
         while self._searched < len(questions) and steps < turn_steps:
             if results[self._searched] is None:
                 results[self._searched] = self._search(questions[self._searched], max_steps)

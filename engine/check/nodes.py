@@ -147,7 +147,8 @@ class RuleSubCheck(SubCheck):
 
     def evaluate(self, facts: Facts) -> None:
         """Run the rule; values that it cannot take make it fail."""
-        call, entity = self.plan, EntityRef(self.entity_type, self.entity_id)
+        call = self.plan
+        entity = EntityRef(self.entity_type, self.entity_id)
         assert isinstance(call, RuleLeaf)
         try:
             self.settle(ALLOWED if self.walk.overlay.rule_holds(call, entity, facts.attributes) else DENIED)

@@ -96,7 +96,8 @@ class Pruner:
 
         Raises what the reader raises.
         """
-        unions, wide = self._plan.unions_for(subject), {}
+        unions = self._plan.unions_for(subject)
+        wide = {}
         for kind, width in Counter(place[::2] for place in places).items():
             if width > MAX_NARROW_WIDTH and kind in unions and (one := self.ancestors(subject, unions[kind], width)):
                 wide[kind] = one
@@ -107,7 +108,8 @@ class Pruner:
 
     async def read_pending(self) -> None:
         """Continue the pending searches to their ends or limits, a level at a time. Raises what the reader raises."""
-        limits, self.pending = self.pending, {}
+        limits = self.pending
+        self.pending = {}
         while limits := {one: limit for one, limit in limits.items() if one.can_grow(limit)}:
             await self._read_level(limits)
             for ancestors, limit in limits.items():
@@ -118,7 +120,8 @@ class Pruner:
         if self._memory is None:
             return False
         holders = self._memory.holders()
-        before, lookups = ancestors.steps, ancestors.lookups
+        before = ancestors.steps
+        lookups = ancestors.lookups
         end = min(limit, before + max_steps)
         while ancestors.done < len(lookups) and (max_steps := max_steps - 1) > 0:
             (predicate, slot), key = lookups[ancestors.done]

@@ -132,7 +132,8 @@ class FactBatcher:
             self._want_whole(known)
         if name in known.covered:
             return known
-        wanted, key = plan.wanted, (known, name if isinstance(plan, RuleLeaf) else "")
+        wanted = plan.wanted
+        key = (known, name if isinstance(plan, RuleLeaf) else "")
         if key in self._pending:  # one read for all predicates; a rule that is asked for by name is none of them
             target = RelationTarget(subject.type, subject.relation)
             whole = self.plan.whole_for(target, entity_type, fits_schema=self.overlay.fits_schema)

@@ -100,8 +100,10 @@ class UnionSearch:
         reason = tuple(dict.fromkeys(self._facts))[:MAX_FACTS] if self._scope.wants_reasons else None
         return Decision(outcome, self._levels, tuple(self._entities), self._count, reason)
 
-    def _union(self, first: Union, start: EntityKey, first_level: int, first_record: Record | None) -> Outcome:  # noqa: C901, PLR0912 - the inner loop of every check; a call for each part would double its cost
-        scope, subject, facts = self._scope, self._subject_key, self._facts
+    def _union(self, first: Union, start: EntityKey, first_level: int, first_record: Record | None) -> Outcome:  # noqa: C901, PLR0912, PLR0915 - the inner loop of every check; a call for each part would double its cost
+        scope = self._scope
+        subject = self._subject_key
+        facts = self._facts
         facts_before = len(facts)
         result = DENIED
         seen: set[tuple[Union, EntityKey]] = set()
@@ -169,7 +171,8 @@ class UnionSearch:
         self, entity: EntityKey, slot: str, predicate: Union, ends: Collection[EntityKey]
     ) -> Collection[EntityKey] | None:
         """The ends of a wide hop at which the subject may hold the predicate; None if that takes a read."""
-        scope, subject = self._scope, self._subject
+        scope = self._scope
+        subject = self._subject
         for ancestors in self._pruned_by:
             if predicate in ancestors.found:
                 break
@@ -223,7 +226,8 @@ class UnionSearch:
         operands = self._open_operands(intersection, level, record)
         if operands is None:
             return DENIED
-        facts, node = self._facts, (intersection, entity)
+        facts = self._facts
+        node = (intersection, entity)
         if (known := self._intersections.get(node)) is not None:
             facts += known[1]
             return known[0]
@@ -231,7 +235,8 @@ class UnionSearch:
             return UNDECIDED
         self._intersections[node] = UNDECIDED, []  # what a cycle finds
         self._nesting += 1
-        result, start = ALLOWED, len(facts)
+        result = ALLOWED
+        start = len(facts)
         for operand, is_excluded in operands:
             own_facts = len(facts)
             outcome = self._union(operand, entity, level, record)

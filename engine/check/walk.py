@@ -142,11 +142,14 @@ class Walk:
 
     async def run(self, roots: Sequence[Gate]) -> None:
         """Decide every root. Raises what the reader raises, and LimitExceeded for too many nodes."""
-        visited, next_turn, tally = 0, NODES_PER_TURN, self._facts.tally
+        visited = 0
+        next_turn = NODES_PER_TURN
+        tally = self._facts.tally
         for root in roots:
             root.needed += 1
         while (roots := [root for root in roots if root.outcome is None]) and self._frontier:
-            frontier, self._frontier = self._frontier, []
+            frontier = self._frontier
+            self._frontier = []
             if self._pruner and len(frontier) > MAX_NARROW_WIDTH:
                 await self._prune(self._pruner, frontier)
             visited += len(frontier)
@@ -189,7 +192,9 @@ class Walk:
 
     def _root(self, question: Question) -> SubCheck | None:
         """The node of a question: a predicate of the entity, or a rule over its attributes. Raises NotFound."""
-        entity, name, schema = question.entity, question.permission, self._facts.plan.schema
+        entity = question.entity
+        name = question.permission
+        schema = self._facts.plan.schema
         if schema.definition(entity.type).has_member(name) or self.subject == (*entity, name):
             return self.node(*entity, name)
         if name not in schema.rules:
@@ -206,7 +211,8 @@ class Walk:
         if len(nodes) <= NODES_PER_BATCH:
             await self._evaluate(nodes)
             return
-        start, size = 0, NODES_PER_BATCH
+        start = 0
+        size = NODES_PER_BATCH
         while start < len(nodes):
             await self._evaluate(nodes[start : start + size])
             if all(root.outcome is not None for root in roots):
@@ -220,7 +226,8 @@ class Walk:
         await self._in_turns(nodes, self._evaluate_if_known)
         if self._waiting:
             await self._facts.read_pending()
-            waiting, self._waiting = self._waiting, []
+            waiting = self._waiting
+            self._waiting = []
             await self._in_turns(waiting, self._evaluate_if_known)
 
     async def _in_turns(self, nodes: Sequence[SubCheck], evaluate: Callable[[SubCheck], None]) -> None:

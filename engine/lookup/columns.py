@@ -94,7 +94,9 @@ class ColumnTracker:
 
         changes: None for a gap.
         """
-        previous, self.head, self.horizon = self.head, head.snapshot, head.horizon
+        previous = self.head
+        self.head = head.snapshot
+        self.horizon = head.horizon
         if has_times:
             self.timed_at = self.head
         if changes is None or changes.tuples or previous is _EMPTY:
@@ -182,7 +184,8 @@ class ColumnCandidates:
         return self._store.scan_timed(self._tenant, self._snapshot, relation)
 
     def _is_complete(self, timed: _TimedRelationships) -> bool:
-        newest, timed_at = timed.newest, self._tracker.timed_at
+        newest = timed.newest
+        timed_at = self._tracker.timed_at
         return newest is not None and (timed_at is None or newest.covers(timed_at) or newest.covers(self._snapshot))
 
     async def _extend(self, relation: TypedRelation, timed: _TimedRelationships) -> AuthzError | None:
@@ -204,7 +207,8 @@ class ColumnCandidates:
 
     async def _read_gap(self, gap: Gap) -> AuthzError | None:
         """Record the changes of a gap. If they are too many or gone, the relations are scanned again."""
-        tracker, pages = self._tracker, None
+        tracker = self._tracker
+        pages = None
         try:
             with suppress(SnapshotExpired):
                 pages = await self._store.read_changes(

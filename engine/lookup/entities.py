@@ -144,7 +144,8 @@ class EntitySearch:
 
     async def expansion(self) -> ReverseExpansion:
         """The expressions of the permission."""
-        request, subject = self.request, self.request.subject
+        request = self.request
+        subject = self.request.subject
         await self.plan.prepare([RelationTarget(subject.type, subject.relation)], fits_schema=self.overlay.fits_schema)
         return reverse_expand(self.plan, (request.entity_type, request.permission), subject, self.overlay)
 
@@ -152,7 +153,8 @@ class EntitySearch:
         self, expansion: ReverseExpansion, named: Sequence[EntityRef] = ()
     ) -> tuple[CandidateSources, Mapping[Predicate, KnownIds]]:
         """The sources of leaves, and all intermediate sets. named: see ``CandidateSources``. Raises as ``Closure``."""
-        subject, schema = self.request.subject, self.plan.schema
+        subject = self.request.subject
+        schema = self.plan.schema
         of_subject = {
             name: (await self.check(subject.type, name, [subject.id]))[subject.id].outcome
             for name in (expansion.subject_predicates() if schema.subject_arrow_types else ())

@@ -218,7 +218,8 @@ class _Builder:
 
     async def build_some(self) -> None:
         """Build the equations of some waiting places, after one read of the facts that are missing."""
-        part, self.waiting = self.waiting[:_PLACES_PER_READ], self.waiting[_PLACES_PER_READ:]
+        part = self.waiting[:_PLACES_PER_READ]
+        self.waiting = self.waiting[_PLACES_PER_READ:]
         reads: list[EntityRead] = []
         readers: list[KnownFacts] = []
         for (kind, entity_id, name), plan in part:

@@ -157,7 +157,8 @@ class _FilterTranslation:
         parts: Sequence[Expression],
         *excluded: Expression,
     ) -> Condition | AuthzError:
-        conditions, errors = [], []
+        conditions = []
+        errors = []
         for place, part in enumerate((*parts, *excluded)):
             found = await self.of(part)
             if isinstance(found, AuthzError):
@@ -222,7 +223,8 @@ class _FilterTranslation:
 
     async def _rule(self, call: RuleCall) -> Condition:
         """Entities without the attributes share one result, so the others that differ from it are named."""
-        search, leaf = self._search, RuleLeaf.of(self._search.plan.schema.rules[call.rule], call.arguments)
+        search = self._search
+        leaf = RuleLeaf.of(self._search.plan.schema.rules[call.rule], call.arguments)
         at_zero = search.overlay.rule_holds(leaf, EntityRef(self._type, _UNKNOWN), {})
         ids = await self._listed([WithAttribute(self._type, name) for name in call.arguments])
         ids |= self._sources.with_contextual(self._type, call.arguments)
@@ -254,8 +256,10 @@ class _ColumnTest:
 
     async def condition(self, column: str, listing: Listing) -> Condition:
         """The test with its exceptions. listing: the entities that hold a subject; used if that takes fewer reads."""
-        candidates, relation = self._candidates, self._relation
-        several, timed = await candidates.several(relation), await candidates.timed(relation)
+        candidates = self._candidates
+        relation = self._relation
+        several = await candidates.several(relation)
+        timed = await candidates.timed(relation)
         most = _IDS_INSTEAD_OF_SCAN if several is None or timed is None else len(timed)
         holders = await self._at_most(listing, most) if most else None
 
@@ -317,14 +321,16 @@ class _ColumnTest:
 
     async def _held(self, ids: Collection[str]) -> AsyncIterator[tuple[str, Set[str]]]:
         """Yield each id with the ids of the subjects that its entity holds."""
-        name, kind = self._relation.name, (self._relation.subject_type, self._relation.subject_relation)
+        name = self._relation.name
+        kind = (self._relation.subject_type, self._relation.subject_relation)
         async for entity, facts in _facts_of(self._search, ids, _subjects_of(name)):
             yield entity, {one.id for one in facts.subjects.get(name, ()) if (one.type, one.relation) == kind}
 
 
 async def _facts_of(search: EntitySearch, ids: Collection[str], wanted: Wanted) -> AsyncIterator[tuple[str, Facts]]:
     """Yield each id with the stored facts of its entity."""
-    listed, request = [*ids], search.request
+    listed = [*ids]
+    request = search.request
     for start in range(0, len(listed), _READS_AT_ONCE):
         part = listed[start : start + _READS_AT_ONCE]
         reads = [EntityRead(request.entity_type, each, request.subject, wanted) for each in part]

@@ -103,7 +103,8 @@ class _EquationEvaluation(Generic[S]):
 
     def solve(self, place: Place) -> None:
         """Solve a place that is on no cycle."""
-        equation, self._has_met_undecided = self._equations[place], False
+        equation = self._equations[place]
+        self._has_met_undecided = False
         certain = self._side(equation, _CERTAIN, {}, {})
         self._found[place] = certain, self._side(equation, _POSSIBLE, {}, {}) if self._has_met_undecided else certain
 

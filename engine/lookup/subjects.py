@@ -145,7 +145,8 @@ class _SubjectSearch:
     async def _equations(self) -> tuple[Equations, Solver]:
         """The equations and their solver, built by the first call."""
         if self._built is None:
-            request, schema = self._request, self._plan.schema
+            request = self._request
+            schema = self._plan.schema
             if not schema.definition(request.entity.type).has_member(request.permission):
                 raise schema.unknown_member(request.entity.type, request.permission)
             read = partial(self._reader.read, request.tenant, self._snapshot)
@@ -182,7 +183,8 @@ class _SubjectSearch:
             candidates.update([WILDCARD] if self.has_wildcard else [])
         through = min(ends, default=None)
         within = {found for found in candidates if beyond < found and (through is None or found <= through)}
-        certain, possible = extent.certain.among(within), extent.possible.among(within)
+        certain = extent.certain.among(within)
+        possible = extent.possible.among(within)
         ids = within - certain if lists_denied else possible
         unsure = possible - certain
         if self.has_wildcard and WILDCARD in within:
@@ -204,7 +206,8 @@ class _SubjectSearch:
     @cached_property
     def _known_subjects(self) -> tuple[Listing, set[str]]:
         """The stored subjects that may differ from strangers, and those of the context."""
-        request, schema = self._request, self._plan.schema
+        request = self._request
+        schema = self._plan.schema
         kind, relation = target = (request.subject_type, request.subject_relation)
         if not relation and kind in schema.subject_arrow_types:
             return KnownEntities(kind), overlay_of(request.context, schema).entity_ids(kind)

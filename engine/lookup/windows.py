@@ -287,7 +287,8 @@ class _WindowEvaluation:
                     set.intersection(*(bounds.possible for bounds in found)),
                 )
             case DifferenceOfSets(base, excluded):
-                left, right = self.of(base), self.of(excluded)
+                left = self.of(base)
+                right = self.of(excluded)
                 certain = set() if self._is_restricted else left.certain - right.possible
                 return _CandidateBounds(certain, left.possible - right.certain)
             case _:

@@ -24,8 +24,11 @@ SOURCE = models.DataSourceRef(type_val="prometheus", uid="${datasource}")
 TAG = "ringward"
 
 _MATCHERS = 'namespace=~"$namespace", job="$job", instance=~"$instance"'
-_GREEN, _AMBER, _RED = "green", "orange", "red"
-_NUMBER_HEIGHT, _PICTURE_HEIGHT = 4, 8
+_GREEN = "green"
+_AMBER = "orange"
+_RED = "red"
+_NUMBER_HEIGHT = 4
+_PICTURE_HEIGHT = 8
 
 _PanelBuilder: TypeAlias = timeseries.Panel | stat.Panel | heatmap.Panel
 

@@ -6,7 +6,8 @@ from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelRow, Panel
 
 
 def _mean(name: str) -> PanelQuery:
-    total, count = f"{name}_sum{{<nodes>}}", f"{name}_count{{<nodes>}}"
+    total = f"{name}_sum{{<nodes>}}"
+    count = f"{name}_count{{<nodes>}}"
     return PanelQuery(f"sum(rate({total}[$__rate_interval])) / sum(rate({count}[$__rate_interval]))", "mean")
 
 

@@ -14,7 +14,9 @@ TAG = {
 }
 
 _STRING = {"type": "string"}
-_ANA, _VIEW, _PLAN = {"type": "user", "id": "ana"}, {"name": "view"}, {"type": "document", "id": "plan"}
+_ANA = {"type": "user", "id": "ana"}
+_VIEW = {"name": "view"}
+_PLAN = {"type": "document", "id": "plan"}
 _TENANT = {"name": "tenant", "in": "path", "required": True, "schema": {**_STRING, "minLength": 1}, "example": "t1"}
 _ERRORS = {
     400: "The request is malformed.",

@@ -66,7 +66,8 @@ def schemas_of(
     left_out: Callable[[FieldDescriptor], bool],
 ) -> dict[str, Schema]:
     """The schemas of all types that requests and responses are made of, by name. left_out: fields told elsewhere."""
-    asked, answered = set(_reachable(requests)), set(_reachable(responses))
+    asked = set(_reachable(requests))
+    answered = set(_reachable(responses))
     values = [kind for kind in _reachable(requests) if kind.full_name == "google.protobuf.Any"]
     found: dict[str, Schema] = {}
     for kind in asked | answered:

@@ -72,7 +72,8 @@ def subject_from_proto(subject: pb.Subject) -> SubjectRef:
 
 def tuple_from_proto(row: pb.Tuple) -> RelationTuple:
     """The relation tuple."""
-    entity, subject = row.entity, row.subject
+    entity = row.entity
+    subject = row.subject
     return _new_tuple(RelationTuple, (entity.type, entity.id, row.relation, subject.type, subject.id, subject.relation))
 
 
@@ -84,7 +85,8 @@ def tuple_to_proto(row: RelationTuple) -> pb.Tuple:
 
 def fill_tuple(message: pb.Tuple, row: RelationTuple) -> None:
     """Set the fields of a message. For a part of a larger one, that is several times as fast as copying it there."""
-    entity, subject = message.entity, message.subject
+    entity = message.entity
+    subject = message.subject
     entity.type, entity.id, message.relation, subject.type, subject.id, subject.relation = row
 
 
@@ -130,7 +132,8 @@ def value_to_any(value: AttributeValue) -> PackedAny:
 
 def context_from_proto(context: pb.Context) -> Context:
     """The context. Raises InvalidRequest for very many items, and as ``attribute_from_proto`` does."""
-    tuples, attributes = context.tuples, context.attributes
+    tuples = context.tuples
+    attributes = context.attributes
     if not (tuples or attributes):
         data = _plain_struct(context.data) if context.HasField("data") else None
         return Context((), (), data) if data else NO_CONTEXT

@@ -84,12 +84,14 @@ class EpochReader:
         return not self.confirms(timeline, snapshot)
 
     async def _read(self, fetch: Fetch, timeline: str) -> None:
-        rows, survivors = await fetch(_ENDS), {}
+        rows = await fetch(_ENDS)
+        survivors = {}
         if rows[0]["timeline"] != timeline:
             raise Unavailable("the database was replaced between two statements", ErrorCode.EXECUTION)
         for row in (each for each in rows if each["low"]):
             epoch, *committed = map(int, row["origin"].split(","))
-            missing, xmax = frozenset(row["concurrent"]).difference(committed), row["low"] + 1
+            missing = frozenset(row["concurrent"]).difference(committed)
+            xmax = row["low"] + 1
             if epoch != row["current"]:
                 survivors[epoch] = raised(Snapshot(min(missing, default=xmax), xmax, missing), row["id_offset"])
         self._timeline, self._epochs, self._head = timeline, Epochs(rows[0]["current"], survivors), None

@@ -86,7 +86,8 @@ async def set_sequences(fetch: Fetch, lagging: Sequence[LaggingSequence]) -> Non
 
 async def _examine(fetch: Fetch, *, is_quick: bool) -> tuple[list[LaggingSequence], list[str]]:
     """Return the sequences that are behind, and the names of those that cannot be read."""
-    lagging, unreadable = [], []
+    lagging = []
+    unreadable = []
     for table, column, name, may_read, may_set in await fetch(_SEQUENCES):
         if not may_read:
             unreadable.append(name)

@@ -99,7 +99,8 @@ class PostgresStorage:
         self._collector = Collector(writer)
         self._reads = reads = SnapshotReads(pools, heads)
         self._lag = ReplicaLag(heads, reads.replica) if reads.replica else None
-        versions, schedule = PostgresVersionReader(pools.writer, reads, heads), PostgresSchedule(pools.writer, reads)
+        versions = PostgresVersionReader(pools.writer, reads, heads)
+        schedule = PostgresSchedule(pools.writer, reads)
 
         self.schedule: ScheduleStore = schedule
         self.keys: KeyScanner = PostgresKeyScanner(reads)
@@ -111,12 +112,19 @@ class PostgresStorage:
         self.history: HistoryStore = PostgresHistory(pools.writer, self._runner)
         self.decisions = PostgresDecisions(pools.writer)
 
-        self.head, self.read_head = heads.read, heads.read_head
-        self.read, self.list_ids = PostgresEntityReader(reads).read, PostgresListReader(reads).list_ids
+        self.head = heads.read
+        self.read_head = heads.read_head
+        self.read = PostgresEntityReader(reads).read
+        self.list_ids = PostgresListReader(reads).list_ids
         self.scan_timed = PostgresTimedScanner(reads).scan
-        self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
-        self.read_changes, self.count_changes = versions.read_changes, versions.count_changes
-        self.apply, self.apply_due, self.has_times = committer.queue.apply, committer.apply_due, schedule.has_times
+        self.count_versions = versions.count
+        self.scan_versions = versions.scan
+        self.read_versions = versions.read
+        self.read_changes = versions.read_changes
+        self.count_changes = versions.count_changes
+        self.apply = committer.queue.apply
+        self.apply_due = committer.apply_due
+        self.has_times = schedule.has_times
 
     @classmethod
     async def open(cls, settings: PostgresSettings, clock: Callable[[], float] = time.time) -> Self:

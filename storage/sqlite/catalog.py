@@ -116,7 +116,8 @@ class SqliteSchemas:
         """
         state = self._commit_range.state
         if state != self._state_of_versions or len(self._latest_versions) > _MAX_VERSIONS_KEPT:
-            self._state_of_versions, self._latest_versions = state, {}
+            self._state_of_versions = state
+            self._latest_versions = {}
         version = self._latest_versions.get(tenant)
         if version is None:
             version = self._latest_versions[tenant] = _version_in(self._reader.rows(LATEST_SCHEMA, (tenant,)))

@@ -90,7 +90,9 @@ class SqliteCommitter:
         tenant = group.tenant
         results: dict[QueuedWrite, AppliedChange] = {}
         for write in group.begin():
-            change, number, time = write.change, self._commit_range.head + len(results) + 1, self.clock()
+            change = write.change
+            number = self._commit_range.head + len(results) + 1
+            time = self.clock()
             try:
                 if write.schema is not None:
                     _ensure_schema(connection, tenant, write.schema)
@@ -116,7 +118,8 @@ class SqliteCommitter:
         connection.execute("DELETE FROM author")
 
     def _record(self, connection: Connection, tenant: str, number: int) -> None:
-        epoch, now_us = self._commit_range.epochs.current, microseconds(self.clock())
+        epoch = self._commit_range.epochs.current
+        now_us = microseconds(self.clock())
         changes.record_commit(connection, number=number, epoch=epoch, tenant=tenant, now_us=now_us)
 
     def _publish(self, tenant: str, number: int) -> None:

@@ -39,7 +39,8 @@ class SqliteConnections(NamedTuple):
 
 def open_memory(settings: SqliteSettings, *, now_us: int) -> SqliteConnections:
     """Open a new database in memory."""
-    connection, gate = _connect(":memory:", settings, settings.busy_timeout_s), Lock()
+    connection = _connect(":memory:", settings, settings.busy_timeout_s)
+    gate = Lock()
     ensure_layout(connection, place="in memory", now_us=now_us)
     return SqliteConnections(connection, gate, connection, gate)
 

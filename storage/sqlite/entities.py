@@ -34,7 +34,8 @@ SELECT {{sort}}, {{name}}, subject_relation, subject_type, subject_id
 _SUBJECTS = f"""
 SELECT * FROM ({_ALL_SUBJECTS} ORDER BY subject_relation, subject_type, subject_id LIMIT ?8)
 """  # noqa: S608 - names are constants
-_USERSETS_ONLY, _EVERYBODY = "subject_relation > ''", "subject_relation >= ''"
+_USERSETS_ONLY = "subject_relation > ''"
+_EVERYBODY = "subject_relation >= ''"
 _PARTS = (
     f"""
     SELECT {{sort}}, {{name}}, '', '', ''

@@ -162,7 +162,8 @@ class _SqliteCommitRows(NamedTuple):
 
 def _read_section(execute: Execute, section: Section, number: int, changes: CommitChanges) -> Iterator[int]:
     """Add all rows of a section; yield the cost of each statement, in rows."""
-    statement, last = _rows(section, ", ".join(("id", *section.table.columns))), -1
+    statement = _rows(section, ", ".join(("id", *section.table.columns)))
+    last = -1
     while True:
         rows = execute(statement, (number, last, _ROWS_PER_STATEMENT)).fetchall()
         for row in rows:
@@ -193,7 +194,8 @@ def _size(section: Section) -> str:
 @cache
 def _twins(section: Section) -> str:
     """?1 the commit, ?2 the tenant, then the key."""
-    name, same_key = section.table.name, " AND ".join(f"{each} = ?{n}" for n, each in enumerate(section.key, 3))
+    name = section.table.name
+    same_key = " AND ".join(f"{each} = ?{n}" for n, each in enumerate(section.key, 3))
     return f"""SELECT {", ".join(section.table.columns)} FROM {name} INDEXED BY {name}_by_entity
     WHERE tenant = ?2 AND {same_key} AND expired >= ?1 AND {CREATED if section.is_created else "expired"} = ?1"""
 

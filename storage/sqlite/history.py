@@ -56,7 +56,8 @@ class SqliteHistory:
         """See HistoryStore."""
         end_us = microseconds(self._clock() - retention_s)
         start_us = self._progress.start_of_pass(end_us, retention_s)
-        removed, tenant = 0, ""
+        removed = 0
+        tenant = ""
         while rows := self._reader.rows(_NEXT_TENANT, (tenant,)):
             ((tenant, oldest_us),) = rows
             if oldest_us < end_us and self._reader.rows(_HAS_ENTRY, (tenant, start_us, end_us)):

@@ -29,8 +29,10 @@ class SqliteKeyScanner:
 
     async def step(self, tenant: str, snapshot: Snapshot, step: KeyStep) -> KeyStepResult:
         """See KeyScanner."""
-        number, columns = self._commit_range.number_of(snapshot), step.order.columns
-        key, places = ", ".join(columns[step.fixed :]), ", ".join("?" * (len(columns) - step.fixed))
+        number = self._commit_range.number_of(snapshot)
+        columns = step.order.columns
+        key = ", ".join(columns[step.fixed :])
+        places = ", ".join("?" * (len(columns) - step.fixed))
         equal = "".join(f" AND {column} = ?" for column in columns[: step.fixed])
         entries = (
             f"FROM {step.table.name} INDEXED BY {step.order.name} WHERE tenant = ?{equal} AND ({key}) >= ({places})"

@@ -88,7 +88,8 @@ class _SqlitePager:
 
     async def rows(self, *, first: int, limit: int) -> Sequence[Row]:
         """Return the ``limit`` rows with the lowest ids from ``first`` on; fewer if there are no more."""
-        table, restriction = self._selection.table, self._selection.restriction
+        table = self._selection.table
+        restriction = self._selection.restriction
         for index in table.indexes_for(restriction):
             found = await self._sorted(index, first=first, limit=limit)
             if found is not None:
@@ -102,7 +103,8 @@ class _SqlitePager:
 
     async def _sorted(self, index: Index, *, first: int, limit: int) -> Sequence[Row] | None:
         """Return the rows found through an index, or None if there are too many to sort."""
-        whole, listed = self._selection.restriction, index.columns[1]
+        whole = self._selection.restriction
+        listed = index.columns[1]
         found: Sequence[Row] = ()
         values = whole[listed]
         step = max([_IDS_PER_TURN, *(len(others) for column, others in whole.items() if column != listed)])
@@ -115,9 +117,11 @@ class _SqlitePager:
         return found
 
     async def _step(self, step: ScanStep) -> tuple[Sequence[Row], Row | None]:
-        scan, restriction = step.scan, self._selection.restriction
+        scan = step.scan
+        restriction = self._selection.restriction
         fixed = {column: restriction[column] for column in scan.fixed}
-        key, places = ", ".join(scan.key), ", ".join("?" * len(scan.key))
+        key = ", ".join(scan.key)
+        places = ", ".join("?" * len(scan.key))
         bounds = {f"({key}) > ({places})": step.after}
         statement = (
             f"SELECT {key} FROM {self._selection.table.name} INDEXED BY {scan.index_name}"  # noqa: S608 - names are constants

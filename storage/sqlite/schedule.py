@@ -127,7 +127,9 @@ def record_times(connection: sqlite3.Connection, *, tenant: str, number: int, af
             connection.execute(_ADD_ENTRY, (tenant, is_deletion, value, *key))
 
     for key in old | new:
-        went, came, state = (True, key) in entries, (False, key) in entries, old[key].state if key in old else None
+        went = (True, key) in entries
+        came = (False, key) in entries
+        state = old[key].state if key in old else None
         if went or (state == PENDING and not came and key not in new):
             record(key, old.get(key), is_deletion=True)
         if key in new or (state == ACTIVE and not went):

@@ -101,9 +101,14 @@ class SqliteStorage:
         self.history: HistoryStore = SqliteHistory(reader, self._runner, clock)
 
         self.read_head = versions.read_head
-        self.count_versions, self.scan_versions, self.read_versions = versions.count, versions.scan, versions.read
-        self.read_changes, self.count_changes = versions.read_changes, versions.count_changes
-        self.apply, self.apply_due, self.has_times = self.write_queue.apply, committer.apply_due, schedule.has_times
+        self.count_versions = versions.count
+        self.scan_versions = versions.scan
+        self.read_versions = versions.read
+        self.read_changes = versions.read_changes
+        self.count_changes = versions.count_changes
+        self.apply = self.write_queue.apply
+        self.apply_due = committer.apply_due
+        self.has_times = schedule.has_times
         self.scan_timed = SqliteTimedScanner(reader, commit_range, feed).scan
 
     @classmethod

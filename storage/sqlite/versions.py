@@ -53,7 +53,8 @@ class _Statements:
     """The statements for one table. ?1 is the tenant; ?2 is the commit to read at, except in ``count``."""
 
     def __init__(self, table: Table) -> None:
-        name, key = table.name, table.indexes[0].columns
+        name = table.name
+        key = table.indexes[0].columns
         order = f"{', '.join(key)}, expired"
         select = f"SELECT {', '.join(table.columns)}, {CREATED}, CASE WHEN expired <= ?2 THEN expired ELSE 0 END"
         self.key_places = [table.columns.index(column) for column in key]
@@ -102,7 +103,8 @@ class SqliteVersionReader:
         """See VersionReader. Reads nothing from the file if nothing was committed and no tenant is asked for."""
         self._reader.ensure_open()
         if previous and previous.timeline != self._timeline:
-            previous, tenants = None, dict.fromkeys(tenants)
+            previous = None
+            tenants = dict.fromkeys(tenants)
         while (update := await self._try_head(previous, tenants)) is None:  # noqa: ASYNC110 - waits for a thread
             await asyncio.sleep(0.001)
         return update
@@ -190,9 +192,11 @@ class SqliteVersionReader:
         position = f"{number}:{schema}:{horizon}"
         changed: Collection[str] | None
         if previous and previous.position == position:
-            head, changed = previous, ()
+            head = previous
+            changed = ()
         else:
-            snapshot, epochs = self._commit_range.snapshot_at(number), self._commit_range.epochs
+            snapshot = self._commit_range.snapshot_at(number)
+            epochs = self._commit_range.epochs
             head = StoreHead(self._timeline, snapshot, Snapshot.at_commit(horizon), position, epochs)
             changed = self._changed_tenants(previous, number, schema) if previous else None
         updates = {}
@@ -201,7 +205,8 @@ class SqliteVersionReader:
                 updates[tenant] = TenantUpdate("", 0, Versions() if since else None)
                 continue
             versions = self._reader.rows(_SCHEMA_VERSION, (tenant, schema))
-            changes, has_gap = None, False
+            changes = None
+            has_gap = False
             with suppress(SnapshotExpired, InvalidRequest):
                 if since and head.snapshot.covers(since):
                     changes = await self._changes(tenant, self._commit_range.number_of(since), number)

@@ -20,7 +20,8 @@ if TYPE_CHECKING:  # NumPy is loaded with the first large tenant
 
 T = TypeVar("T")
 
-_MIN_BATCH_BYTES, _MAX_BATCH_BYTES = 2**19, 2**24
+_MIN_BATCH_BYTES = 2**19
+_MAX_BATCH_BYTES = 2**24
 _SORTING_BYTES = 12  # for each row of a merge, beside the new arrays; 10 were measured with UUIDs
 _BATCHES = 64  # a batch takes this share of the memory so far
 _BATCH_COPIES = 5  # the memory for parsing a batch while the next one is read

@@ -25,7 +25,8 @@ class FormCost(NamedTuple):
     usual_bytes: int
 
 
-RECORDS, PACKED = FormCost(150, 300), FormCost(50, 120)
+RECORDS = FormCost(150, 300)
+PACKED = FormCost(50, 120)
 
 
 class MemoryEstimate(NamedTuple):

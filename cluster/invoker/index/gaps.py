@@ -42,7 +42,8 @@ _MAX_READ_ROWS = 5_000_000  # half of what a statement reads within its usual ti
 _MAX_COUNTED_ROWS = 4 * _MAX_READ_ROWS
 _MAX_LOGGED_BYTES = 2**23
 _MIN_ROW_BYTES, _USUAL_ROW_BYTES = 25, 150  # in a page
-_ATTEMPTS, _RETRY_S = 20, 0.5
+_ATTEMPTS = 20
+_RETRY_S = 0.5
 _PAGES_PER_TURN = 20  # noted in under two milliseconds
 _UNREADABLE = "a large change could not be read into memory"
 
@@ -119,7 +120,8 @@ class GapReader:
         return _GapRows()
 
     async def _attempt(self, loaded: LoadedTenant, unread: UnreadGap) -> _GapRows:
-        name, gap = loaded.head.name, unread.gap
+        name = loaded.head.name
+        gap = unread.gap
         with as_check(name):  # its checks wait for this, so it must not queue behind long work
             room_bytes = self._room_bytes(loaded, SMALL_GAP_ROWS)
             pages = await self._store.read_changes(name, gap, max_rows=SMALL_GAP_ROWS, max_bytes=room_bytes)

@@ -49,7 +49,8 @@ class HotEntities:
 
     def keep(self, log: InvalidationLog, step: int, entity: EntityKey, versions: Versions | None) -> Record | None:
         """Keep the result of ``VersionReader.read_versions``, and return it as a record."""
-        record, size = None, _ENTRY_BYTES + len(entity)
+        record = None
+        size = _ENTRY_BYTES + len(entity)
         if versions is not None:
             record = _record_of(versions)
             size += record_bytes(record) + sum([_SUBJECT_BYTES + len(row[3]) + len(row[4]) for row in versions.tuples])

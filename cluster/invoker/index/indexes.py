@@ -61,8 +61,10 @@ class Indexes:
         )
         self._gaps = GapReader(store, heads, budget=budget, chores=chores, on_change=self._update)
         self._lanes = loader.loading, loader.packing, self._gaps.lane, chores
-        self.hot, self.shrink_hot = budget.hot, budget.shrink_hot
-        self._loaded, self._wanted = budget.tenants, loader.wanted
+        self.hot = budget.hot
+        self.shrink_hot = budget.shrink_hot
+        self._loaded = budget.tenants
+        self._wanted = loader.wanted
 
     @property
     def max_bytes(self) -> int:

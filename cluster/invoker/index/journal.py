@@ -51,15 +51,20 @@ class Journal:
         """Append a pending page."""
         self.pending.append(page)
         self.page_bytes += page.size_bytes
-        stamps, count, number = self._stamps, len(self._stamps), self._applied + len(self.pending)
-        keys, subjects = page.entities(), zip(page.texts(3), page.texts(4), strict=True)
+        stamps = self._stamps
+        count = len(self._stamps)
+        number = self._applied + len(self.pending)
+        keys = page.entities()
+        subjects = zip(page.texts(3), page.texts(4), strict=True)
         keys.update([f"{AS_SUBJECT}{kind}:{kind and name}" for kind, name in subjects])
         for hashed in map(hash, keys):
             stamps[hashed % count] = stamps[hashed // count % count] = number
 
     def touches(self, key: str) -> bool:
         """Whether pending pages, of which there must be some, may change an entity or a subject."""
-        stamps, hashed, count = self._stamps, hash(key), len(self._stamps)
+        stamps = self._stamps
+        hashed = hash(key)
+        count = len(self._stamps)
         return stamps[hashed % count] > self._applied and stamps[hashed // count % count] > self._applied
 
     def take(self) -> VersionPage:
@@ -75,5 +80,6 @@ class Journal:
     def rebase(self, packed: int) -> None:
         """Go on with a new index, which has the first ``packed`` of the pages. All others are pending for it."""
         self._applied += packed - len(self._kept)
-        self.pending, self._kept = deque(self.pages[packed:]), []
+        self.pending = deque(self.pages[packed:])
+        self._kept = []
         self.page_bytes = sum(page.size_bytes for page in self.pending)

@@ -144,7 +144,8 @@ class LoadedTenant:
 
     def part_before_gap(self, entity_type: str, snapshot: Snapshot) -> Part | None:
         """Return the part of a type, if the snapshot is the one before the oldest gap, and it has no later rows."""
-        unread, found = self.unread, self.part_of(entity_type, snapshot)
+        unread = self.unread
+        found = self.part_of(entity_type, snapshot)
         if unread is None or unread.first_gap is None or found is None:
             return None
         is_before = snapshot == unread.first_gap.gap.since and found.scanned_step < unread.changes[0].step
@@ -207,7 +208,8 @@ class LoadedTenant:
         is_repacked = self.form is PACKED and self.shared.rows > SHARED_SHARE * MIN_PACKED_ROWS
         reclaimable = 0
         for entity_type, size_bytes in self._sizes().items():
-            own_rows, estimate = self._rows_of(entity_type) or 0, self._estimate_of(entity_type)
+            own_rows = self._rows_of(entity_type) or 0
+            estimate = self._estimate_of(entity_type)
             if own_rows > rows or size_bytes > rows * RECORDS.usual_bytes or estimate is None:
                 kept_bytes = 0
             elif estimate.form is RECORDS and is_repacked:
@@ -323,7 +325,8 @@ class LoadedTenant:
 
         The gaps that are unread keep their places, since some types may have got later changes already.
         """
-        before, new = self.head.reading, head.reading.head
+        before = self.head.reading
+        new = head.reading.head
         old = before.head
         unread_gaps = self.unread.gaps if self.unread else []
         since = unread_gaps[0].gap.since if unread_gaps else old.snapshot

@@ -67,7 +67,8 @@ class Loader:
         fills_room: bool,
         on_change: Callable[[LoadedTenant], None],
     ) -> None:
-        self.loading, self.packing = Lane(), Lane()
+        self.loading = Lane()
+        self.packing = Lane()
         self.wanted: set[str] = set()
         self.loads = self.merges = 0
         self._store = store
@@ -81,7 +82,8 @@ class Loader:
 
     def want(self, tenant: TenantHead) -> None:
         """Start loading what is missing of a tenant, unless that was tried recently, or it is placed elsewhere."""
-        budget, name = self._budget, tenant.name
+        budget = self._budget
+        name = tenant.name
         if budget.max_bytes and name not in self.wanted and tenant.next_load_at <= self._heads.now():
             tenant.next_load_at = self._heads.now() + _RETRY_S
             if budget.is_placed_here(name) or (self._fills_room and budget.has_spare_room):
@@ -122,7 +124,8 @@ class Loader:
 
     async def _load_smallest(self, attempt: _Attempt, counts: Mapping[str, int]) -> LoadedTenant | None:
         """Load the types that stay in records. Returns the tenant, also if it found no room; None if it is gone."""
-        budget, name = self._budget, attempt.name
+        budget = self._budget
+        name = attempt.name
         if (head := self._heads.known(name)) is None:
             return None
         types = {entity_type: MissingType(rows) for entity_type, rows in counts.items()}
@@ -164,7 +167,8 @@ class Loader:
 
     async def _load_packed(self, loaded: LoadedTenant) -> None:
         """The second step of an attempt: count the missing types, and pack those that fit."""
-        name, now = loaded.head.name, self._heads.now
+        name = loaded.head.name
+        now = self._heads.now
         attempt = _Attempt(name, now())
         try:
             types = dict(loaded.missing)
@@ -212,7 +216,8 @@ class Loader:
 
     def _end(self, attempt: _Attempt, loaded: LoadedTenant | None, error: AuthzError | None = None) -> None:
         """End an attempt, and decide when the next one may begin."""
-        name, now = attempt.name, self._heads.now()
+        name = attempt.name
+        now = self._heads.now()
         wasted_s = now - attempt.began_at - attempt.useful_s
         pause_s = max(_RETRY_S, wasted_s)
         tenant = self._heads.known(name)
@@ -235,7 +240,8 @@ class Loader:
 
     def _warn_of_size(self, loaded: LoadedTenant) -> None:
         """Log the budget that a tenant needs beside the others in use, unless a warning was logged recently."""
-        budget, name = self._budget, loaded.head.name
+        budget = self._budget
+        name = loaded.head.name
         if not (loaded.missing and budget.is_placed_here(name)) or self._heads.now() < self._next_warning_at:
             return
         if (needed_bytes := budget.needed_for(loaded.missing_bytes)) > budget.max_bytes:
@@ -256,7 +262,8 @@ class Loader:
 
     async def _repack(self, loaded: LoadedTenant, changed: Part) -> None:
         """Merge a packed part, or move a type out of the shared one. If that fails, records stay while they fit."""
-        old, is_done = changed.index, False
+        old = changed.index
+        is_done = False
         if changed.next_packing_at > self._heads.now():  # queued again during an attempt that then failed
             return
         try:

@@ -47,7 +47,8 @@ class PartBuilder:
 
     async def fill_shared(self, loaded: LoadedTenant) -> None:
         """Scan the shared part. Whenever it runs out of room it loses its largest type, and ignores that from then."""
-        name, snapshot = loaded.head.name, loaded.head.reading.head.snapshot
+        name = loaded.head.name
+        snapshot = loaded.head.reading.head.snapshot
         for types in TypeRange.all_but(loaded.missing):
             async with aclosing(self._store.scan_versions(name, snapshot, types=types)) as pages:
                 async for page in pages:
@@ -63,7 +64,8 @@ class PartBuilder:
 
     async def pack(self, loaded: LoadedTenant, entity_type: str, rows: int) -> bool:
         """Scan a type into a packed part; False if there is no room for that. If the shared part has it, it moves."""
-        name, head = loaded.head.name, loaded.head.reading.head
+        name = loaded.head.name
+        head = loaded.head.reading.head
         # The scan shows all changes so far, including those that are still unread, so the part must not get them.
         journal = Journal(keeps_applied=True)
         packed = Part(TenantIndex(0), rows, journal, build_bytes=0, scanned_step=loaded.step)
@@ -82,7 +84,8 @@ class PartBuilder:
                 estimate = MemoryEstimate.of(PACKED, size_bytes, live=live, expired=expired, horizon=head.horizon)
                 loaded.note_overflow(entity_type, estimate)
             elif self.holds(loaded, packed):
-                packed.index, packed.horizon = index, loaded.head.reading.head.horizon
+                packed.index = index
+                packed.horizon = loaded.head.reading.head.horizon
                 loaded.missing.pop(entity_type, None)
                 loaded.exclude(entity_type)
                 loaded.divide_cache()
@@ -95,15 +98,18 @@ class PartBuilder:
 
     async def merge(self, loaded: LoadedTenant, packed: Part) -> None:
         """Pack a part again with its changes, if there is room. Its old index answers meanwhile."""
-        old, journal = packed.index, packed.journal
+        old = packed.index
+        journal = packed.journal
         assert isinstance(old, PackedIndex)
         journal.make_room(packed.rows)
-        packed.build_bytes, changes = 0, journal.pages
+        packed.build_bytes = 0
+        changes = journal.pages
         try:
             if self._reserve(loaded, packed, building.merge_bytes(old, journal.page_bytes)):
                 index = await building.merged(old, changes, horizon=loaded.head.reading.head.horizon.xmin)
                 if self.holds(loaded, packed):
-                    packed.index, packed.horizon = index, loaded.head.reading.head.horizon
+                    packed.index = index
+                    packed.horizon = loaded.head.reading.head.horizon
                     journal.rebase(len(changes))
                     self._chores.free(old)
                     loaded.divide_cache()

@@ -111,7 +111,9 @@ class IndexReader:
 
     async def _read_whole_entities(self, reads: Sequence[EntityRead], found: dict[int, Facts]) -> None:
         """Read and keep the entities of the reads that are not found yet, except those with many rows."""
-        tenant, step, hot = self._at.tenant, self._at.step, self._indexes.hot
+        tenant = self._at.tenant
+        step = self._at.step
+        hot = self._indexes.hot
         if tenant is None or step is None or not self._indexes.max_bytes:
             return
         numbers: dict[EntityRef, list[int]] = {}
@@ -135,7 +137,8 @@ class IndexReader:
         if part is None or (part.journal.pending and any(map(part.journal.touches, _keys_read_by(listing)))):
             return None
         prefix = f"{listing.subject_type if isinstance(listing, SubjectsHeld) else listing.entity_type}:"
-        index, about = part.index, max(1, about)
+        index = part.index
+        about = max(1, about)
         smallest: Smallest[str] = Smallest(about + 1)
         for run in index.runs(listing, prefix + beyond, about + 1):
             if run:
@@ -190,7 +193,8 @@ class IndexReader:
 
     def _has_versions(self, part: Part) -> bool:
         """A part that was loaded or merged while the request waited may lack collected rows, or those of an erasure."""
-        snapshot, tenant = self._at.snapshot, self._at.tenant
+        snapshot = self._at.snapshot
+        tenant = self._at.tenant
         return bool(tenant and part.horizon and snapshot.covers(part.horizon) and snapshot.sees(tenant.deleted_by))
 
     def _current(self, entity_type: str) -> Part | None:

@@ -38,7 +38,8 @@ _LIST_BYTES = 150  # a short list, and the copy of the subject's key in it
 _TABLE_BYTES = 400
 _NO_TYPES: frozenset[str] = frozenset()
 _HAS_VALUE, _IS_TRUE = "", "true"  # stand for subjects in the reverse index of attributes
-_TYPE, _ID = itemgetter(0), itemgetter(1)
+_TYPE = itemgetter(0)
+_ID = itemgetter(1)
 
 _ApplyRow = Callable[[RecordEditor, EntityKey, Any], None]
 _Holders = dict[str, EntityKey | list[str]]
@@ -143,7 +144,8 @@ class TenantIndex:
         """Yield sorted keys of a listing that are greater than ``beyond``, among them the ``limit`` smallest."""
         subjects: Iterable[str]
         if isinstance(listing, WithAttribute):
-            slot, subjects = listing.name, (_IS_TRUE if listing.is_true else _HAS_VALUE,)
+            slot = listing.name
+            subjects = (_IS_TRUE if listing.is_true else _HAS_VALUE,)
         else:
             slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
             if isinstance(listing, SubjectsHeld):
@@ -178,7 +180,8 @@ class TenantIndex:
         for former in self._former:
             yield from former.forget(entity_type)
         for number, shard in enumerate(self._records):
-            keys, prefix = list(shard), f"{entity_type}:"
+            keys = list(shard)
+            prefix = f"{entity_type}:"
             while keys:
                 if (key := keys.pop()).startswith(prefix):
                     shard.pop(key, None)
@@ -223,7 +226,8 @@ class TenantIndex:
 
     def _apply_tuple(self, editor: RecordEditor, entity: EntityKey, row: TupleVersion) -> None:
         entity_type, _, relation, subject_type, subject_id, subject_relation, created, expired = row
-        slot, subject = slot_of(relation, subject_type, subject_relation), f"{subject_type}:{subject_id}"
+        slot = slot_of(relation, subject_type, subject_relation)
+        subject = f"{subject_type}:{subject_id}"
         held = editor.live.setdefault(slot, {})
         if expired:
             if held.get(subject) == created:
@@ -232,7 +236,8 @@ class TenantIndex:
                 self.relationships -= 1
             self._keep_expired(editor, slot, subject, created, expired)
             rows = max(MIN_EXPIRED_ROWS, max(self._expected_rows, self.relationships) // _LIVE_ROWS_PER_FORMER)
-            former, key = self._former[hash(subject) % self._shards], holders_key(entity_type, slot, subject)
+            former = self._former[hash(subject) % self._shards]
+            key = holders_key(entity_type, slot, subject)
             self._former_bytes.setdefault(entity_type, 0)
             former.add(key, entity, expired, max_rows=rows // self._shards)
             return

@@ -81,7 +81,8 @@ class RecordEditor:
         versions = record[_VERSIONS]
         created: Iterator[int]
         if isinstance(versions, int):
-            self.changed, created = versions, repeat(versions)
+            self.changed = versions
+            created = repeat(versions)
         else:
             self.changed, self.dropped, self.expired[:] = versions[:3]
             created = iter(versions[3:])
@@ -127,7 +128,8 @@ def record_at(record: Record, snapshot: Snapshot) -> Record | None:
         return record
     if versions[1] >= snapshot.xmin:
         return None
-    sees, created = snapshot.sees, iter(versions[3:])
+    sees = snapshot.sees
+    created = iter(versions[3:])
     visible: dict[str, Any] = {}
     for slot, held in record.items():
         if isinstance(held, WideSlot):

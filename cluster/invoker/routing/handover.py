@@ -73,7 +73,8 @@ class Handover:
 
     def holdings(self, tenants: Collection[str]) -> Holdings:
         """Which of these tenants this node holds or is loading."""
-        held, loading = set(), set()
+        held = set()
+        loading = set()
         for tenant in filter(None, map(self._heads.known, tenants)):
             if self._indexes.is_loading(tenant.name):
                 loading.add(tenant.name)

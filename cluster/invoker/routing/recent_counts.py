@@ -31,7 +31,9 @@ class RecentCounts(Generic[K]):
     def count(self, key: K) -> float:
         """Count a key once more, and return how often it occurred recently, this time included."""
         if self._counted == self._window:
-            self._previous, self._current, self._counted = self._current, {}, 0
+            self._previous = self._current
+            self._current = {}
+            self._counted = 0
         self._counted += 1
         count = self._current[key] = self._current.get(key, 0) + 1
         return self.recent(key) if key in self._previous else count

@@ -48,7 +48,8 @@ class SubjectSpread:
         fair_share: the part of all requests, 0 to 1, that the subject's first owner should get.
         """
         share = self._counts.count(subject) / self._window
-        before, largest = self._parts.get(subject, 1), self._largest_part * fair_share
+        before = self._parts.get(subject, 1)
+        largest = self._largest_part * fair_share
         if before == 1 and share <= largest:  # as for nearly all
             return 1
         if (parts := _parts_of(share, largest, before)) != before:

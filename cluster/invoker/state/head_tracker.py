@@ -287,7 +287,8 @@ class HeadTracker:
 
     def shown_by_replica(self, tenant: TenantHead, limit_s: float) -> HeadReading | None:
         """If the replica lacks the tenant's head, the newest reading within an age that it shows."""
-        view, now = self._replica.view if self._replica else None, self.now()
+        view = self._replica.view if self._replica else None
+        now = self.now()
         if view is None or view.covers(tenant.reading.head.snapshot):
             return None
         for reading in reversed(self._past):
@@ -323,7 +324,8 @@ class HeadTracker:
 
     async def _read_for_all(self, names: Sequence[str]) -> Sequence[TenantHead]:
         """One statement; a second one if it shows that some of the tenants have changed."""
-        tenants, now = self._tenants, self.now()
+        tenants = self._tenants
+        now = self.now()
         if len(tenants) > MAX_TENANTS:
             self._drop(sorted(tenants.values(), key=lambda tenant: tenant.used_at)[: MAX_TENANTS // 10])
         await self._read_once([name for name in names if self._is_behind(name) or tenants[name].busy_until > now])
@@ -342,14 +344,16 @@ class HeadTracker:
         due = {name: tenants[name].due_at for name in names if name in tenants and tenants[name].has_times}
         began_at = self.now()
         update = await self.store.read_head(self._reading.head if self._reading else None, since, due)
-        reading, took_s = self._advance(update, began_at), self.now() - began_at
+        reading = self._advance(update, began_at)
+        took_s = self.now() - began_at
         for name, of_tenant in update.tenants.items():
             self._update(name, of_tenant, reading, since[name])
         self.outage.record_read(took_s)
 
     def _advance(self, update: StoreUpdate, began_at: float) -> HeadReading:
         """Move the shared reading to a new head, leaving the tenants behind that may have changed."""
-        shared, head = self._reading, update.head
+        shared = self._reading
+        head = update.head
         if shared is not None and head is not shared.head:
             before = replace(shared)
             self._past.append(before)
@@ -367,24 +371,33 @@ class HeadTracker:
         if shared is None:
             shared = self._reading = HeadReading(head, began_at)
             self.database = self.database._replace(timeline=head.timeline)
-        shared.head, shared.read_at, shared.time = head, began_at, update.time
+        shared.head = head
+        shared.read_at = began_at
+        shared.time = update.time
         return shared
 
     def _update(self, name: str, update: TenantUpdate, reading: HeadReading, since: Snapshot | None) -> None:
-        tenant, changes, head = self._tenants.get(name), update.changes, reading.head
+        tenant = self._tenants.get(name)
+        changes = update.changes
+        head = reading.head
         before = tenant.reading if tenant else reading
         is_new = tenant is None or (changes is None and not update.has_gap)
         if tenant is None or is_new:
-            tenant, changes = self._replace(name, reading), Versions()
+            tenant = self._replace(name, reading)
+            changes = Versions()
         has_changed = changes is None or bool(changes.tuples or changes.attributes)
         known = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by, tenant.deleted_by
         if has_changed or known != (update.schema_version, head.horizon, update.timed_by, update.deleted_by):
             tenant.revision = object()
-        tenant.reading, tenant.schema_version, tenant.deleted_by = reading, update.schema_version, update.deleted_by
-        tenant.due_at, tenant.timed_by = update.due_at, update.timed_by
+        tenant.reading = reading
+        tenant.schema_version = update.schema_version
+        tenant.deleted_by = update.deleted_by
+        tenant.due_at = update.due_at
+        tenant.timed_by = update.timed_by
         tenant.columns.follow(head, changes, has_times=tenant.has_times)
         if has_changed:
-            tenant.changed_at, tenant.busy_until = head.snapshot, reading.read_at + _BUSY_S
+            tenant.changed_at = head.snapshot
+            tenant.busy_until = reading.read_at + _BUSY_S
         if changes is None:
             assert since is not None, "a gap begins at the snapshot that was given"
             assert before.head.snapshot == since, "a changed tenant keeps its reading"
@@ -402,7 +415,8 @@ class HeadTracker:
         old = self._tenants.get(name)
         self._drop([old] if old else [])
         tenant = self._tenants[name] = TenantHead(name, self.database, reading, reading.head.snapshot, reading.read_at)
-        tenant.written_at, tenant.serves_stale = self._written_at, old is not None and old.serves_stale
+        tenant.written_at = self._written_at
+        tenant.serves_stale = old is not None and old.serves_stale
         tenant.lineage = reading.head.lineage, self._setbacks
         return tenant
 

@@ -51,7 +51,8 @@ class InvalidationLog:
         """Add a step, and forget the oldest changes beyond this log's share. logs: how many there are."""
         self.step += 1
         for row in changes.tuples:
-            is_set, subject = row[5] or row[4] == WILDCARD, f"{row[3]}:{row[4]}"
+            is_set = row[5] or row[4] == WILDCARD
+            subject = f"{row[3]}:{row[4]}"
             self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if is_set else (row[2], subject))
             if not row[-1]:
                 self._changes[key := holders_key(row[0], slot_of(row[2], row[3], row[5]), subject)] = self.step

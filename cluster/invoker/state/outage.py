@@ -106,7 +106,8 @@ class WriterOutage:
         self.is_lost = True
         self._lost.set()
         log.warning("the writer cannot be reached, older answers are given to calls that accept them", reason=reason)
-        present, now_s = asyncio.current_task(), asyncio.get_running_loop().time()
+        present = asyncio.current_task()
+        now_s = asyncio.get_running_loop().time()
         for task, scope in self._in_progress.items():
             if task is not present:  # which knows already
                 scope.reschedule(now_s)

@@ -47,7 +47,11 @@ class ResolvedRequest:
     __slots__ = ("has_read", "max_steps", "owns_keys", "plan", "scope", "snapshot", "state", "step", "tenant")
 
     def __init__(self, state: State, plan: Plan, tenant: TenantHead | None = None) -> None:
-        self.state, self.plan, self.scope, self.owns_keys, self.has_read = state, plan, "", False, False
+        self.state = state
+        self.plan = plan
+        self.scope = ""
+        self.owns_keys = False
+        self.has_read = False
         self.snapshot = snapshot = state.snapshot
         self.tenant = tenant = tenant if state.database else None
         self.step = tenant.log.step if tenant and not snapshot.time and snapshot.covers(tenant.changed_at) else None
@@ -117,7 +121,9 @@ class SnapshotResolver:
 
         The work must change nothing. It runs again as ``retry_of`` says, and if the writer is lost meanwhile.
         """
-        heads, outage, state = self.heads, self.heads.outage, None
+        heads = self.heads
+        outage = self.heads.outage
+        state = None
         if arrived is None and wanted.is_decided:
             # The state was accepted from memory. Before the store is read at it, a head read must show that the store
             # has not become another database, in which the same snapshot would mean other rows.
@@ -130,7 +136,11 @@ class SnapshotResolver:
 
         async def attempt() -> T:
             nonlocal arrived, first, state
-            since, resolved, arrived, first, state = arrived, first, None, None, None
+            since = arrived
+            resolved = first
+            arrived = None
+            first = None
+            state = None
             state, tenant = (resolved.state, resolved.tenant) if resolved else await self._choose(wanted, since)
             set_writer_lost(state.is_writer_lost)
             return await work(state, tenant)
@@ -163,8 +173,10 @@ class SnapshotResolver:
         return await self.catalog.plan(name, schema_version or latest_version(name, tenant), tenant.log)
 
     async def _choose(self, wanted: StateRequest, arrived: float | None) -> tuple[State, TenantHead | None]:
-        heads, name = self.heads, wanted.tenant
-        tenant, outcomes = heads.known(name), dict[str, Any]()
+        heads = self.heads
+        name = wanted.tenant
+        tenant = heads.known(name)
+        outcomes = dict[str, Any]()
         is_fresh = tenant is not None and arrived is not None and tenant.reading.read_at > arrived
         while True:
             known = replace(self._known(wanted, tenant, is_fresh), **outcomes)
@@ -185,7 +197,8 @@ class SnapshotResolver:
                         read = await (heads.read if missing is Missing.HEAD else briefly)([name])
                     except Unavailable as error:
                         read, outcomes["head_error"] = (), error
-                    tenant, is_fresh = read[0] if read else heads.known(name), bool(read)
+                    tenant = read[0] if read else heads.known(name)
+                    is_fresh = bool(read)
 
     def _known(self, wanted: StateRequest, tenant: TenantHead | None, is_fresh: bool) -> Known:
         heads = self.heads

@@ -236,9 +236,11 @@ def offer_for(
 ) -> Offer | None:
     """The offer to an owner; None if it must not be asked. state: None if this node cannot read the head."""
     if state is not None and not state.is_writer_lost:
-        head, bound = None if state.is_at_token else state.snapshot, EXACT if state.age_s is None else wanted.bound
+        head = None if state.is_at_token else state.snapshot
+        bound = EXACT if state.age_s is None else wanted.bound
         return state.database and Offer(PeerTerms(state.database, head, state.schema_version, bound), state)
-    tenant, written_at = heads.known(wanted.tenant), heads.written_at(wanted.tenant)
+    tenant = heads.known(wanted.tenant)
+    written_at = heads.written_at(wanted.tenant)
     if written_at >= heads.read_at:  # the write may have gone to a promoted standby, which the owner doesn't use yet
         return None
     own_age_s = state.age_s if state and state.database and tenant and is_in_memory(tenant) else None
@@ -262,7 +264,8 @@ def has_reached(tenant: TenantHead, terms: PeerTerms, snap_token: str) -> bool:
 
 def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | Missing:
     """The called node's state, or for a call at the head the owner's later head, at which its cache hits."""
-    tenant, version = known.tenant, terms.schema_version
+    tenant = known.tenant
+    version = terms.schema_version
     if tenant is None or known.is_writer_lost or not has_reached(tenant, terms, wanted.snap_token):
         if known.is_fresh:
             raise Unavailable("its database is behind the snapshot of the called node")
@@ -280,7 +283,8 @@ def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | M
 
 
 def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = False) -> State | Missing:
-    tenant, is_lost = known.tenant, known.is_writer_lost
+    tenant = known.tenant
+    is_lost = known.is_writer_lost
     if tenant is None or not (known.is_fresh or tenant.is_within(wanted.bound.limit_s(is_lost), known.now)):
         return _missing_head(wanted, known)
     version = wanted.schema_version or tenant.schema_version
@@ -299,7 +303,8 @@ def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = Fa
 
 
 def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State | Missing:
-    use, tenant = wanted.use, known.tenant
+    use = wanted.use
+    tenant = known.tenant
     token, kind = _classify(wanted, known, advances=advances)
     if kind is TokenKind.VALID and tenant and not advances:
         return State(tenant.database, token, wanted.schema_version or tenant.schema_version, is_at_token=True)
@@ -320,7 +325,8 @@ def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State |
 
 def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Snapshot, TokenKind]:
     """advances: the token's own rows are not needed, so it is neither outdated nor expired."""
-    tenant, mark = known.tenant, known.database.mark
+    tenant = known.tenant
+    mark = known.database.mark
     token, is_ours = parse_snap_token(wanted.snap_token, mark)
     if not (is_ours or (wanted.use is TokenUse.PAST and is_of_store(wanted.snap_token, mark, accepts_short=True))):
         return token, TokenKind.FOREIGN
@@ -341,12 +347,16 @@ def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Sn
 
 def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advances: bool) -> State | Missing:
     """The state for an unconfirmed token. The store or its replica can answer at it, given the schema version."""
-    use, tenant, version, age_s = wanted.use, known.tenant, wanted.schema_version, None
+    use = wanted.use
+    tenant = known.tenant
+    version = wanted.schema_version
+    age_s = None
     if use not in OF_ROWS:
         if known.is_writer_lost and tenant and tenant.is_within(wanted.bound.outage_s, known.now):
             if advances and (known.earlier or tenant.reading).head.includes(token):
                 return _at_head(wanted, known)
-            version, age_s = version or tenant.schema_version, known.now - tenant.reading.read_at
+            version = version or tenant.schema_version
+            age_s = known.now - tenant.reading.read_at
         elif advances or not (version and known.head_error):
             return _missing_head(wanted, known)
     state = State(None, token, version, age_s=age_s, is_writer_lost=skips_writer(wanted, known), is_at_token=True)

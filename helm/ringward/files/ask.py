@@ -69,7 +69,8 @@ class Release:
 
 def main() -> None:
     """Ask; end with 1 and a line if something is wrong."""
-    folder, tenant = os.environ.get("TLS", ""), os.environ.get("TENANT", "")
+    folder = os.environ.get("TLS", "")
+    tenant = os.environ.get("TENANT", "")
     token = os.environ.get("TOKENS", "").partition(",")[0]
     release = Release(sys.argv[1], token, tls_of(Path(folder)) if folder else None)
     print("health:", release.ask("/healthz"))

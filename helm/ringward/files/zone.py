@@ -20,7 +20,8 @@ TRIES = 5
 def labels_of(machine: str) -> dict[str, str]:
     """The labels of a machine. Raises OSError if nobody answers, ValueError saying why for any other answer."""
     trusted = ssl.create_default_context(cafile=str(ACCOUNT / "ca.crt"))
-    host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
+    host = os.environ["KUBERNETES_SERVICE_HOST"]
+    port = int(os.environ["KUBERNETES_SERVICE_PORT"])
     server = http.client.HTTPSConnection(host, port, context=trusted, timeout=5)
     try:
         token = (ACCOUNT / "token").read_text(encoding="utf-8").strip()
@@ -38,7 +39,9 @@ def labels_of(machine: str) -> dict[str, str]:
 
 def main() -> None:
     """Write the copy, without a zone where the machine has none; end with 1 and a line if that cannot be known."""
-    machine, given, target = os.environ["NODE_NAME"], Path(sys.argv[1]), Path(sys.argv[2])
+    machine = os.environ["NODE_NAME"]
+    given = Path(sys.argv[1])
+    target = Path(sys.argv[2])
     for tried in range(1, TRIES + 1):
         try:
             labels = labels_of(machine)

@@ -132,7 +132,8 @@ def _async_iterating(
     return method
 
 
-permitted_rows, permitted_rows_async = _blocking(operations.permitted_rows), _awaited(operations.permitted_rows)
+permitted_rows = _blocking(operations.permitted_rows)
+permitted_rows_async = _awaited(operations.permitted_rows)
 
 
 class Client(_ClientBase):

@@ -253,7 +253,8 @@ class Connection(_ConnectionBase):
     def _receive(self, step: Receive) -> Any:
         if step.idle_s is None:
             return next(step.stream, None)
-        began_at, watchdog = time.monotonic(), Timer(step.idle_s, step.cancel)
+        began_at = time.monotonic()
+        watchdog = Timer(step.idle_s, step.cancel)
         watchdog.daemon = True
         watchdog.start()
         try:

@@ -122,7 +122,8 @@ def condition_of(found: Any) -> Condition:
 
 def expansion_of(node: Any) -> Expansion:
     """Return the value of a ``base.v1.Expand``."""
-    of, leaf = (f"{node.entity.type}:{node.entity.id}", node.permission), node.leaf
+    of = (f"{node.entity.type}:{node.entity.id}", node.permission)
+    leaf = node.leaf
     if node.HasField("expand"):
         operator = _COMBINATIONS.get(node.expand.operation, str(node.expand.operation))
         return Expansion(*of, operator, tuple(map(expansion_of, node.expand.children)))

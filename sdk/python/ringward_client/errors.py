@@ -88,7 +88,8 @@ class RefusedReference(CallFailed, InvalidReference):
 
 def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallFailed:
     """Return the exception for a failed call, with the node's explanation if it sent one."""
-    code, text = error.code(), error.details() or ""
+    code = error.code()
+    text = error.details() or ""
     if info := _detail(error, "google.rpc.ErrorInfo"):
         retry = _detail(error, "google.rpc.RetryInfo")
         retry_after_s = retry.retry_delay.seconds + retry.retry_delay.nanos / 1e9 if retry else None

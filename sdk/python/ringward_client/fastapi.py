@@ -20,7 +20,8 @@ from .keys import id_text
 
 log = logging.getLogger("ringward_client")
 
-_FORBIDDEN, _OUTAGE = (403, 1008, "Forbidden"), (503, 1013, "Authorization is unavailable")
+_FORBIDDEN = (403, 1008, "Forbidden")
+_OUTAGE = (503, 1013, "Authorization is unavailable")
 _LISTS = (list, tuple, set, frozenset)
 _MAX_ENTITIES = 100  # that a request names by repeating a query parameter
 

@@ -82,7 +82,8 @@ def check_many(
     """Answer any number of ``(subject, permission, entity)`` in order. Raises CallFailed if one cannot be decided."""
     scope, shared = _shared(scope, **options)
     questions = [encoding.question_fields(*each) for each in checks]
-    verdicts, results_of = [], _decided
+    verdicts = []
+    results_of = _decided
     for start in range(0, len(questions), _BULK_ITEMS):
         items = questions[start : start + _BULK_ITEMS]
         call = new_call(scope, "/base.v1.Permission/BulkCheck", "base.v1.PermissionBulkCheck", items=items, **shared)
@@ -357,7 +358,8 @@ def ensure_complete(scope: Scope, is_complete: bool, part: str) -> None:
 
 def new_call(scope: Scope, method: str, stem: str, /, **fields: Any) -> Call:
     """Return the call of a method whose messages are named ``stem`` with Request and Response."""
-    request, response = message(stem + "Request")(**fields), message(stem + "Response")
+    request = message(stem + "Request")(**fields)
+    response = message(stem + "Response")
     return Call(method, request, response, scope.timeout_s, max_staleness=scope.max_staleness)
 
 

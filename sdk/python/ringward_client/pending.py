@@ -11,7 +11,8 @@ from typing import Any, NoReturn, TypeVar
 
 T = TypeVar("T")
 
-_CACHE, _POP_TOP = opmap.get("CACHE"), opmap.get("POP_TOP")
+_CACHE = opmap.get("CACHE")
+_POP_TOP = opmap.get("POP_TOP")
 
 
 class Pending(Coroutine[Any, Any, T]):
@@ -57,7 +58,9 @@ class PendingMethod:
     def __init__(self, method: Callable[..., Coroutine[Any, Any, Any]], operation: Callable[..., Any]) -> None:
         self._method = method
         update_wrapper(self, operation)
-        self.__code__, self.__defaults__, self.__kwdefaults__ = _coroutine_function.__code__, None, None
+        self.__code__ = _coroutine_function.__code__
+        self.__defaults__ = None
+        self.__kwdefaults__ = None
 
     def __get__(self, client: object, owner: type | None = None) -> Any:
         return self if client is None else MethodType(self, client)
@@ -74,7 +77,8 @@ def _discards_result(frame: FrameType) -> bool:
 
     That is ``authz.require(...)`` as a statement, whose result is never used and so cannot raise by itself.
     """
-    code, index = frame.f_code.co_code, frame.f_lasti + 2
+    code = frame.f_code.co_code
+    index = frame.f_lasti + 2
     while index < len(code) and code[index] == _CACHE:
         index += 2
     return index < len(code) and code[index] == _POP_TOP

@@ -24,7 +24,8 @@ def negations(schema: Any, kind: str, relation: str) -> set[bool]:
 
 
 def _reachable(types: dict[str, Any], roots: Iterable[_Use]) -> set[_Use]:
-    found, left = set(), [*roots]
+    found = set()
+    left = [*roots]
     while left:
         kind, name, denies = use = left.pop()
         if use in found or kind not in types:
@@ -38,14 +39,16 @@ def _reachable(types: dict[str, Any], roots: Iterable[_Use]) -> set[_Use]:
 
 
 def _operands(entity: Any, child: Any, *, denies: bool) -> Iterator[_Use]:
-    operation, leaf = child.rewrite.rewrite_operation, child.leaf
+    operation = child.rewrite.rewrite_operation
+    leaf = child.leaf
     if operation in (_UNION, _INTERSECTION, _EXCLUSION):
         for number, each in enumerate(child.rewrite.children):
             yield from _operands(entity, each, denies=denies != (operation == _EXCLUSION and number > 0))
     elif leaf.HasField("computed_user_set"):
         yield entity.name, leaf.computed_user_set.relation, denies
     elif leaf.HasField("tuple_to_user_set"):
-        link, name = leaf.tuple_to_user_set.tupleSet.relation, leaf.tuple_to_user_set.computed.relation
+        link = leaf.tuple_to_user_set.tupleSet.relation
+        name = leaf.tuple_to_user_set.computed.relation
         kinds = [link[1:]] if link[0] == "@" else [each.type for each in entity.relations[link].relation_references]
         yield entity.name, link, denies
         yield from ((kind, name, denies) for kind in kinds)

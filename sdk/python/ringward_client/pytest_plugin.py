@@ -34,7 +34,8 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
     global keeps_setting  # noqa: PLW0603 - Django may not be set up yet
     fixtures = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {}).get("ringward_django")
     is_empty = bool(fixtures and not fixtures[-1].argnames and not fixtures[-1].func.__code__.co_names)
-    before, keeps_setting = keeps_setting, is_empty
+    before = keeps_setting
+    keeps_setting = is_empty
     try:
         return (yield)
     finally:

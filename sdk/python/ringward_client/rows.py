@@ -168,8 +168,10 @@ class StoredRows:
         call = self._call("/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", filter=where)
         for page in self._pages(call, cursor):
             for each in page.relationships:
-                row, value = each.tuple, TIMED if each.HasField("ends_at") or each.pending else ""
-                entity, subject = row.entity, row.subject
+                row = each.tuple
+                value = TIMED if each.HasField("ends_at") or each.pending else ""
+                entity = row.entity
+                subject = row.subject
                 yield entity.type, entity.id, row.relation, subject.type, subject.id, subject.relation, value
 
     def attributes(self, cursor: Cursor | None = None, /, **where: object) -> Iterator[Row]:

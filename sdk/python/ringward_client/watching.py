@@ -55,13 +55,19 @@ class _ResumableWatch:
     """The request always has the token to resume from."""
 
     def __init__(self, scope: Scope, request: Any, *, heartbeats: bool) -> None:
-        self._scope, self._request, self._heartbeats = scope, request, heartbeats
+        self._scope = scope
+        self._request = request
+        self._heartbeats = heartbeats
         self._needs_start = bool(request.entity_types or request.relations or request.with_schemas)
-        self._failures, self._idle_s = 0, _IDLE_S
-        self._version, self._warned = "", set[str]()
+        self._failures = 0
+        self._idle_s = _IDLE_S
+        self._version = ""
+        self._warned = set[str]()
 
     def run(self) -> Items[Commit]:
-        scope, request, method = self._scope, self._request, _FEED
+        scope = self._scope
+        request = self._request
+        method = _FEED
         while True:
             sent = type(request).FromString(request.SerializeToString())  # gRPC may encode it later
             step = Receive(Call(method, sent, message("ringward.v1.FeedResponse"), scope.timeout_s))
@@ -98,7 +104,8 @@ class _ResumableWatch:
             for warning in sorted({*response.start.warnings} - self._warned):
                 self._warned.add(warning)
                 log.warning("watch: %s", warning)
-            self._request.snap_token, step.idle_s = (token := response.changes.snap_token), self._idle_s
+            self._request.snap_token = (token := response.changes.snap_token)
+            step.idle_s = self._idle_s
             changes += response.changes.data_changes
             if response.changes.incomplete:
                 continue
@@ -110,7 +117,8 @@ class _ResumableWatch:
                 yield [Commit(token, (), (), schema_version=version)]
             changes = []
             if not is_start:  # a stream that always fails after its start is no success
-                self._failures, self._idle_s = 0, _IDLE_S
+                self._failures = 0
+                self._idle_s = _IDLE_S
 
 
 def _can_resume(scope: Scope, error: CallFailed) -> bool:

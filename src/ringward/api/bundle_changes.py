@@ -34,7 +34,8 @@ MAX_FILLED_CHARACTERS = 4 * 1024 * 1024
 """How much text one run may make: what one message can carry. Without it a value that stands in many places would
 let a small request fill the memory of a node."""
 
-_OPENING, _CLOSING = "{{", "}}"
+_OPENING = "{{"
+_CLOSING = "}}"
 _BLANKS = " \t\r\n"
 _FIELD = re.compile(rf"(?:-[{_BLANKS}])?[{_BLANKS}]*\.([^\W\d]\w*)[{_BLANKS}]*(?:[{_BLANKS}]-)?")  # names as in Go
 _NAME = re.compile(r"[^:#@$|\s]+")
@@ -190,10 +191,13 @@ def _read_member(
     An id may have the sign of the end too, so that is looked for behind the separator.
     """
     if (parts := template.cut(separator)) and (ends := parts[1].cut(end)):
-        entity, name, rest = _read_entity(parts[0], arguments), ends[0].fill(arguments), ends[1]
+        entity = _read_entity(parts[0], arguments)
+        name = ends[0].fill(arguments)
+        rest = ends[1]
     elif parts := template.cut(end):
         owner, _, name = parts[0].fill(arguments).partition(separator)
-        entity, rest = EntityRef.parse(owner), parts[1]
+        entity = EntityRef.parse(owner)
+        rest = parts[1]
     else:
         return None
     if not name:
@@ -222,7 +226,8 @@ def _read_entity(template: Template, arguments: Mapping[str, str]) -> EntityRef:
 
 def _read_value(kind: Template, value: Template, arguments: Mapping[str, str]) -> AttributeValue:
     """A list without any text is empty."""
-    read_kind, text = AttributeKind.parse(kind.fill(arguments)), value.fill(arguments)
+    read_kind = AttributeKind.parse(kind.fill(arguments))
+    text = value.fill(arguments)
     if not read_kind.is_array:
         return AttributeValue.parse(read_kind, [text])
     return AttributeValue.parse(read_kind, [item.fill(arguments) for item in value.split(",")] if text else [])
@@ -264,7 +269,8 @@ class Template:
     def parse(cls, text: str) -> Template:
         """Read a template. Raises InvalidRequest (VALIDATION), quoting the part that is not understood."""
         first, *others = text.split(_OPENING)
-        literals, names = [first], []
+        literals = [first]
+        names = []
         for part in others:
             action, closing, literal = part.partition(_CLOSING)
             if not closing:

@@ -181,11 +181,14 @@ def fail_call(rpc: str, call: ServerCall, record: CallRecord, error: Exception) 
     if isinstance(error, AuthzError):
         if isinstance(error, StorageFailed):
             log.error("the store failed", method=rpc, error=str(error))
-        code, text, status = status_of(error).grpc, message_of(error), rich_status(error)
+        code = status_of(error).grpc
+        text = message_of(error)
+        status = rich_status(error)
     else:
         log.error("call failed", method=rpc, exc_info=error)
         status = status_of_bug()
-        code, text = StatusCode.INTERNAL, status.message
+        code = StatusCode.INTERNAL
+        text = status.message
     record.failed(code, error)
     call.fail(code, text, status.SerializeToString())
 

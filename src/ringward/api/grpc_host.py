@@ -141,7 +141,9 @@ class GrpcHost:
             yield self._open_method(name, reflection.handler(name), MethodKind.BIDI_FROM_FIRST)
 
     def _unary_method(self, endpoint: UnaryEndpoint) -> Method:
-        name, admission, observation = endpoint.rpc.name, self._context.admission, self._context.observation
+        name = endpoint.rpc.name
+        admission = self._context.admission
+        observation = self._context.observation
         handler = UnaryHandler(endpoint, admission, observation)
         if not isinstance(endpoint.handler, CheckHandler):
             return Method(name, handler.handle)

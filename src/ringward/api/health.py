@@ -127,7 +127,8 @@ class Health:
         return self._stage is NodeStatus.LEAVING
 
     async def _look(self, ping: Ping) -> NodeStatus:
-        found, reason = NodeStatus.SERVING, ""
+        found = NodeStatus.SERVING
+        reason = ""
         asked_at_s = time.monotonic()
         patience_s = self._patience_s if self._known_age_s() is None else min(self._patience_s, DEGRADED_PATIENCE_S)
         try:

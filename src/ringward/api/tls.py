@@ -109,7 +109,8 @@ class ListenerTls:
             return
         self._complaint = ""
         if identity != self._identity:
-            self._identity, self._context = identity, context
+            self._identity = identity
+            self._context = context
             log.info("the certificate was renewed", file=str(self._settings.cert), expires=str(identity.expires))
             _warn_if_expired(self._settings, identity)
 
@@ -144,7 +145,8 @@ def _pem_files(settings: TlsSettings, identity: Identity) -> Iterator[tuple[Path
         yield settings.cert, settings.key
         return
     with TemporaryDirectory() as folder:  # only this user may look into it
-        cert, key = Path(folder, "tls.crt"), Path(folder, "tls.key")
+        cert = Path(folder, "tls.crt")
+        key = Path(folder, "tls.key")
         cert.write_bytes(identity.cert)
         key.write_bytes(identity.key)
         yield cert, key
@@ -170,7 +172,8 @@ class Identity:
 
         An expired certificate is read like any other: whether to go on with it is for the caller to say.
         """
-        cert, key = _read(settings.cert), _read(settings.key)
+        cert = _read(settings.cert)
+        key = _read(settings.key)
         leaf = _certificates(settings.cert, cert)[0]
         if _public_bytes(leaf) != _public_bytes(_private_key(settings.key, key)):
             raise Misconfigured(f"the key {settings.key} does not belong to the certificate {settings.cert}")

@@ -93,7 +93,8 @@ def _validator_of(request: Descriptor) -> _Validator:
 
 def _parts(root: Descriptor) -> Sequence[Descriptor]:
     """The type itself and all that its fields can hold, however deep; what is inside an Any cannot be known."""
-    parts, seen = [root], {root}
+    parts = [root]
+    seen = {root}
     for part in parts:  # grows while it is walked
         for field in part.fields:
             if field.message_type is not None and field.message_type not in seen:
@@ -200,7 +201,8 @@ def _minimum_violation(rules: Int32Rules | UInt32Rules) -> tuple[str, str]:
 
 
 def _count_violation(rules: RepeatedRules) -> tuple[str, str]:
-    fewest, most = rules.min_items, rules.max_items
+    fewest = rules.min_items
+    most = rules.max_items
     if not rules.HasField("max_items"):
         return f"len(value) < {fewest}", f"value must contain at least {fewest} item(s)"
     wanted = f"between {fewest} and {most} items, inclusive" if fewest else f"no more than {most} item(s)"
@@ -215,7 +217,8 @@ def _part_lines(field: FieldDescriptor, rules: FieldRules, functions: Mapping[De
         held = held.fields_by_name["value"].message_type
     if held is None:
         return
-    validate, place = functions.get(held), _place(field)
+    validate = functions.get(held)
+    place = _place(field)
     if field.is_repeated:
         if validate:
             keys = "sorted(items)" if is_map else "range(len(items))"  # sorted: the same request always fails alike

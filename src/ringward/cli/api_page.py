@@ -244,9 +244,11 @@ def _example(value: Any, indent: str = "", key: str = "") -> str:
     if len(line) <= _EXAMPLE_WIDTH or not isinstance(value, dict | list):
         return line
     if isinstance(value, dict):
-        opening, items = "{", [_example(item, f"{indent}  ", f'"{name}": ') for name, item in value.items()]
+        opening = "{"
+        items = [_example(item, f"{indent}  ", f'"{name}": ') for name, item in value.items()]
     else:
-        opening, items = "[", [_example(item, f"{indent}  ") for item in value]
+        opening = "["
+        items = [_example(item, f"{indent}  ") for item in value]
     return "\n".join([f"{indent}{key}{opening}", ",\n".join(items), f"{indent}{line[-1]}"])
 
 

@@ -76,7 +76,8 @@ def _valid_item(parse: Callable[[str], _T], text: str) -> _T:
         names = [key.entity_type, key.relation, key.subject_type, key.subject_relation]
         ids = [key.entity_id, key.subject_id]
     else:
-        names, ids = [key.entity_type, key.name], [key.entity_id]
+        names = [key.entity_type, key.name]
+        ids = [key.entity_id]
     for fault in (*map(name_fault, filter(None, names)), *map(id_fault, ids)):
         if fault:
             raise InvalidRequest(f"{text!r}: {fault}")

@@ -46,7 +46,8 @@ def warn_of_dropped_values(context: click.Context, args: Sequence[str]) -> None:
         if isinstance(option, click.Option) and not option.multiple:
             by_name[str(option.name)].append(option)
     for name, options in by_name.items():
-        last, flags = options[-1], list(dict.fromkeys(option.opts[-1] for option in options))
+        last = options[-1]
+        flags = list(dict.fromkeys(option.opts[-1] for option in options))
         if len(flags) > 1:
             warn(f"only the last of {' and '.join(flags)} counts")
         elif len(options) > 1 and not last.is_flag and last.opts[0] not in _OVERRIDABLE:

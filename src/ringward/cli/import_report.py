@@ -44,9 +44,13 @@ def warn_of_ignored_input(
     choice: that of ``--schema``. tenant: the one that gets the rows.
     """
     if isinstance(source, ExportFile):
-        shape, has_schema, named = InputShape(), bool(source.state.versions), source.state.id
+        shape = InputShape()
+        has_schema = bool(source.state.versions)
+        named = source.state.id
     else:
-        shape, has_schema, named = source.shape, source.has_schema(), source.tenant
+        shape = source.shape
+        has_schema = source.has_schema()
+        named = source.tenant
     if shape.is_retry:
         return  # rejected rows are imported with the options of their source
     for warning in unused_options(options, shape):
@@ -67,7 +71,9 @@ def warn_of_other_tenant(named: str, tenant: str) -> None:
 
 def report_rows(log: ImportLog, schema: CompiledSchema | None, *, done: str) -> None:
     """Print the outcome of a finished import. done: ``written`` or ``would be written``."""
-    read, rejected, skipped = log.progress.read, log.progress.rejected, log.progress.skipped
+    read = log.progress.read
+    rejected = log.progress.rejected
+    skipped = log.progress.skipped
     say(f"rows: {read} read, {read - rejected - skipped} {done}, {rejected} rejected, {skipped} skipped", is_error=True)
     if not rejected:
         return

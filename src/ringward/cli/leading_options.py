@@ -16,20 +16,24 @@ def with_options_moved(context: click.Context, args: list[str]) -> list[str]:
     """The arguments of the program in the order that click takes. The command refuses an option that it lacks."""
     if not any(word.partition("=")[0] in WORDS_OF_OPTION for word in args):
         return args  # without importing a command
-    command, names, rest = context.command, list[str](), args
+    command = context.command
+    names = list[str]()
+    rest = args
     options: list[str] = []
     while rest and isinstance(command, click.Group):
         option, is_joined, _ = rest[0].partition("=")
         if option in WORDS_OF_OPTION:
             count = 1 if is_joined else WORDS_OF_OPTION[option]
-            options, rest = options + rest[:count], rest[count:]
+            options = options + rest[:count]
+            rest = rest[count:]
         elif rest[0] in context.help_option_names:
             return names + rest
         elif rest[0].startswith("-"):
             break
         else:  # of an unknown name, the group reports that first
             command = command.get_command(context, rest[0]) or click.Command(None)
-            names, rest = [*names, rest[0]], rest[1:]
+            names = [*names, rest[0]]
+            rest = rest[1:]
     if not rest and isinstance(command, click.Group):
         if command.no_args_is_help or context.resilient_parsing:
             return names

@@ -158,7 +158,8 @@ def _collection_problems(values: Mapping[str, Value]) -> Iterator[str]:
 
 
 def _watch_warnings(values: Mapping[str, Value]) -> Iterator[str]:
-    window, interval = values["database.garbage_collection.window"], values["service.watch.heartbeat_interval"]
+    window = values["database.garbage_collection.window"]
+    interval = values["service.watch.heartbeat_interval"]
     both_on = values["service.watch.enabled"] is True and values["database.garbage_collection.enabled"] is True
     if both_on and isinstance(window, float) and isinstance(interval, float) and window < 2 * interval:
         yield (
@@ -289,7 +290,8 @@ def _decision_log_problems(values: Mapping[str, Value], places: Mapping[str, str
     if values["decisions.enabled"] is not True:
         return
     if values["decisions.sink"] == "postgres" and values["database.engine"] != "postgres":
-        place, engine = _place(places, "decisions.sink"), values["database.engine"]
+        place = _place(places, "decisions.sink")
+        engine = values["database.engine"]
         yield f"{place}: postgres needs database.engine postgres, not {engine}"
     if values["decisions.sink"] == "otlp" and values["decisions.durable"] is True:
         yield f"{_place(places, 'decisions.durable')}: needs decisions.sink file or postgres; otlp confirms no commit"

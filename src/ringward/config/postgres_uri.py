@@ -131,7 +131,8 @@ def _encoded(text: str, *, also: str = "") -> str:
 
 def _parts_of_keywords(text: str) -> _UriParts:
     given: list[tuple[str, str]] = []
-    position, end = 0, len(text.rstrip())
+    position = 0
+    end = len(text.rstrip())
     while position < end:
         match = _KEYWORD.match(text, position)
         if match is None:
@@ -157,7 +158,8 @@ def _hosts_of_keywords(options: dict[str, str]) -> str:
     """Hosts with their ports, taken out of the options; folders of sockets stay there."""
     if not options.get("host") or "/" in options["host"]:
         return ""
-    hosts, ports = options.pop("host").split(","), options.pop("port", "").split(",")
+    hosts = options.pop("host").split(",")
+    ports = options.pop("port", "").split(",")
     ports = ports * len(hosts) if len(ports) == 1 else ports
     places = [
         f"{f'[{host}]' if ':' in host else host}{port and f':{port}'}" for host, port in zip(hosts, ports, strict=False)
@@ -325,7 +327,8 @@ def _with_public_authorities(options: Sequence[tuple[str, str]]) -> Sequence[tup
     go with a check of the host's name, since anybody gets a certificate from them.
     """
     given = dict(options)
-    mode, roots = given.get("sslmode"), given.get("sslrootcert")
+    mode = given.get("sslmode")
+    roots = given.get("sslrootcert")
     if roots == "system" and mode not in (None, "verify-full"):
         raise ValueError("expected sslmode to be verify-full, since sslrootcert is system")
     if roots != "system" and (mode != "verify-full" or roots or _has_own_authorities()):

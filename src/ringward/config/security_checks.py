@@ -85,7 +85,8 @@ def _key_problems(keys: tuple[str, ...], *, has_file: bool) -> Iterator[str]:
 
 
 def _oidc_problems(values: Mapping[str, Value]) -> Iterator[str]:
-    issuer, client_ids = str(values["authn.oidc.issuer"]), _items(values, "authn.oidc.client_ids")
+    issuer = str(values["authn.oidc.issuer"])
+    client_ids = _items(values, "authn.oidc.client_ids")
     if not issuer:
         yield "authn.oidc.issuer: must be given, since authn.method is oidc"
     if not values["authn.oidc.audience"] and not client_ids:

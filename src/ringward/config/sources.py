@@ -74,7 +74,8 @@ def from_environment(environment: Mapping[str, str]) -> SourceSettings:
     key_of = {setting.env_suffix: setting.key for setting in SETTINGS}
     for prefix in (COMPATIBLE_ENV_PREFIX, ENV_PREFIX):
         for name in sorted(environment):
-            suffix, text = name.removeprefix(prefix), environment[name]
+            suffix = name.removeprefix(prefix)
+            text = environment[name]
             if suffix == name or not text.strip() or name in _NO_SETTINGS or _is_service_link(suffix, text):
                 continue
             if suffix in key_of:

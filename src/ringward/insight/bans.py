@@ -59,7 +59,8 @@ class FactReader:
 
 def filters_of(subject: EntityRef) -> tuple[TupleFilter, TupleFilter, AttributeFilter]:
     """Return filters that together select all facts of a subject."""
-    type_, ids = subject.type, (subject.id,)
+    type_ = subject.type
+    ids = (subject.id,)
     return TupleFilter(type_, ids), TupleFilter(subject_type=type_, subject_ids=ids), AttributeFilter(type_, ids)
 
 

@@ -70,7 +70,8 @@ class ErasureService:
 
     async def erase(self, request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
         """Raises InvalidRequest for the wildcard, NotFound for an unknown tenant, and as a write does."""
-        tenant, subject = request.tenant_id, EntityRef(request.subject.type, request.subject.id)
+        tenant = request.tenant_id
+        subject = EntityRef(request.subject.type, request.subject.id)
         if subject.id == WILDCARD:
             raise InvalidRequest(f"{subject} is not one subject; delete its relationships", ErrorCode.VALIDATION)
         head = await self._storage.head(tenant)

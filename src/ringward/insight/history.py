@@ -20,7 +20,8 @@ _DELETIONS = {pb.HISTORY_OPERATION_WRITE: False, pb.HISTORY_OPERATION_DELETE: Tr
 async def history_page(store: HistoryStore, request: pb.HistoryRequest) -> pb.HistoryResponse:
     """Return a page of entries, newest first. Raises InvalidRequest for a malformed filter or token."""
     wanted = page_request(min(request.page_size, _MAX_PAGE_SIZE), request.continuous_token)
-    response, read = pb.HistoryResponse(), partial(store.read, request.tenant_id, _filter_of(request))
+    response = pb.HistoryResponse()
+    read = partial(store.read, request.tenant_id, _filter_of(request))
     response.continuous_token = await fill_page(response.entries, read, wanted, copying(entry_to_proto))
     return response
 

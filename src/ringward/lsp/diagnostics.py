@@ -43,14 +43,16 @@ class SchemaChecker:
     def check(self, buffers: Files) -> dict[str, list[SchemaDiagnostic]]:
         """Return the diagnostics of each open file, and of the other files in their schemas that have any."""
         found: dict[str, list[SchemaDiagnostic]] = {uri: [] for uri in buffers}
-        reader, schemas = SchemaReader(buffers), {}
+        reader = SchemaReader(buffers)
+        schemas = {}
         for uri, file in buffers.items():
             try:
                 schemas[uri] = reader.schema_of(uri)
             except UnusableFile as error:
                 found[uri].append(_diagnostic(file, error))
         self.schemas = schemas
-        earlier, self._results = self._results, {}
+        earlier = self._results
+        self._results = {}
         parsed = {file: file for key in earlier for file in key}  # these have their syntax trees already
         for files in schemas.values():
             uris = {parsed.get(file, file): uri for uri, file in files.items()}

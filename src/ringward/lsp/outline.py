@@ -69,7 +69,8 @@ class Outline:
     """A file's declarations. text: as ``SchemaText.text``. code: the same, with blanks for comments and rule bodies."""
 
     def __init__(self, uri: str, text: str) -> None:
-        self.uri, self.original = uri, text
+        self.uri = uri
+        self.original = text
         self.text = text = with_line_feeds(text.removeprefix("\ufeff"))
         self._skipped = list(_comments_and_bodies(text))
         parts: list[str] = []
@@ -97,7 +98,8 @@ class Outline:
         top, end = declaration.span
         spans: list[TextSpan] = []
         for span in reversed(self._skipped[: bisect_right(self._skipped, (top,))]):
-            gap, before = self.text[span.end : top], self.code[self.code.rfind("\n", 0, span.start) + 1 : span.start]
+            gap = self.text[span.end : top]
+            before = self.code[self.code.rfind("\n", 0, span.start) + 1 : span.start]
             if gap.strip() or gap.count("\n") > 1 or before.strip():
                 break
             spans.insert(0, span)
@@ -119,7 +121,8 @@ class Outline:
 
 
 def _comments_and_bodies(text: str) -> Iterator[TextSpan]:
-    position, in_rule = 0, False
+    position = 0
+    in_rule = False
     while found := _COMMENT_OR_RULE.search(text, position):
         position = found.end()
         if found[0].startswith("/"):

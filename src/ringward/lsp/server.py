@@ -105,9 +105,11 @@ class _SchemaServer(LanguageServer):
         if not files and uri in self.buffers:
             with suppress(UnusableFile):  # reported as a diagnostic
                 files = SchemaReader(self.buffers).schema_of(uri)
-        earlier, self._outlines = self._outlines, {}
+        earlier = self._outlines
+        self._outlines = {}
         for key, file in (files or {uri: SchemaFile(uri, "")}).items():
-            text, known = self.buffers.get(key, file).text, earlier.get(key)
+            text = self.buffers.get(key, file).text
+            known = earlier.get(key)
             self._outlines[key] = known if known and known.original == text else Outline(key, text)
         outline = self._outlines[uri]
         return SymbolTable(self._outlines.values()), outline, self.positions(outline.original).offset(position)
@@ -222,7 +224,8 @@ def _document_symbols(ls: _SchemaServer, params: types.DocumentSymbolParams) -> 
     positions = ls.positions(outline.original)
 
     def symbol(each: OutlineEntry) -> types.DocumentSymbol:
-        whole, name = positions.range(each.span), positions.range(each.name_span)
+        whole = positions.range(each.span)
+        name = positions.range(each.name_span)
         children = [symbol(member) for member in each.members if member.name]
         return types.DocumentSymbol(
             each.name, _SYMBOL_KINDS[each.keyword], whole, name, detail=each.keyword, children=children

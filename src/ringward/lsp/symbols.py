@@ -23,7 +23,9 @@ _TOKEN = re.compile(r"\w+|[^ \t]")
 
 def word_at(outline: Outline, offset: int) -> TextSpan:
     """Return the span of the word that touches the offset; it may be empty."""
-    code, start, end = outline.code, offset, offset
+    code = outline.code
+    start = offset
+    end = offset
     while start and (code[start - 1].isalnum() or code[start - 1] == "_"):
         start -= 1
     while end < len(code) and (code[end].isalnum() or code[end] == "_"):
@@ -47,7 +49,8 @@ class SymbolTable:
         own = outline.declaration_before(start)
         if own and own.name and own.name_start == start and own.keyword != "extend":
             return [own]
-        name, is_call = outline.code[start:end], bool(_CALL.match(outline.code, end))
+        name = outline.code[start:end]
+        is_call = bool(_CALL.match(outline.code, end))
         declared = (each for each in self.candidates(outline, offset) if isinstance(each, OutlineEntry))
         return [each for each in declared if each.name == name and (each.keyword == "rule") == is_call]
 

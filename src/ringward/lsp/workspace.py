@@ -98,7 +98,8 @@ def _contains_home(folder: Path) -> bool:
 def _has_schema_files(source: Path) -> bool:
     """Raises UnusableFile for a folder that is too large to search while the user types."""
     visited: set[str] = set()
-    count, found = 0, False
+    count = 0
+    found = False
     for folder, folders, names in os.walk(source, followlinks=True, onerror=_refuse):
         count += len(folders) + len(names)
         if count > MAX_ENTRIES or _contains_home(Path(folder)):

@@ -14,7 +14,8 @@ from ringward.model.tuples import EntityRef
 Scalar = bool | str | int | float
 PlainValue = Scalar | tuple[Scalar, ...]
 
-INT32_MIN, INT32_MAX = -(2**31), 2**31 - 1
+INT32_MIN = -(2**31)
+INT32_MAX = 2**31 - 1
 
 BOOLEANS = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
@@ -141,7 +142,8 @@ class Attribute(NamedTuple):
         if "|" in value or has_times:
             message = f"a value in a text has no '|', start or end (Data.Write takes any value), got {text!r}"
             raise InvalidRequest(message, ErrorCode.VALIDATION)
-        entity, kind = EntityRef.parse(owner), AttributeKind.parse(kind_text)
+        entity = EntityRef.parse(owner)
+        kind = AttributeKind.parse(kind_text)
         items = value.split(",") if kind.is_array and value else []
         return cls(entity.type, entity.id, name, AttributeValue.parse(kind, items if kind.is_array else [value]))
 

@@ -32,7 +32,8 @@ class Condition:
     levels: int = 1
 
 
-TRUE, FALSE = Condition(Operator.ALL), Condition(Operator.ANY)
+TRUE = Condition(Operator.ALL)
+FALSE = Condition(Operator.ANY)
 
 
 def one_of(column: str, values: Set[str]) -> Condition:
@@ -81,5 +82,6 @@ def _flattened(operator: Operator, conditions: Iterable[Condition]) -> list[Cond
 def _over(operator: Operator, operands: list[Condition]) -> Condition:
     if len(operands) == 1 and operator is not Operator.NOT:
         return operands[0]
-    size, levels = sum(each.size for each in operands), max(each.levels for each in operands)
+    size = sum(each.size for each in operands)
+    levels = max(each.levels for each in operands)
     return Condition(operator, tuple(operands), size=size + 1, levels=levels + 1)

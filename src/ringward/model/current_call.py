@@ -85,10 +85,12 @@ class CurrentCall:
 
     def wait_for(self, phase: Phase | None) -> Phase | None:
         """Count the time from now on for a phase, or for none. Returns the phase before."""
-        before, now_s = self.phase, perf_counter()
+        before = self.phase
+        now_s = perf_counter()
         if before is not None:
             self.add_wait(before, now_s - self._since_s)
-        self.phase, self._since_s = phase, now_s
+        self.phase = phase
+        self._since_s = now_s
         return before
 
     def add_wait(self, phase: Phase, waited_s: float) -> None:
@@ -129,7 +131,8 @@ set_call = _call.set
 def note_origin(tenant: str, caller: str) -> None:
     """Note whose call the current one is."""
     if (call := _call.get()) is not None:
-        call.tenant, call.caller = tenant, caller
+        call.tenant = tenant
+        call.caller = caller
 
 
 def note_queue_wait(waited_s: float) -> None:

@@ -123,7 +123,8 @@ def parse_snap_token(token: str, mark: int) -> tuple[Snapshot, bool]:
 
 @lru_cache(4_096)
 def _parse_cached(token: str, mark: int) -> tuple[Snapshot, bool]:
-    snapshot, last = decode_snap_token(token), base64.b64decode(token).rpartition(b":")[2].rpartition(b",")[2]
+    snapshot = decode_snap_token(token)
+    last = base64.b64decode(token).rpartition(b":")[2].rpartition(b",")[2]
     return snapshot, last == b"%d" % (_MARKS_FROM + mark) or is_of_store(token, mark)
 
 

@@ -111,7 +111,8 @@ class _RoundRobin:
         self._began_s = inf
 
     async def wait(self, tenant: str) -> None:
-        loop, me = asyncio.get_running_loop(), object()
+        loop = asyncio.get_running_loop()
+        me = object()
         queue = self._waiting.get(tenant) or self._waiting.setdefault(tenant, OrderedDict())
         if not self._is_waking:
             self._is_waking = True
@@ -135,7 +136,8 @@ class _RoundRobin:
             self._is_waking = False
             return
         if turn >= self._turns or _is_quiet():
-            turn, self._began_s = 0, inf
+            turn = 0
+            self._began_s = inf
             for woken in islice(chain.from_iterable(map(OrderedDict.values, self._waiting.values())), self._at_once):
                 if not woken.done():
                     woken.set_result(None)
@@ -160,7 +162,8 @@ class _ThreadSlice(local):
     ends_at_s = 0.0
 
 
-_slices, _thread = _Slices(), _ThreadSlice()
+_slices = _Slices()
+_thread = _ThreadSlice()
 
 
 def _has_loop() -> bool:

@@ -53,7 +53,9 @@ class CounterReading:
 
 def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTraffic) -> CounterReading:
     """The counters now. calls: None if they are not measured."""
-    buckets, checks, failures = list[int](), 0, Counter[str]()
+    buckets = list[int]()
+    checks = 0
+    failures = Counter[str]()
     if calls is not None:
         rpcs = [rpc for (_, name), rpc in calls.seen.items() if name.startswith(_CHECKS_AND_LOOKUPS)]
         counts = [rpc.durations_s.up_to for rpc in rpcs]

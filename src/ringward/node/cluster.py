@@ -71,7 +71,8 @@ class RingView:
     def __init__(self, settings: NodeSettings, transports: Transports, tls: ListenerTls | None) -> None:
         cluster = settings.cluster
         assert cluster, "only a node that is told of a cluster has one"
-        me, key = Member(address_of(settings), cluster.zone, cluster.weight, cluster.release), ClusterKey(cluster.key)
+        me = Member(address_of(settings), cluster.zone, cluster.weight, cluster.release)
+        key = ClusterKey(cluster.key)
         backend = membership_of(
             cluster.engine, PeerTls(cluster.server_name) if cluster.tls else None, peer_port=cluster.port
         )
@@ -103,13 +104,17 @@ class Cluster:
         stop: Callable[[], None],
         tracer: Tracer | None = None,
     ) -> None:
-        settings, me = view.settings, view.info.member
+        settings = view.settings
+        me = view.info.member
         self._settings = settings
         self._reach = reach
         self.own_share_ratio = 1.0
         self._state = NodeState.JOINING
-        self._info, self._peer_client, self.member_tracker = view.info, view.peer_client, view.member_tracker
-        self._heads, self._indexes = answering.heads, answering.indexes
+        self._info = view.info
+        self._peer_client = view.peer_client
+        self.member_tracker = view.member_tracker
+        self._heads = answering.heads
+        self._indexes = answering.indexes
         self.peers = Peers(
             self._peer_client,
             PEER_SETTINGS,
@@ -127,7 +132,8 @@ class Cluster:
             indexes=self._indexes,
             forwards_all=settings.forwards_all,
         )
-        local, count_received = answering.invoker(), view.placement.count_received
+        local = answering.invoker()
+        count_received = view.placement.count_received
         calls = PeerCalls(
             local, me=me.address, count_received=count_received, is_loading=self._indexes.is_loading, tracer=tracer
         )
@@ -259,7 +265,9 @@ class Cluster:
             return HotEntries([], [])
 
     async def _give(self, newcomer: Member, most: int) -> HotEntries:
-        ring, me, placement = self.member_tracker.ring, self._info.member, self.router.placement
+        ring = self.member_tracker.ring
+        me = self._info.member
+        placement = self.router.placement
         if self._settings.is_zonal and newcomer.zone != me.zone:
             return HotEntries([], [])
         others = [member for member in ring.members if member.address != newcomer.address]

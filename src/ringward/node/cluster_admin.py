@@ -72,7 +72,8 @@ class NodeClusterAdmin:
         self, *, with_others: bool, tenants: Sequence[str] = (), search: str = ""
     ) -> Sequence[NodeReport | UnreachableNode]:
         """As the port promises."""
-        members, me = self._member_tracker.members, self._info().member
+        members = self._member_tracker.members
+        me = self._info().member
         others = {member.address: Absence(member, "") for member in members if member.address != me.address}
         others = {**self._member_tracker.absent, **others} if with_others else {}
         places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
@@ -127,7 +128,8 @@ class NodeClusterAdmin:
         self, node: Absence, tenants: Sequence[str], search: str, room: asyncio.Semaphore
     ) -> NodeReport | UnreachableNode:
         """The report of a node. One that is known to be down is not asked, which would take a timeout."""
-        address, zone = node.member.address, node.member.zone
+        address = node.member.address
+        zone = node.member.zone
         if node.reason:
             return UnreachableNode(address, node.reason, zone)
         try:

@@ -84,7 +84,8 @@ async def opened_decision_log(
     encoder = DecisionEncoder(address_of(settings) if settings.cluster else socket.gethostname(), storage.mark)
     async with AsyncExitStack() as stack:
         search: DecisionSearch | None = None
-        file, collector = None, ""
+        file = None
+        collector = ""
         send: _Send
         if decisions.sink is DecisionSink.FILE:
             from ringward.insight.decision_log.file import DecisionFile
@@ -96,11 +97,13 @@ async def opened_decision_log(
                 is_durable=decisions.is_durable,
             )
             file.prepare()
-            place, send = str(decisions.path), file.write
+            place = str(decisions.path)
+            send = file.write
         elif decisions.sink is DecisionSink.POSTGRES:
             search = table = _table_of(storage, decisions)
             await stack.enter_async_context(kept_running(table.remove_old))
-            place, send = "the database", table.write
+            place = "the database"
+            send = table.write
         else:
             place, send = await stack.enter_async_context(_collector(settings, decisions))
             collector = place

@@ -53,7 +53,10 @@ class LoadReporter:
 
     def report(self, tenants: Sequence[str], search: str = "") -> pb.NodeLoad:
         """The load now. tenants: ids and prefixes of those that may be named. search: a text that they contain."""
-        scope, search, indexes, now = TenantScope(tenants), search.lower(), self._checks.indexes, self._read()
+        scope = TenantScope(tenants)
+        search = search.lower()
+        indexes = self._checks.indexes
+        now = self._read()
         named = {name: loaded for name, loaded in indexes.loaded if name in scope and search in name.lower()}
         partial = {name: loaded for name, loaded in partial_tenants(indexes).items() if name in named}
         held = [(name, loaded) for name, loaded in named.items() if name not in partial]

@@ -20,7 +20,10 @@ _BINARY = {  # the operator and how tightly it binds; cel-spec, "Syntax"
 }
 _UNARY = {"!_": "!", "-_": "-"}
 
-_TERNARY, _OPERAND, _PREFIX, _MEMBER = 1, 2, 7, 8
+_TERNARY = 1
+_OPERAND = 2
+_PREFIX = 7
+_MEMBER = 8
 _ASSOCIATIVE = ("_||_", "_&&_")
 
 
@@ -61,7 +64,8 @@ def _print(node: Expr, binding: int) -> str:
 
 def _call(call: Expr.Call) -> tuple[str, int]:
     """The text of a call, and how tightly it binds."""
-    name, arguments = call.function, call.args
+    name = call.function
+    arguments = call.args
     if call.HasField("target"):
         return f"{_print(call.target, _MEMBER)}.{name}({_listed(arguments)})", _MEMBER
     if name in _BINARY:
@@ -84,13 +88,17 @@ def _macro(fold: Expr.Comprehension) -> str:
     start = fold.accu_init
     match step.function, start.WhichOneof("expr_kind"):
         case "_&&_", "const_expr":
-            macro, arguments = "all", [step.args[1]]
+            macro = "all"
+            arguments = [step.args[1]]
         case "_||_", "const_expr":
-            macro, arguments = "exists", [step.args[1]]
+            macro = "exists"
+            arguments = [step.args[1]]
         case "_?_:_", "const_expr":
-            macro, arguments = "exists_one", [step.args[0]]
+            macro = "exists_one"
+            arguments = [step.args[0]]
         case "_+_", "list_expr":
-            macro, arguments = "map", [_only_element(step.args[1])]
+            macro = "map"
+            arguments = [_only_element(step.args[1])]
         case "_?_:_", "list_expr":
             kept = _only_element(step.args[1].call_expr.args[1])
             is_filter = kept.ident_expr.name == fold.iter_var

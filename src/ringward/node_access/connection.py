@@ -75,7 +75,8 @@ class _WaitingConnection(Connection):
         if isinstance(step, Receive) and step.stream is not None:
             return super().perform(step)
         timeout_s = step.timeout_s if isinstance(step, Call) else None
-        deadline, retries = time.monotonic() + (timeout_s or self._busy_wait_s), 0
+        deadline = time.monotonic() + (timeout_s or self._busy_wait_s)
+        retries = 0
         while True:
             try:
                 return super().perform(step, sleep)

@@ -69,7 +69,8 @@ class DataPattern:
         """Read a pattern. Raises InvalidRequest, quoting the text, for another shape or invalid names and ids."""
         pattern = cls._split(text)
         entity_type, entity_id, relation, subject_type, subject_id, *others = astuple(pattern)
-        names, ids = (entity_type, relation, subject_type, *others), (entity_id, subject_id)
+        names = (entity_type, relation, subject_type, *others)
+        ids = (entity_id, subject_id)
         for fault in (*map(name_fault, filter(None, names)), *map(id_fault, filter(None, ids))):
             if fault:
                 hint = f"; for a subject write {text.strip().replace('@', '#@', 1)}" if "@" in entity_type else ""

@@ -28,9 +28,12 @@ def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None
 
     options: the filter, and whether to report schema versions; each is reported once.
     """
-    failures, version, warned = 0, "", set[str]()
+    failures = 0
+    version = ""
+    warned = set[str]()
     while True:
-        commit, request = FeedCommit(), FeedRequest(tenant_id=node.tenant, snap_token=snap_token, send_start=True)
+        commit = FeedCommit()
+        request = FeedRequest(tenant_id=node.tenant, snap_token=snap_token, send_start=True)
         request.MergeFrom(options or FeedRequest())
         try:
             for response in _confirmed(node, request):
@@ -42,7 +45,8 @@ def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None
                     new_version = "" if response.schema_version == version else response.schema_version
                     if new_version or not (snap_token and response.HasField("start")):
                         yield FeedResponse(changes=commit, schema_version=new_version)
-                    commit, version = FeedCommit(), new_version or version
+                    commit = FeedCommit()
+                    version = new_version or version
                     failures = failures if response.HasField("start") else 0
                 snap_token = response.changes.snap_token
         except CallFailed as error:

@@ -90,7 +90,8 @@ def leaves_of(rewrite: Rewrite) -> Iterator[RewriteLeaf]:
 
 def depth_of(rewrite: Rewrite, *, is_binary: bool) -> int:
     """How many operations nest in a rewrite. is_binary: with chains split as by ``SetOperation.sides``."""
-    deepest, stack = 0, [(rewrite, 0)]
+    deepest = 0
+    stack = [(rewrite, 0)]
     while stack:
         node, depth = stack.pop()
         deepest = max(deepest, depth)

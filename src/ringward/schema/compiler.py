@@ -40,7 +40,8 @@ def compile_schema(text: str, *, all_errors: bool = False) -> CompiledSchema:
     wildcard_types = frozenset(kind for one in entities.values() for kinds in one.wildcards.values() for kind in kinds)
     leaves = (leaf for one in entities.values() for rewrite in one.permissions.values() for leaf in leaves_of(rewrite))
     arrow_types = frozenset(leaf.type for leaf in leaves if isinstance(leaf, SubjectArrow))
-    text, lines = readable_text(schema), source_lines(schema)
+    text = readable_text(schema)
+    lines = source_lines(schema)
     return CompiledSchema(entities, rules, schema_reach(entities), text, lines, wildcard_types, arrow_types)
 
 
@@ -117,7 +118,8 @@ def _parameters(node: RuleNode, source: SchemaText, faults: Faults) -> dict[str,
     """Return None if one has an error, since the body cannot be checked then."""
     parameters: dict[str, AttributeKind] = {}
     for parameter in node.parameters:
-        name, rule = parameter.name.text, node.name.text
+        name = parameter.name.text
+        rule = node.name.text
         with faults.catching():
             if name in parameters:
                 raise source.fault(

@@ -52,7 +52,8 @@ class SchemaFile:
         try:
             tree = parse_module(self.text, faults)
         except InvalidSchema as error:  # too many errors, or not text
-            tree, faults.found = SchemaNode(SchemaText.of(""), (), frozenset({EVERYTHING})), faults.found or [error]
+            tree = SchemaNode(SchemaText.of(""), (), frozenset({EVERYTHING}))
+            faults.found = faults.found or [error]
         return tree, [self.claim(each) for each in faults.found]
 
     @property
@@ -140,7 +141,9 @@ class ComposedSchema:
     def _in_its_file(self, error: InvalidSchema) -> InvalidSchema:
         file, offset = self._origin(error.line, error.column)
         moved = file.fault(offset, error.message, error.hint)
-        moved.code, moved.summary, moved.advice = error.code, error.summary, error.advice
+        moved.code = error.code
+        moved.summary = error.summary
+        moved.advice = error.advice
         return moved
 
     @cached_property
@@ -178,7 +181,8 @@ def _compose(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str], faul
         faults.add(*file.parsed[1])
     if any(EVERYTHING in file.tree.unread for file in files):
         return []
-    extensions, earlier = _extensions(files, faults), len(faults.found)
+    extensions = _extensions(files, faults)
+    earlier = len(faults.found)
     known = {entity.name.text for file in files for entity in file.tree.entities if not entity.is_extension}
     did_you_mean = Suggester()
     for name in sorted(extensions.keys() - known):
@@ -193,7 +197,8 @@ def _compose(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str], faul
 
 def _pieces(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str], extensions: _Extensions) -> Iterator[_Piece]:
     for number, file in enumerate(files):
-        text, done = file.source.text, 0
+        text = file.source.text
+        done = 0
         yield _Piece("\n" * bool(number) + f"// --- {labels[file]} ---\n", file, 0)
         for entity in file.tree.entities:
             closing = entity.span.end - 1

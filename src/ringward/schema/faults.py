@@ -54,7 +54,8 @@ def combined(errors: Sequence[InvalidSchema]) -> InvalidSchema:
         note = InvalidSchema(
             message, line=last.line, column=last.column, code=ErrorCode.SCHEMA_PARSE, source_line=last.source_line
         )
-        note.file, note.place = last.file, last.place
+        note.file = last.file
+        note.place = last.place
         faults.append(note)
     errors[0].faults = faults
     return errors[0]

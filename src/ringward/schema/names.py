@@ -61,8 +61,10 @@ _NO_MEMBERS: Mapping[str, Member] = MappingProxyType({})
 def check_references(schema: SchemaNode, names: Names, faults: Faults) -> None:
     """Report a schema without entities, and each target that names nothing."""
     if not names.members and not names.unread:
-        message, code = "no entity references found in schema", ErrorCode.NO_ENTITY_REFERENCES_FOUND_IN_SCHEMA
-        hint, summary = "a schema declares at least one entity", "the schema has no entity"
+        message = "no entity references found in schema"
+        code = ErrorCode.NO_ENTITY_REFERENCES_FOUND_IN_SCHEMA
+        hint = "a schema declares at least one entity"
+        summary = "the schema has no entity"
         faults.add(schema.source.fault(0, message, code=code, hint=hint, summary=summary))
     for entity in schema.entities:
         for relation in entity.relations:
@@ -77,7 +79,8 @@ def declared_kind(kind: Name, source: SchemaText) -> AttributeKind:
     if found is None:
         known = [kind.keyword for kind in AttributeKind]
         hint = did_you_mean(kind.text, known) or f"known kinds: {', '.join(known)}"
-        summary, code = f"`{kind.text}` is not a type of attribute", ErrorCode.INVALID_ARGUMENT
+        summary = f"`{kind.text}` is not a type of attribute"
+        code = ErrorCode.INVALID_ARGUMENT
         raise source.fault(kind.span.start, "invalid argument", code=code, hint=hint, summary=summary)
     return found
 
@@ -91,7 +94,8 @@ def kind_of(kind: Name) -> AttributeKind | None:
 
 
 def _target_fault(target: TargetNode, names: Names) -> InvalidSchema | None:
-    entity, relation = target.type.text, target.relation
+    entity = target.type.text
+    relation = target.relation
     if entity not in names.members and not names.is_unread(entity):
         return _dangling(
             target.type, names, f"entity `{entity}` is not defined", names.did_you_mean(entity, names.members)

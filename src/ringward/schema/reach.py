@@ -69,7 +69,8 @@ def _of_relation(member: _Member, targets: Sequence[RelationTarget]) -> _Sources
 
 
 def _of_permission(member: _Member, rewrite: Rewrite, entities: Mapping[str, EntityDefinition]) -> _Sources:
-    own, others = {RelationTarget(*member)}, list[_Member]()
+    own = {RelationTarget(*member)}
+    others = list[_Member]()
     for leaf in leaves_of(rewrite):
         match leaf:
             case ComputedUserset(name):

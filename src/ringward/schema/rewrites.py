@@ -59,7 +59,9 @@ class Resolver:
         Recursive: the parser bounds the depth of expressions.
         """
         if isinstance(expression, Binary):
-            operator, first, last = expression.operator, self.rewrite(expression.left), self.rewrite(expression.right)
+            operator = expression.operator
+            first = self.rewrite(expression.left)
+            last = self.rewrite(expression.right)
             if isinstance(first, SetOperation) and first.operator is operator:
                 return SetOperation(operator, (*first.operands, last))
             return SetOperation(operator, (first, last))
@@ -184,7 +186,8 @@ class Resolver:
             hint = f"arguments bind by name; {rule.name.text!r} takes {_signature(rule)}"
             summary = f"rule `{rule.name.text}` has no parameter `{name.text}`"
             raise self._fault(name, ErrorCode.INVALID_ARGUMENT, summary, hint)
-        given, wanted = kind_of(node.kind), kind_of(parameter.kind)
+        given = kind_of(node.kind)
+        wanted = kind_of(parameter.kind)
         if given != wanted and None not in {given, wanted}:
             hint = f"{name.text!r} is {node.kind.text}, the parameter is {parameter.kind.text}"
             summary = f"attribute `{name.text}` has the wrong type for rule `{rule.name.text}`"

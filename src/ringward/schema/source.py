@@ -54,7 +54,8 @@ class SchemaText:
 
     def edited(self, edits: Iterable[tuple[TextSpan, str]]) -> str:
         """The text with spans replaced. They must not overlap; insertions at one offset keep their order."""
-        parts, end = [], 0
+        parts = []
+        end = 0
         for span, replacement in sorted(edits, key=lambda edit: edit[0]):
             parts += [self.text[end : span.start], replacement]
             end = span.end

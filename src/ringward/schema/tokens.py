@@ -104,13 +104,18 @@ def tokenise(source: SchemaText) -> Iterator[Token]:
     A character that begins no token yields ILLEGAL. Raises InvalidSchema where parentheses nest deeper than
     MAX_NESTING and where a rule's body holds a string that does not end.
     """
-    text, length = source.text, len(source.text)
-    match, position = _TOKEN.match, 0
-    in_rule, nesting = False, 0
+    text = source.text
+    length = len(source.text)
+    match = _TOKEN.match
+    position = 0
+    in_rule = False
+    nesting = 0
     while position < length:
         found = match(text, position)
         assert found is not None  # the last alternative takes any character
-        start, position, group = position, found.end(), found.lastgroup
+        start = position
+        position = found.end()
+        group = found.lastgroup
         if group == "blank":
             continue
         value = found.group()
@@ -178,13 +183,16 @@ def code_replaced(body: str, replace: Callable[[str], str]) -> str:
 
 def split_at_strings(body: str) -> Iterator[tuple[str, str]]:
     """A rule's body as pairs of code and the string literal after it, empty at the end. Comments become blanks."""
-    code, end = "", 0
+    code = ""
+    end = 0
     for piece in BODY_PIECE.finditer(body):
         if piece["string"] is not None:
             yield code + body[end : piece.start()], piece.group()
-            code, end = "", piece.end()
+            code = ""
+            end = piece.end()
         elif piece["comment"] is not None:
-            code, end = f"{code}{body[end : piece.start()]} ", piece.end()
+            code = f"{code}{body[end : piece.start()]} "
+            end = piece.end()
     yield code + body[end:], ""
 
 
@@ -197,7 +205,8 @@ def _end_of_body(source: SchemaText, start: int) -> int:
             if depth < 0:
                 return piece.start()
         elif piece["string"] is not None and not _ends(piece):
-            message, hint = "string literal is not terminated", "a string ends with the quote it began with"
+            message = "string literal is not terminated"
+            hint = "a string ends with the quote it began with"
             raise source.fault(piece.start(), message, code=ErrorCode.SCHEMA_PARSE, hint=hint)
     return len(source.text)
 

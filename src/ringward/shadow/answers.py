@@ -135,7 +135,8 @@ def answer_of(request: Any, messages: Sequence[Any]) -> SystemAnswer:
 
 def question_of(asked: pb.PermissionCheckRequest | pb.PermissionBulkCheckRequestItem) -> RelationTuple:
     """The question as a relationship with the permission in the place of the relation."""
-    entity, subject = asked.entity, asked.subject
+    entity = asked.entity
+    subject = asked.subject
     return RelationTuple(entity.type, entity.id, asked.permission, subject.type, subject.id, subject.relation)
 
 
@@ -143,7 +144,8 @@ def messages_in(body: bytes, kind: type[Message]) -> Iterator[Message]:
     """The messages in the body of a gRPC call. Raises ValueError or zlib.error."""
     at = 0
     while at < len(body):
-        is_compressed, size = body[at], int.from_bytes(body[at + 1 : at + _FRAME_HEAD_BYTES])
+        is_compressed = body[at]
+        size = int.from_bytes(body[at + 1 : at + _FRAME_HEAD_BYTES])
         at += _FRAME_HEAD_BYTES + size
         data = body[at - size : at]
         if len(data) < size:

@@ -160,7 +160,8 @@ class CallComparer:
     async def _find_cause(self, call: ComparableCall) -> str | AnswerDifference | None:
         """Ask both again and explain the difference; None if there is none now. Raises _NotCompared."""
         newest = at_head(call)
-        first, as_sent = await self._ask(self._first, newest), await self._ask(self._second, call)
+        first = await self._ask(self._first, newest)
+        as_sent = await self._ask(self._second, call)
         if is_alike(call, first, as_sent):
             if await self._fails_on_token(self._first, call, call.answer):
                 return difference_of(call, call.answer, as_sent, cause=TOKEN_REFUSED)

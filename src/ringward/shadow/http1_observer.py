@@ -51,7 +51,8 @@ class Http1Observer:
         if len(call.request) + len(call.response) > MAX_CALL_BYTES:
             self._queue.skipped["large requests or responses"] += 1
             return
-        request, response = bytes(call.request), bytes(call.response)
+        request = bytes(call.request)
+        response = bytes(call.response)
         self._queue.put(ObservedCall(False, path, call.authorization, request, response, call.status, ""))
 
 

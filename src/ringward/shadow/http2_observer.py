@@ -18,8 +18,15 @@ _MAX_HEADER_BYTES = 2**20
 _MAX_KNOWN = 100  # header blocks of a connection
 _MAX_TABLE_BYTES = 2**24  # who may use how much is between client and server
 
-_DATA, _HEADERS, _RST_STREAM, _PUSH_PROMISE, _CONTINUATION = 0, 1, 3, 5, 9
-_END_STREAM, _END_HEADERS, _PADDED, _PRIORITY = 0x1, 0x4, 0x8, 0x20
+_DATA = 0
+_HEADERS = 1
+_RST_STREAM = 3
+_PUSH_PROMISE = 5
+_CONTINUATION = 9
+_END_STREAM = 0x1
+_END_HEADERS = 0x4
+_PADDED = 0x8
+_PRIORITY = 0x20
 
 _GO_AWAY = b"\x00\x00\x08\x07\x00\x00\x00\x00\x00" + b"\x7f\xff\xff\xff" + b"\x00\x00\x00\x00"
 """No error, and every stream that has begun may end."""
@@ -97,7 +104,8 @@ class Http2Observer:
         status = stream.trailers.get(b"grpc-status", b"") if stream else b""
         if stream and status.isdigit():
             message = unquote(stream.trailers.get(b"grpc-message", b"").decode(errors="replace"))
-            request, response = bytes(stream.request), bytes(stream.response)
+            request = bytes(stream.request)
+            response = bytes(stream.response)
             self._queue.put(
                 ObservedCall(True, stream.path, stream.authorization, request, response, int(status), message)
             )
@@ -123,9 +131,11 @@ class _Frame(NamedTuple):
     @property
     def content(self) -> bytes:
         """The payload without padding and priority."""
-        begin, end = 0, len(self.payload)
+        begin = 0
+        end = len(self.payload)
         if self.flags & _PADDED:
-            begin, end = 1, end - self.payload[0]
+            begin = 1
+            end = end - self.payload[0]
         if self.kind == _HEADERS and self.flags & _PRIORITY:
             begin += 5
         return self.payload[begin:end]
@@ -184,7 +194,8 @@ class _HalfConnection:
             raise CannotFollow("headers without end")
         if not frame.flags & _END_HEADERS:
             return None
-        block, self._block = bytes(self._block), None
+        block = bytes(self._block)
+        self._block = None
         return self._known.get(block) or self._decoded(block)
 
     def _decoded(self, block: bytes) -> dict[bytes, bytes]:

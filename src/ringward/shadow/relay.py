@@ -86,7 +86,8 @@ class Relay:
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[int]:
         """Relay while the context lasts, and tell the port. At its end calls in progress get 10 s. Raises OSError."""
-        route, loop = self._route, asyncio.get_running_loop()
+        route = self._route
+        loop = asyncio.get_running_loop()
         async with asyncio.TaskGroup() as group:
 
             def begin(connection: _RelayedConnection) -> None:
@@ -210,7 +211,8 @@ class _RelayedConnection:
             lambda data: self._read_later(data, is_from_client=True), self.end_has_closed, made=lambda: begin(self)
         )
         self.server = _End(lambda data: self._read_later(data, is_from_client=False), self.end_has_closed)
-        self.client.other, self.server.other = self.server, self.client
+        self.client.other = self.server
+        self.server.other = self.client
         self.closed = asyncio.get_running_loop().create_future()
         self._observer_for = observer_for
         self._queue = queue
@@ -261,7 +263,8 @@ class _RelayedConnection:
             elif self._is_observed:
                 self._choose_observer(data, is_from_client)
         except Exception:  # whatever cannot be understood, the connection goes on
-            self._is_observed, self._observer = False, None
+            self._is_observed = False
+            self._observer = None
             self._queue.skipped["connections that cannot be followed"] += 1
 
     def _choose_observer(self, data: bytes, is_from_client: bool) -> None:
@@ -270,7 +273,8 @@ class _RelayedConnection:
         begin = b"".join(piece for piece, is_clients in self._early if is_clients)[:_TELLING_BYTES]
         if len(begin) < _TELLING_BYTES:
             return
-        early, self._early = self._early, []
+        early = self._early
+        self._early = []
         self._observer = self._observer_for(begin)
         self._is_observed = self._observer is not None
         for piece, is_clients in early:

@@ -81,9 +81,11 @@ class CountedExporter:
 
     def _log_success(self) -> None:
         with self._lock:
-            overflow, self._overflow = self._overflow, 0
+            overflow = self._overflow
+            self._overflow = 0
         if self._failing_since_s is not None:
-            after_s, self._failing_since_s = round(time.monotonic() - self._failing_since_s, 1), None
+            after_s = round(time.monotonic() - self._failing_since_s, 1)
+            self._failing_since_s = None
             self._log.info("telemetry is sent again", after_s=after_s, lost_in_all=self._lost)
         elif overflow and not self._is_flooded:
             self._log.warning("more telemetry comes than can be sent", lost=overflow)

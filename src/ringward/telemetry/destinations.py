@@ -99,7 +99,8 @@ _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")  # RFC 9110 §5.1
 
 
 def _wire_of(signal: Signal, given: ExporterValues) -> Wire:
-    exporter, protocol = given.exporter.lower() or "otlp", given.protocol.lower()
+    exporter = given.exporter.lower() or "otlp"
+    protocol = given.protocol.lower()
     if exporter == "gcp":
         return _google_wire(signal)
     known = (*_EXPORTERS, *_OF_TRACES) if signal is Signal.TRACES else _EXPORTERS

@@ -245,7 +245,8 @@ class ExportQueue(Generic[T]):
             log.warning(f"the collector rejects some of the {self._noun}", **facts)
 
     def _was_taken(self) -> None:
-        lost, self._lost_before = self._lost - self._lost_before, self._lost
+        lost = self._lost - self._lost_before
+        self._lost_before = self._lost
         if self._trouble is _Trouble.NONE and lost:
             self._troubled(_Trouble.FLOODED, f"more {self._noun} comes than can be sent", lost=lost)
         elif self._trouble is _Trouble.REFUSED or (self._trouble is _Trouble.FLOODED and not lost):

@@ -158,7 +158,9 @@ def _grpc_credentials(signal: Signal, variables: OtelEnvironment) -> grpc.Channe
             log.warning("a file for the collector's TLS does not exist, and is ignored", variable=name, path=path)
             return None
 
-    authority, key, chain = read("CERTIFICATE"), read("CLIENT_KEY"), read("CLIENT_CERTIFICATE")
+    authority = read("CERTIFICATE")
+    key = read("CLIENT_KEY")
+    chain = read("CLIENT_CERTIFICATE")
     if key and chain:
         return grpc.ssl_channel_credentials(authority, key, chain)
     return grpc.ssl_channel_credentials(authority) if authority else None

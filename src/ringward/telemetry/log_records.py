@@ -22,7 +22,8 @@ _SAMPLED = TraceFlags(TraceFlags.SAMPLED)
 
 def log_record(event: Mapping[str, object]) -> LogRecord:
     """The record of an event, linked to its trace if it has one."""
-    level, timestamp = str(event.get("level", "")), str(event.get("timestamp", ""))
+    level = str(event.get("level", ""))
+    timestamp = str(event.get("timestamp", ""))
     at_ns = int(datetime.fromisoformat(timestamp).timestamp() * 1e6) * 1000 if timestamp else 0
     context = None
     if trace_id := event.get("trace_id"):

@@ -91,7 +91,8 @@ def _destination(
         yield OtelSetting(f"{group}.exporter", exporter, f"OTEL_{signal}_EXPORTER")
         yield OtelSetting(f"{group}.endpoint", endpoint, name)
         return
-    protocol_name, insecure_name = variables.otlp_name(signal, "PROTOCOL"), variables.otlp_name(signal, "INSECURE")
+    protocol_name = variables.otlp_name(signal, "PROTOCOL")
+    insecure_name = variables.otlp_name(signal, "INSECURE")
     if protocol := _PROTOCOLS.get(variables.text(protocol_name), ""):
         yield OtelSetting(f"{group}.protocol", protocol, protocol_name)
     protocol = {"otlp-grpc": "grpc", "otlp-http": "http"}.get(exporter) or given(f"{group}.protocol") or protocol

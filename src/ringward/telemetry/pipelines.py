@@ -51,7 +51,8 @@ _DECISION_TIMEOUT_S = 9.0  # less than the decision log's queue waits for a batc
 @asynccontextmanager
 async def trace_pipeline(settings: TraceSettings, release: str) -> AsyncIterator[tuple[Tracer, CountedExporter]]:
     """A tracer whose spans are sent while the context lasts. Raises Misconfigured."""
-    resource, auth = resource_of(settings.service_name, release), None
+    resource = resource_of(settings.service_name, release)
+    auth = None
     if settings.destination.wire is Wire.GOOGLE:
         from ringward.telemetry.google_cloud import GoogleCredentials
 
@@ -73,7 +74,8 @@ async def trace_pipeline(settings: TraceSettings, release: str) -> AsyncIterator
 async def log_pipeline(settings: LogSettings, release: str, tap: LogTap) -> AsyncIterator[CountedExporter]:
     """Send the events of the tap while the context lasts. Raises Misconfigured."""
     resource, scope = resource_of(settings.service_name, release), InstrumentationScope("ringward", release)
-    bounds, limits = _batch_bounds("OTEL_BLRP"), LogRecordLimits()
+    bounds = _batch_bounds("OTEL_BLRP")
+    limits = LogRecordLimits()
     counted: Any = CountedExporter(Exporter(Signal.LOGS, settings.destination), bounds["max_queue_size"])
     processor = BatchLogRecordProcessor(counted, **bounds)
 

@@ -84,7 +84,8 @@ class CollectorSession(requests.Session):
         return response
 
     def _record(self, response: requests.Response, body: bytes) -> None:
-        status, content_type = response.status_code, response.headers.get("content-type", "")
+        status = response.status_code
+        content_type = response.headers.get("content-type", "")
         if not 200 <= status < 300:
             wait_s = None
             with suppress(InvalidHeader, OverflowError, ValueError):
@@ -116,7 +117,8 @@ def _export(export: Any, reply: LastReply, **arguments: Any) -> None:
     try:
         reply.accept(export(**arguments))
     except grpc.RpcError as error:
-        code, wait_s = error.code().name, _retry_after_s(error)
+        code = error.code().name
+        wait_s = _retry_after_s(error)
         # Without RetryInfo, RESOURCE_EXHAUSTED may mean that the batch is too large.
         is_retryable = code in _RETRYABLE_GRPC or (code == "RESOURCE_EXHAUSTED" and wait_s is not None)
         reply.fail(f"{code}, {error.details()}", is_retryable=is_retryable, retry_after_s=wait_s)

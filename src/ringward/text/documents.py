@@ -119,7 +119,8 @@ def _raw_address(address: str) -> str:
     parts = urlsplit(address)
     if parts.hostname != "gist.github.com":
         return address
-    owner_and_id, rest = parts.path.strip("/").split("/")[:2], parts.path.strip("/").split("/")[2:]
+    owner_and_id = parts.path.strip("/").split("/")[:2]
+    rest = parts.path.strip("/").split("/")[2:]
     if rest[:1] == ["raw"]:
         return parts._replace(netloc="gist.githubusercontent.com", fragment="").geturl()
     return "/".join(["https://gist.githubusercontent.com", *owner_and_id, "raw", *rest, ""])

@@ -103,16 +103,20 @@ def _check_limits(text: str, name: str) -> None:
         if isinstance(event, yaml.ScalarEvent):
             length = len(event.value)
             sizes[event.anchor] = 1, length, 0
-            values, characters = values + 1, characters + length
+            values = values + 1
+            characters = characters + length
             if length > _MAX_NUMBER_LENGTH and _is_number(event):
                 problem = f"a number has more than {_MAX_NUMBER_LENGTH} characters; put it in quotes if it is text"
         elif isinstance(event, yaml.CollectionStartEvent):
             enclosing.append((event.anchor, values, characters, deepest))
             is_key.append(isinstance(event, yaml.MappingStartEvent) or None)
-            values, deepest = values + 1, len(enclosing)
+            values = values + 1
+            deepest = len(enclosing)
         elif isinstance(event, yaml.AliasEvent):
             count, length, levels = sizes.get(event.anchor, (1, 0, 0))  # undefined or recursive: refused later
-            values, characters, deepest = values + count, characters + length, max(deepest, len(enclosing) + levels)
+            values = values + count
+            characters = characters + length
+            deepest = max(deepest, len(enclosing) + levels)
         if problem := problem or _exceeded_limit(values=values, characters=characters, depth=deepest):
             raise InvalidRequest(f"{name}:{event.start_mark.line + 1 if event.start_mark else 1}: {problem}")
 

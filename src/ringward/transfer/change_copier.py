@@ -104,7 +104,8 @@ class ChangeCopier:
                 if isinstance(each, Relationship) and each.key != item and each.period.holds_at(time.time())
             ]
         else:
-            pattern, usersets = DataPattern(item.entity_type, item.entity_id, attribute=item.name), []
+            pattern = DataPattern(item.entity_type, item.entity_id, attribute=item.name)
+            usersets = []
         delete_by_pattern(self._caller, self._target.tenant, pattern)
         self._write(usersets)
 

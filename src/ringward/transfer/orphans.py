@@ -35,7 +35,8 @@ class Orphans:
 
 def find_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema) -> Sequence[Orphans]:
     """Return the data that counts under the tenant's stored schema, and not under a new one. Raises CallFailed."""
-    entities, direct = dict(schema.entities), direct_relations(schema)
+    entities = dict(schema.entities)
+    direct = direct_relations(schema)
     for (type_, permission), relation in direct_relations(stored).items():
         if direct.get((type_, permission), relation) != relation:  # the name now means another relation
             kept = {name: targets for name, targets in entities[type_].relations.items() if name != relation}

@@ -160,7 +160,8 @@ def write_items(
             request.attributes.append(attribute_to_proto(item))
             continue
         message = request.tuples.add()  # a third of the time that `tuple_to_proto` takes, for imports of millions
-        entity, subject = message.entity, message.subject
+        entity = message.entity
+        subject = message.subject
         entity.type, entity.id, message.relation, subject.type, subject.id, subject.relation = item.key
     return caller.call("/base.v1.Data/Write", request, pb.DataWriteResponse).snap_token
 

@@ -88,9 +88,11 @@ def _handlers(methods: Sequence[Method]) -> list[grpc.GenericRpcHandler]:
 # The stubs know only the blocking forms of handlers, hence Any.
 def _handler(method: Method) -> Any:
     async def handle(received: Any, context: grpc.aio.ServicerContext[bytes, bytes]) -> bytes | None:
-        message, requests = received, None
+        message = received
+        requests = None
         if method.kind in (MethodKind.BIDI_STREAMING, MethodKind.BIDI_FROM_FIRST):
-            message, requests = None, received
+            message = None
+            requests = received
             if method.kind is MethodKind.BIDI_FROM_FIRST:
                 message = await anext(requests, None)
         call = GrpcioCall(message, requests, context, method.max_message_bytes)
@@ -157,7 +159,8 @@ class GrpcioCall:
 
     def take_message(self) -> bytes | None:
         """See ``Call``."""
-        message, self._message = self._message, None
+        message = self._message
+        self._message = None
         return message
 
     async def next(self) -> bytes | None:

@@ -194,7 +194,8 @@ class NativeTransport:
             self._handle_events(self._native.release())
 
     def _send_replies(self) -> None:
-        replies, self._replies = self._replies, []
+        replies = self._replies
+        self._replies = []
         self._native.reply_all(replies)
 
     def _calls_of(self, methods: range) -> list[native.Call]:
@@ -246,7 +247,8 @@ class NativeTransport:
         self._unbegun_by_tenant.setdefault(tenant, deque()).append(call.id)
 
     def _begin_some(self) -> None:
-        tenants, until_s = self._unbegun_by_tenant, perf_counter() + turns.BEGINNING_S
+        tenants = self._unbegun_by_tenant
+        until_s = perf_counter() + turns.BEGINNING_S
         while tenants:
             tenant, ids = tenants.popitem(last=False)
             if found := self._unbegun.pop(ids.popleft(), None):  # else it was cancelled

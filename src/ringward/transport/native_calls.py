@@ -69,7 +69,8 @@ class ReceiveSide:
 
         Once for a stream, and in place of ``next``.
         """
-        self._receive, self._ended = receive, ended
+        self._receive = receive
+        self._ended = ended
         self.resume()
 
     def pause(self) -> None:
@@ -199,7 +200,8 @@ class NativeCall:
 
     def take_message(self) -> bytes | None:
         """See ``Call``."""
-        message, self.message = self.message, None
+        message = self.message
+        self.message = None
         return message
 
     async def next(self) -> bytes | None:

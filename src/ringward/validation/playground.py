@@ -101,7 +101,8 @@ async def _run(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
         results = [await settle(server, assertion) for assertion in assertions]
     response.assertions.extend(map(_result_to_proto, results))
     if 0 < request.explain <= len(results):
-        assertion, ids = assertions[request.explain - 1], response.assertions[request.explain - 1].ids
+        assertion = assertions[request.explain - 1]
+        ids = response.assertions[request.explain - 1].ids
         if case := _as_check(assertion, request.explain_id or next(iter(ids), "")):
             changes = _applied_changes(results, assertion.tenant)
             response.explained.CopyFrom(
@@ -120,7 +121,8 @@ def _remark(text: str) -> pb.FileRemark:
 
 def _result_to_proto(outcome: AssertionResult) -> pb.CheckedAssertion:
     assertion = outcome.assertion
-    expected, actual = _ids_in(assertion.expected), _ids_in(outcome.actual)
+    expected = _ids_in(assertion.expected)
+    actual = _ids_in(outcome.actual)
     return pb.CheckedAssertion(
         scenario=_shortened(assertion.scenario),
         kind=assertion.kind,

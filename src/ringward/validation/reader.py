@@ -237,7 +237,8 @@ class _ValidationFileReader:
         entity = self._fields.required(field, sections.get("entity"), "entity", _parse_entity)
         subject = self._fields.required(field, sections.get("subject"), "subject", _parse_subject)
         assertions = self._assertions(field, sections.get("assertions"), self._fields.truth)
-        depth, context = self._depth(sections.get("depth")), self._context(sections.get("context"))
+        depth = self._depth(sections.get("depth"))
+        context = self._context(sections.get("context"))
         lines = _lines(sections.get("assertions"))
         return CheckCase(entity, subject, assertions, depth, context, lines) if entity and subject else None
 
@@ -246,7 +247,8 @@ class _ValidationFileReader:
         entity_type = self._fields.required(field, sections.get("entity_type"), "entity_type", str)
         subject = self._fields.required(field, sections.get("subject"), "subject", _parse_subject)
         assertions = self._assertions(field, sections.get("assertions"), self._ids)
-        depth, context = self._depth(sections.get("depth")), self._context(sections.get("context"))
+        depth = self._depth(sections.get("depth"))
+        context = self._context(sections.get("context"))
         lines = _lines(sections.get("assertions"))
         if not (entity_type and subject):
             return None
@@ -260,7 +262,8 @@ class _ValidationFileReader:
         )
         assertions: Mapping[str, frozenset[str] | EveryoneExcept]
         assertions = self._assertions(field, sections.get("assertions"), self._subjects)
-        depth, context = self._depth(sections.get("depth")), self._context(sections.get("context"))
+        depth = self._depth(sections.get("depth"))
+        context = self._context(sections.get("context"))
         lines = _lines(sections.get("assertions"))
         return SubjectFilterCase(entity, reference, assertions, depth, context, lines) if entity and reference else None
 

@@ -128,7 +128,8 @@ def assertions_of(file: ValidationFile) -> list[Assertion]:
     """All assertions, scenario by scenario with its changes first. They must be settled in this order."""
     assertions = []
     for number, scenario in enumerate(file.scenarios):
-        name, tenant = scenario.name, _tenant_of(number, scenario)
+        name = scenario.name
+        tenant = _tenant_of(number, scenario)
         assertions += [Assertion(name, change, "", change.expected, tenant) for change in scenario.changes]
         assertions += [
             Assertion(name, case, permission, expected, tenant)

@@ -136,7 +136,8 @@ def newest_step(required: int, applied: Iterable[Sequence[Any]]) -> int:
 
 
 async def _ensure_tables(fetch: Fetch) -> None:
-    current, known = await _tables(fetch), max(step_files())
+    current = await _tables(fetch)
+    known = max(step_files())
     if current < known:
         raise StorageFailed(
             f"the database is at migration {current} of {known}; run `ringward migrate up`, or start with"
@@ -219,7 +220,8 @@ async def wait_for_server(
 
     Tries again after pauses that double. Raises as ``open_connection``; Unavailable only after ``patience_s``.
     """
-    waited_s, retries = 0.0, 0
+    waited_s = 0.0
+    retries = 0
     while True:
         try:
             connection = await open_connection(settings)

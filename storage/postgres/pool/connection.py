@@ -31,7 +31,8 @@ CONNECTION_LOST = "the connection to the database was lost during the commit"
 
 _NO_LIMIT_S = 1e8  # at a time limit the driver cancels the statement
 _BYTE_COUNTS = slice(120, 136)  # tcpi_bytes_acked and tcpi_bytes_received in Linux's struct tcp_info
-_PROBES, _PROBES_APART_S = 3, 5
+_PROBES = 3
+_PROBES_APART_S = 5
 
 
 class PooledConnection(asyncpg.Connection):

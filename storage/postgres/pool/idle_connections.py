@@ -213,7 +213,8 @@ class IdleConnections:
         """Pass on the error of an attempt. At a full server, callers wait as they do at a full pool."""
         if is_server_full(error) and (self.in_use or self._idle or self._attempts):
             now_s = self._loop.time()
-            self._full_until, arrived_by = now_s + _ATTEMPTS_APART_S, now_s - self._settings.acquire_timeout_s
+            self._full_until = now_s + _ATTEMPTS_APART_S
+            arrived_by = now_s - self._settings.acquire_timeout_s
         for waiter in [waiter for waiter, since in self._waiters.items() if since <= arrived_by]:
             self._wake(waiter, error)
 

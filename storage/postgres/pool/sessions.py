@@ -43,7 +43,8 @@ _FOR_TRANSACTIONS = {
     "lock_timeout": "0",  # writes queue for their locks, and end stalled holders meanwhile
 }
 _STATEMENTS_KEPT = 256  # prepared per connection: the fixed ones and the forms of filters in use
-_FOREIGN_CONNECT_TIMEOUT_S, _FOREIGN_PROBE_AFTER_S = 10.0, 20
+_FOREIGN_CONNECT_TIMEOUT_S = 10.0
+_FOREIGN_PROBE_AFTER_S = 20
 
 
 class SessionKind(NamedTuple):
@@ -125,7 +126,8 @@ class Opener:
         return connection
 
     async def _connect(self, *, sends_options: bool) -> PooledConnection:
-        kind, settings = self._kind, self._settings
+        kind = self._kind
+        settings = self._settings
         options = {**kind.preferred, **kind.required, **(keepalive_settings(self._silent_s) if kind.required else {})}
         if settings.application_name:
             options["application_name"] = settings.application_name

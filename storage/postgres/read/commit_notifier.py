@@ -151,7 +151,8 @@ class PostgresCommitNotifier:
         while True:
             await self._has_unsent.wait()
             self._has_unsent.clear()
-            unsent, self._unsent = self._unsent, set()
+            unsent = self._unsent
+            self._unsent = set()
             try:
                 await self._pool.fetch(_NOTIFY, list(unsent))
             except AuthzError as error:
@@ -175,7 +176,8 @@ class PostgresCommitNotifier:
         except AuthzError as error:
             log.warning("waiting for changes goes on without the database", reason=str(error))
             return
-        before, self._timeline = self._timeline, rows[0]["timeline"]
+        before = self._timeline
+        self._timeline = rows[0]["timeline"]
         has_changed = before not in {"", self._timeline}
         for waiter, (_, horizon, has_come) in zip(waiters, rows, strict=True):
             if has_changed or has_come or not waiter.since.covers(snapshot_of(horizon)):

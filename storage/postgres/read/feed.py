@@ -112,7 +112,8 @@ class PostgresChangeReader:
                 return []
             counted = await connection.fetch(_SIZES, tenant, ahead.numbers, commit_changes.MAX_WHOLE_ROWS + 1)
             sizes = [*map(tuple, counted)]
-            numbers, last = ahead.numbers[: count_whole(sizes) or 1], since
+            numbers = ahead.numbers[: count_whole(sizes) or 1]
+            last = since
             snapshots = [last := _with_all_up_to(number + ahead.id_offset, last, ahead.view) for number in numbers]
             snapshots = await with_origins(connection.fetch, snapshots, ahead.id_offset)
             if not count_whole(sizes):

@@ -71,7 +71,8 @@ NEXT_DUE = f"(SELECT due_at FROM ringward.schedule WHERE {IN_ORDER_OF_TIME.forma
 """SQL, to be formatted with a tenant and a time: its first start or end from then on; null if there is none."""
 
 # The limit for the changed rows of all tenants. Beyond it, each with new transactions has a gap.
-_MAX_ROWS_TOGETHER, _MORE_ROWS_PER_TENANT = 3 * MAX_CHANGED_ROWS, 5
+_MAX_ROWS_TOGETHER = 3 * MAX_CHANGED_ROWS
+_MORE_ROWS_PER_TENANT = 5
 _MAX_TRANSACTIONS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
 _MAX_IDS_BETWEEN = 2**30  # the same; xmin has 32 bits
 _MAX_SCHEMA_BYTES = 2 * 2**20  # of the table without long texts: a few thousand versions
@@ -259,7 +260,8 @@ class HeadRows:
         timeline, position, horizon, _, time, origin, newest, *_ = self._head
         changed: Collection[str] | None = None
         if previous and (previous.timeline, previous.position) == (timeline, position):
-            head, changed = previous, ()
+            head = previous
+            changed = ()
         else:
             now = Position.parse(position)
             ensure_counter(next_id=now.view.xmax, newest_id=newest or 0)

@@ -158,7 +158,8 @@ class HeadReader:
     def _remember(self, update: StoreUpdate) -> None:
         self._moves = 0 if update.head is self._head else self._moves + 1
         if self._moves or len(self._unchanged) > _MAX_KNOWN_TENANTS:
-            self._head, self._unchanged = update.head, {}
+            self._head = update.head
+            self._unchanged = {}
         for tenant, of_tenant in update.tenants.items():
             self._unchanged[tenant] = of_tenant._replace(changes=_NO_CHANGES, has_gap=False)
 
@@ -185,14 +186,16 @@ class HeadReader:
                 expected = StoreUpdate(head, (), expected.tenants, time) if is_unchanged else None
             update = expected or await self._query(previous, dict(tenants), due)
         except AuthzError:
-            self._read_at, self._head = -inf, None
+            self._read_at = -inf
+            self._head = None
             raise
         finally:
             self._running.remove(began_s)
             self._has_ended.set()
             ended_s = perf_counter()
             self.reads_s += ended_s - began_s
-        self._read_at, self._succeeded_at = began_s, ended_s
+        self._read_at = began_s
+        self._succeeded_at = ended_s
         return update
 
     async def _query(
@@ -214,7 +217,8 @@ class HeadReader:
         if self.timeline and self.timeline != rows.timeline:
             self.former_timeline = self.timeline
             self._writer.replace_connections()
-        self.timeline, self.id_offset = rows.timeline, rows.id_offset
+        self.timeline = rows.timeline
+        self.id_offset = rows.id_offset
         if (head := update.head) is previous:
             return update
         epochs = await self.epochs.at_head(self._writer.fetch, head.timeline, head.snapshot)

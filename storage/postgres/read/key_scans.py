@@ -63,7 +63,8 @@ def _statement(
 ) -> str:
     places = [f"${place}::text" for place, _ in enumerate((*index.columns, *rest, "from", "to"), _FIRST_KEY)]
     equal = "".join(f" AND {column} = {place}" for column, place in zip(index.columns[:fixed], places, strict=False))
-    key, start = ", ".join(index.columns[fixed:]), ", ".join(places[fixed : len(index.columns)])
+    key = ", ".join(index.columns[fixed:])
+    start = ", ".join(places[fixed : len(index.columns)])
     lists = zip(rest, places[len(index.columns) :], strict=False)
     conditions = "".join(f" AND {column} IN (SELECT unnest({place}[]))" for column, place in lists)
     return _STEP.format(

@@ -218,7 +218,8 @@ def _statements(lines: Iterable[_ListLine]) -> Iterator[Sequence[_ListLine]]:
             while runs:
                 if room < line.portion and together:
                     yield together
-                    together, room = [], _MAX_IDS
+                    together = []
+                    room = _MAX_IDS
                 fitting = max(1, room // line.portion)
                 part = line._replace(runs=runs[:fitting])
                 together.append(part)

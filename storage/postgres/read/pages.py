@@ -109,7 +109,8 @@ class _PostgresPager:
                 return found
         if self._selection.sorted_rows and (few := await self._selection.sorted_rows()) is not None:
             return [row for row in few if row[0] >= first][:limit]
-        table, max_step = self._selection.table, _MAX_STEP if self._restriction else _MAX_ROWS
+        table = self._selection.table
+        max_step = _MAX_STEP if self._restriction else _MAX_ROWS
         return await scan_page(
             self._step, table=table, restriction=self._restriction, first=first, limit=limit, max_step=max_step
         )
@@ -178,7 +179,8 @@ def _step_statement(table: Table, scan: Scan, restricted: tuple[str, ...]) -> st
     """Return the statement for a step of a scan."""
     places = {column: f"${place}" for place, column in enumerate(restricted, _FIRST_VALUE)}
     single = {column: f"({place}::text[])[1]" if column in _LISTED else place for column, place in places.items()}
-    size, key = _FIRST_VALUE + len(restricted), ", ".join(scan.key)
+    size = _FIRST_VALUE + len(restricted)
+    key = ", ".join(scan.key)
     return _filled(
         _STEP,
         table,

@@ -33,7 +33,9 @@ from ringward.storage.postgres.snapshots import ensure_readable
 
 log = structlog.get_logger(__name__)
 
-_STANDBY, _WRITER, _PROMOTED = "standby", "writer", "promoted"
+_STANDBY = "standby"
+_WRITER = "writer"
+_PROMOTED = "promoted"
 # What the server is, and whose data it has, in the form of ``horizon.TIMELINE``.
 _ORIGIN = f"""ARRAY[
     CASE WHEN pg_is_in_recovery() THEN '{_STANDBY}'

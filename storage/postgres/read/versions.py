@@ -142,7 +142,8 @@ class PostgresVersionReader:
     ) -> AsyncGenerator[VersionPage]:
         """See ``VersionReader.scan_versions``."""
         for table, limit in ((TUPLES, size), (ATTRIBUTES, min(size, _ATTRIBUTES_PER_PAGE))):
-            statement, key = _page_statement(table), [*map(table.columns.index, table.indexes[0].columns)]
+            statement = _page_statement(table)
+            key = [*map(table.columns.index, table.indexes[0].columns)]
             after: list[object] = [types.first, *("" for _ in key[1:]), 0]
             while rows := await self._reads.fetch(snapshot, statement, _or_null(tenant), limit, types.end, *after):
                 page, (count, last_expiry) = VersionPage(*rows[0][:8]), rows[0][8:10]
@@ -196,7 +197,8 @@ class PostgresVersionReader:
     ) -> Sequence[Versions | None]:
         tenant, snapshot = scope
         asked = [entity for entity in dict.fromkeys(entities) if is_searchable(*entity)]
-        types, ids = [entity[0] for entity in asked], [entity[1] for entity in asked]
+        types = [entity[0] for entity in asked]
+        ids = [entity[1] for entity in asked]
         rows = await self._reads.fetch(snapshot, _ENTITIES, _or_null(tenant), types, ids)
         offset = self._heads.id_offset
         found: dict[EntityRef, tuple[list[TupleVersion], list[AttributeVersion]]] = {one: ([], []) for one in entities}

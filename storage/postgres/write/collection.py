@@ -118,7 +118,8 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
     horizon = snapshot_of(now["horizon"])
     if not is_ours:
         return horizon
-    view, noted = snapshot_of(now["view"]), snapshot_of(now["noted"]) if now["noted"] else None
+    view = snapshot_of(now["view"])
+    noted = snapshot_of(now["noted"]) if now["noted"] else None
     hidden = (xid for xid in now["unrecorded"] if not (noted or horizon).sees(xid))  # moments must cover earlier ones
     moment = trimmed(view._replace(in_progress=view.in_progress.union(hidden)), now["newest"] or 0)
     if noted != moment:  # an idle database needs no writes

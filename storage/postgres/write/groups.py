@@ -136,7 +136,8 @@ async def _apply_alone(
     connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
 ) -> tuple[TransactionRecord, Sequence[int]]:
     (write,) = writes
-    change, authors = write.change, authors_setting([(write.author, ())])
+    change = write.change
+    authors = authors_setting([(write.author, ())])
     deletions = list(deletions_of(change.deletes, change.tuples_written))
     record = await _apply(
         connection, tenant, deletions=deletions, changesets=change.writes, schema=write.schema, authors=authors

@@ -38,7 +38,8 @@ FENCE = "INSERT INTO ringward.schedule (tenant) SELECT '' WHERE false"
 """SQL whose trigger shuts out earlier releases. It may give the transaction its id, so it must follow the locks."""
 
 _ROWS_PER_STATEMENT = 1000
-_KEY, _COLUMNS = ", ".join(TUPLES.columns), ", ".join(SCHEDULE.columns)
+_KEY = ", ".join(TUPLES.columns)
+_COLUMNS = ", ".join(SCHEDULE.columns)
 _KEYS = ", ".join(f"${number}::text[]" for number in range(3, 9))
 
 # The statements have the shapes that changes.py explains. $2 is the tenant, as in statements at a snapshot.

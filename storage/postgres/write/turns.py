@@ -84,7 +84,8 @@ class WriteTurns:
 
     async def _attempt(self, kind: TransactionKind, work: Work[T], pause_s: float | None) -> T:
         """pause_s: how long to wait for a long turn; None for as long as it takes."""
-        locks, is_locked = lock_statement(kind.locks, self._stalled.node_lock), False
+        locks = lock_statement(kind.locks, self._stalled.node_lock)
+        is_locked = False
         with ExitStack() as until_end, ExitStack() as until_locked:
             if locks:
                 until_locked.callback(self._stalled.watch(kind.locks.keys))

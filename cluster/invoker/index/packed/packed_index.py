@@ -107,11 +107,13 @@ class PackedIndex:
         """See ``TenantIndex``."""
         rows = self.rows.arrays.by_subject
         if isinstance(listing, WithAttribute):
-            slot, keys = listing.name, iter([TRUE] if listing.is_true else [TRUE, OTHER_VALUE])
+            slot = listing.name
+            keys = iter([TRUE] if listing.is_true else [TRUE, OTHER_VALUE])
         else:
             slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
             if isinstance(listing, SubjectsHeld):
-                rows, keys = self.rows.arrays.by_entity, iter([f"{listing.entity_type}:{listing.entity_id}"])
+                rows = self.rows.arrays.by_entity
+                keys = iter([f"{listing.entity_type}:{listing.entity_id}"])
             else:
                 keys = map(f"{listing.subject_type}:".__add__, listing.subject_ids)
         yield from self.rows.runs(rows, slot, keys, beyond=beyond, limit=limit)
@@ -159,7 +161,8 @@ class PackedIndex:
         size += _ENTRY_BYTES + len(entity)
         if changed := self.changes.record(entity):
             record = merge_records(record, changed)
-        entry, hashed = [entity, record, number, size, None], hash(entity)
+        entry = [entity, record, number, size, None]
+        hashed = hash(entity)
         if self._missed[place := hashed % len(self._decoded)] != hashed:
             self._missed[place] = hashed
             return entry

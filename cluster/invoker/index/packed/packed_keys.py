@@ -57,7 +57,9 @@ class PackedKeys:
     def keys(self, edges: Sequence[int], first_edge: int) -> list[EntityKey]:
         """Return the keys of one run whose numbers are these integers less ``first_edge``."""
         run = self.runs[bisect_right(self._ends, edges[0] - first_edge)]
-        text, width, base = run.text, run.width, (first_edge + run.first) * run.width
+        text = run.text
+        width = run.width
+        base = (first_edge + run.first) * run.width
         ids = b"\0".join([text[(start := edge * width - base) : start + width].rstrip(b"\0") for edge in edges])
         return (run.prefix + ids.decode().replace("\0", "\0" + run.prefix)).split("\0")
 
@@ -68,7 +70,8 @@ class PackedKeys:
         run = self._by_width.get((kind, width := width_of(len(wanted))))
         if run is None or "\0" in name or not (end := bisect_right(run.fences, wanted) * KEYS_PER_BLOCK):
             return MISSING
-        block, wanted = run.text[(end - KEYS_PER_BLOCK) * width : end * width], wanted.ljust(width, b"\0")
+        block = run.text[(end - KEYS_PER_BLOCK) * width : end * width]
+        wanted = wanted.ljust(width, b"\0")
         place = block.find(wanted)
         while place > 0 and place % width:  # the end of one id and the beginning of the next
             place = block.find(wanted, place + 1)

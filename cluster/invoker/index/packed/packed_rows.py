@@ -25,7 +25,8 @@ from ringward.model.attributes import AttributeKind, AttributeValue
 from ringward.model.snapshot import Snapshot
 from ringward.storage.versions import value_of_text, value_text
 
-TRUE, OTHER_VALUE = f":{value_text(AttributeValue(AttributeKind.BOOLEAN, True))}", ":"
+TRUE = f":{value_text(AttributeValue(AttributeKind.BOOLEAN, True))}"
+OTHER_VALUE = ":"
 
 _ROWS_AT_ONCE = 256
 _ROWS_PER_SHARD = 2**16  # a larger dict would block the event loop when it grows
@@ -38,7 +39,9 @@ class LiveRows:
     __slots__ = ("edges", "offsets", "removed")
 
     def __init__(self, offsets: memoryview, edges: memoryview) -> None:
-        self.offsets, self.edges, self.removed = offsets, edges, zeroed(len(edges))
+        self.offsets = offsets
+        self.edges = edges
+        self.removed = zeroed(len(edges))
 
     def find(self, key: int, low: int, high: int) -> tuple[int, int]:
         """Return where the rows of a key with edges from ``low`` to below ``high`` start and end."""
@@ -128,9 +131,15 @@ class PackedRows:
         record: dict[str, Any] = {}
         if entity == MISSING:
             return record, 0
-        arrays, keys, narrow, size = self.arrays, self.keys, versioned_records.MAX_NARROW, 0
-        rows, slots = arrays.by_entity, arrays.slots
-        edges, place, last = rows.edges, rows.offsets[entity], rows.offsets[entity + 1]
+        arrays = self.arrays
+        keys = self.keys
+        narrow = versioned_records.MAX_NARROW
+        size = 0
+        rows = arrays.by_entity
+        slots = arrays.slots
+        edges = rows.edges
+        place = rows.offsets[entity]
+        last = rows.offsets[entity + 1]
         while place < last:
             number, subject = divmod(edges[place], keys.count)
             slot = slots[number]
@@ -151,7 +160,8 @@ class PackedRows:
 
     def record_at(self, entity: int, snapshot: Snapshot) -> Record | None:
         """As ``record``, with the expired rows that the snapshot sees; None if those are many."""
-        rows, former = self.arrays.expired_by_entity, dict[str, Any]()
+        rows = self.arrays.expired_by_entity
+        former = dict[str, Any]()
         if (places := () if entity == MISSING else rows.since(entity, snapshot)) is None:
             return None
         for place in places:
@@ -180,7 +190,8 @@ class PackedRows:
 
     def holders(self, entity_type: str, slot: str, subject: EntityKey, limit: int) -> list[EntityKey]:
         """Return up to ``limit`` entities that hold a subject in a slot."""
-        runs, first = self.keys.by_type.get(entity_type), self._first_edges.get(slot)
+        runs = self.keys.by_type.get(entity_type)
+        first = self._first_edges.get(slot)
         if not runs or first is None or (number := self.subject_number(subject)) == MISSING:
             return []
         edges = self.arrays.by_subject.first_edges(number, first + runs[0].first, first + runs[-1].end, limit)
@@ -190,10 +201,12 @@ class PackedRows:
         self, snapshot: Snapshot, entity_type: str, slot: str, subject: EntityKey, limit: int
     ) -> list[EntityKey] | None:
         """As ``holders``, with those whose loss of the subject a snapshot may not see; None if these are many."""
-        runs, first = self.keys.by_type.get(entity_type), self._first_edges.get(slot)
+        runs = self.keys.by_type.get(entity_type)
+        first = self._first_edges.get(slot)
         if not runs or first is None or (number := self.subject_number(subject)) == MISSING:
             return []
-        live, former = self.arrays.by_subject, self.arrays.expired_by_subject
+        live = self.arrays.by_subject
+        former = self.arrays.expired_by_subject
         if (places := former.since(number, snapshot)) is None:
             return None
         start, end = live.find(number, low := first + runs[0].first, high := first + runs[-1].end)
@@ -223,8 +236,11 @@ class PackedRows:
 
     def remove(self, entity: EntityKey, slot: str, subject: EntityKey | None, created: int, expired: int) -> bool:
         """Flag the row that a transaction created; False if it is not here. subject: None for an attribute."""
-        by_entity, by_subject, first = self.arrays.by_entity, self.arrays.by_subject, self._first_edges.get(slot)
-        number, other = self.keys.number(entity), 0 if subject is None else self.subject_number(subject)
+        by_entity = self.arrays.by_entity
+        by_subject = self.arrays.by_subject
+        first = self._first_edges.get(slot)
+        number = self.keys.number(entity)
+        other = 0 if subject is None else self.subject_number(subject)
         if first is None or created == expired or MISSING in (number, other):
             return False
         place, end = by_entity.find(number, first + other, first + (self.keys.count if subject is None else other + 1))
@@ -244,17 +260,23 @@ class _PackedSlot:
     __slots__ = ("_first", "_places", "_rows", "_snapshot")
 
     def __init__(self, rows: PackedRows, places: range, first: int, snapshot: Snapshot | None) -> None:
-        self._rows, self._places, self._first, self._snapshot = rows, places, first, snapshot
+        self._rows = rows
+        self._places = places
+        self._first = first
+        self._snapshot = snapshot
 
     def __contains__(self, subject: EntityKey) -> bool:
         if (number := self._rows.subject_number(subject)) == MISSING:
             return False
-        rows, places, edge = self._rows.arrays.by_entity, self._places, self._first + number
+        rows = self._rows.arrays.by_entity
+        places = self._places
+        edge = self._first + number
         place = bisect_left(rows.edges, edge, places.start, places.stop - 1)
         return rows.edges[place] == edge and self._is_seen(place)
 
     def __iter__(self) -> Iterator[EntityKey]:
-        rows, key = self._rows.arrays.by_entity, self._rows.keys.key
+        rows = self._rows.arrays.by_entity
+        key = self._rows.keys.key
         places: Iterable[int] = self._places
         if self._snapshot is None or self._rows.last_removal < self._snapshot.xmin:
             places = chain.from_iterable(rows.present(self._places.start, self._places.stop))

@@ -61,7 +61,8 @@ class Packer:
     @property
     def peak_bytes(self) -> int:
         """About the most memory that packing these rows takes: while sorting the keys, or the rows."""
-        texts, rows = self._keys.sizes_bytes, self.live_rows + 2 * self._expired["slot"].count
+        texts = self._keys.sizes_bytes
+        rows = self.live_rows + 2 * self._expired["slot"].count
         return sum(texts) + max(max(texts, default=0) + 14 * self._keys.count + 14 * rows, 40 * rows)
 
     def add_arrays(self, arrays: PackedArrays, horizon: int) -> None:
@@ -154,9 +155,12 @@ class _RowOrder:
         span = keys.count * max(1, len(slots))
         if keys.count * span >= 2**64:
             raise OverflowError(f"{keys.count} ids in {len(slots)} relations are too many to pack")
-        self._count, self._span, self._edge_type = np.uint64(keys.count), np.uint64(span), np.min_scalar_type(span)
+        self._count = np.uint64(keys.count)
+        self._span = np.uint64(span)
+        self._edge_type = np.min_scalar_type(span)
         self._is_relation = np.array(["@" in slot for slot in slots], bool)
-        self._true, self._other_value = keys.number(TRUE), keys.number(OTHER_VALUE)
+        self._true = keys.number(TRUE)
+        self._other_value = keys.number(OTHER_VALUE)
 
     def encode(self, table: _Table, numbers: Array) -> None:
         """Replace entity, slot and subject by item and edge. numbers: the final one for each provisional one."""

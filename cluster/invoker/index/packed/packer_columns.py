@@ -45,7 +45,8 @@ class KeyCollector:
         type_places = {name: place for place, name in enumerate(types)}
         run = np.array([width_of(each) for each in lengths.tolist()])[length] * len(types)
         run += np.array([type_places[name] for name in types])[kind]
-        numbers, order = np.empty(len(run), np.uint32), np.argsort(run, kind="stable")
+        numbers = np.empty(len(run), np.uint32)
+        order = np.argsort(run, kind="stable")
         for rows in np.split(order, np.flatnonzero(np.diff(run[order])) + 1):
             width, place = divmod(int(run[rows[0]]), len(types))
             padded = ids.padded(rows, width).view(f"S{width}").ravel()
@@ -55,14 +56,18 @@ class KeyCollector:
 
     def finish(self, used: Sequence[Array]) -> tuple[PackedKeys, Array]:
         """Return the keys whose numbers are used, and the final number for each provisional one."""
-        is_used, numbers, runs = zeros(self.count, bool), zeros(self.count, np.uint32), list[KeyRun]()
+        is_used = zeros(self.count, bool)
+        numbers = zeros(self.count, np.uint32)
+        runs = list[KeyRun]()
         for column in used:
             is_used[column] = True
         for kind, width in sorted(self._ids):
-            ids, first = self._ids.pop((kind, width)).values, runs[-1].end if runs else 0
+            ids = self._ids.pop((kind, width)).values
+            first = runs[-1].end if runs else 0
             given = np.concatenate([np.arange(*each, dtype=np.uint32) for each in self._numbers[kind, width]])
             order, text, count = np.argsort(ids, kind="stable"), zeroed(ids.nbytes), 0  # merges the sorted parts
-            distinct, fences = np.frombuffer(text, ids.dtype, len(ids)), list[bytes]()
+            distinct = np.frombuffer(text, ids.dtype, len(ids))
+            fences = list[bytes]()
             for block in blocks(len(ids), 8 * width):  # short, since selecting texts holds the lock
                 places = order[block][is_used[given[order[block]]]]
                 if not len(part := ids[places]):
@@ -122,9 +127,11 @@ class GrowingArray:
 
     def extend(self, more: Array) -> None:
         """Append values."""
-        end, kind = self.count + len(more), np.promote_types(self._room.dtype, more.dtype)
+        end = self.count + len(more)
+        kind = np.promote_types(self._room.dtype, more.dtype)
         if end > len(self._room) or kind != self._room.dtype:
-            before, self._room = self.values, zeros(2 * end, kind)
+            before = self.values
+            self._room = zeros(2 * end, kind)
             _copy(before, self._room)
         _copy(more, self._room[self.count :])
         self.count = end
@@ -133,7 +140,8 @@ class GrowingArray:
 def _copy(source: Array, target: Array) -> None:
     """Copy to the start of an array. NumPy holds the interpreter's lock while it copies texts, but not bytes."""
     if source.dtype.kind == "S":
-        source, target = np.ascontiguousarray(source).view(np.uint8), target.view(np.uint8)
+        source = np.ascontiguousarray(source).view(np.uint8)
+        target = target.view(np.uint8)
     target[: len(source)] = source
 
 

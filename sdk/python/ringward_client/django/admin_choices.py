@@ -22,7 +22,8 @@ class Choices:
 
     def __init__(self, user: Any, visible: Callable[[Any], Any]) -> None:
         self._rules = KeyRules(user)
-        self._visible, self._settable = cache(visible), cache(self._rules.settable)
+        self._visible = cache(visible)
+        self._settable = cache(self._rules.settable)
 
     def restrict(self, form: Any) -> None:
         """Restrict the fields of a form instance. Those of its class may be shared between requests."""
@@ -55,7 +56,8 @@ def restricted_form(form: Any, choices: Choices) -> Any:
 
 def restricted_filter(create: Any, field: Any, request: Any, *args: Any, field_path: str) -> Any:
     """Create a list filter that offers only the values of the rows in the list."""
-    created, admin = create(field, request, *args, field_path=field_path), args[-1]
+    created = create(field, request, *args, field_path=field_path)
+    admin = args[-1]
     if isinstance(created, RelatedFieldListFilter | AllValuesFieldListFilter):
         used = {*admin.get_queryset(request).order_by().values_list(field_path, flat=True).distinct()}
         has_labels = isinstance(created, RelatedFieldListFilter)
@@ -65,7 +67,8 @@ def restricted_filter(create: Any, field: Any, request: Any, *args: Any, field_p
 
 def _present(form: Any, name: str) -> Any:
     """Match the rows that a field refers to already, so that saving the form keeps them."""
-    row, field = form.instance, form.fields[name]
+    row = form.instance
+    field = form.fields[name]
     if row._state.adding:  # the initial values come from the URL
         return Q()
     if any(each.name == name and each.is_relation for each in row._meta.get_fields()):

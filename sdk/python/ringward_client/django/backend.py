@@ -95,7 +95,8 @@ def permit_of(
     user: Any, permission: str, model: Any, *, limit: int | None = None, **options: Unpack[Options]
 ) -> Permit:
     """Return the condition of ``permitted`` for a user who is no superuser."""
-    subject, name = _subject_of(user), _permission_of(permission, model)
+    subject = _subject_of(user)
+    name = _permission_of(permission, model)
     if not (subject and name):
         return Permit(subject, name, model, models.Q(pk__in=()))
     declared = declarations().get(type_of(model))
@@ -112,7 +113,8 @@ def entity_of(model: Any, key: object, default_type: str = "") -> str:
 def _check(user: Any, name: str, model: Any, key: object) -> bool | None:
     if not hasattr(model, "_meta") or key is None:
         return False
-    subject, permission = _subject_of(user), _permission_of(name, model)
+    subject = _subject_of(user)
+    permission = _permission_of(name, model)
     try:
         return bool(subject and permission) and client().check(subject, permission, entity_of(model, key))
     except CallFailed as error:

@@ -91,7 +91,8 @@ def _bulk_create(rows: Any, objs: Iterable[Any], *args: Any, **options: Any) -> 
     rules = enforced_rules.get()
     if not (isinstance(rules, BulkRules) and rules.permissions):
         return _unchecked_bulk_create(rows, objs, *args, **options)
-    objs, may_exist = [*objs], any((*args[1:3], options.get("ignore_conflicts"), options.get("update_conflicts")))
+    objs = [*objs]
+    may_exist = any((*args[1:3], options.get("ignore_conflicts"), options.get("update_conflicts")))
     created = objs if rules.is_target(rows.model) and not may_exist else []
     for key in (each for each in rules.permissions if issubclass(rows.model, each.model)):
         values = partial(_assigned, objs, key, using=_database_of(rows), may_exist=may_exist)
@@ -101,4 +102,5 @@ def _bulk_create(rows: Any, objs: Iterable[Any], *args: Any, **options: Any) -> 
     return result
 
 
-QuerySet.update, QuerySet.bulk_create = _update, _bulk_create
+QuerySet.update = _update
+QuerySet.bulk_create = _bulk_create

@@ -119,7 +119,8 @@ class DjangoTransaction:
     ) -> Iterable[Sequence[Any]]:
         """See Transaction."""
         self._see_all()
-        key, value = source.key.attname, source.value.attname
+        key = source.key.attname
+        value = source.value.attname
         rows = source_rows(source, self._connection.alias).values_list(_spelled(source.key), _spelled(source.value))
         if subjects and len(values := keys_of(subjects, partial(key_of, source.value))) == len(subjects):
             rows = rows.filter(**{f"{value}__in": values})
@@ -134,7 +135,8 @@ class DjangoTransaction:
 
     def loaded(self, column: Any, stored: Sequence[object]) -> Sequence[object]:
         """See Transaction."""
-        connection, expression = self._connection, column.get_col(column.model._meta.db_table)
+        connection = self._connection
+        expression = column.get_col(column.model._meta.db_table)
         if not self.is_sqlite:
             casts = [f"CAST(? AS {target_of(column).cast_db_type(connection)})"] * len(stored)
             stored = self.execute(f"SELECT {', '.join(casts)}", stored)[0]

@@ -225,7 +225,8 @@ def _own_rows(model: Any, field: Any, key: Any) -> Restriction:
             typed = each._meta.concrete_model if field.for_concrete_model else each
             if issubclass(each, model) and typed is not model and getattr(each, "__ringward__", None):
                 raise InvalidDeclaration(f"{field.name} is ambiguous: {each._meta.label} has another content type")
-        name, meta = field.content_type_field_name, model._meta
+        name = field.content_type_field_name
+        meta = model._meta
         condition = models.Q((f"{name}__app_label", meta.app_label), (f"{name}__model", meta.model_name))
         return Restriction([condition], [(_column(field.related_model, name), None)])
     if key is model._meta.pk or key.related_model._meta.concrete_model is model:

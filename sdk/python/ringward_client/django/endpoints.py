@@ -48,7 +48,8 @@ class Endpoint:
     """
 
     def __init__(self, view: Any, method: str) -> None:
-        self.view, self.method = view, method.lower()
+        self.view = view
+        self.method = method.lower()
         self._mapping = getattr(view, "ringward_permissions", {})
         self._handler, self.action = self._handler_and_action()
         self.name = f"{type(view).__name__}.{self._handler}"
@@ -83,7 +84,8 @@ class Endpoint:
 
     def _handler_and_action(self) -> tuple[str, str]:
         """``view.action`` is of no use: it stays "metadata" while OPTIONS tries other methods."""
-        view, method = self.view, self.method
+        view = self.view
+        method = self.method
         if actions := getattr(view, "action_map", None):
             handler = actions.get(method, method)
             return handler, SYNC_NAMES.get(handler, handler)
@@ -95,7 +97,8 @@ class Endpoint:
         return handler, action if hasattr(view, action) else handler
 
     def _target(self) -> Target:
-        view, handler = self.view, getattr(self.view, self.method, None)
+        view = self.view
+        handler = getattr(self.view, self.method, None)
         if handler is None or self.method not in view.http_method_names:
             return Target.METADATA
         if self.mark:

@@ -45,7 +45,8 @@ def check_types(**_: object) -> list[Any]:
 
 
 def _name_of(model: Any, default: str = "") -> str:
-    renamed, concrete = getattr(settings, "RINGWARD_TYPES", {}), model._meta.concrete_model._meta
+    renamed = getattr(settings, "RINGWARD_TYPES", {})
+    concrete = model._meta.concrete_model._meta
     entity = getattr(model, "__ringward__", None)
     if entity is not None and entity is getattr(key_owner(model), "__ringward__", None):
         concrete = key_owner(model)._meta

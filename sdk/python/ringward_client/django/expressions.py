@@ -64,7 +64,8 @@ class _InSetLookup(Func):  # type: ignore[misc]  # Django has no types
         self._values = values
 
     def as_sql(self, compiler: Any, connection: Any, **_: object) -> tuple[str, Sequence[object]]:
-        column, field = self.source_expressions[0], self._field
+        column = self.source_expressions[0]
+        field = self._field
         if connection.vendor not in ("postgresql", "sqlite"):
             return compiler.compile(In(column, self._values))  # type: ignore[no-any-return]  # Django has no types
         stored: Any = [field.get_db_prep_value(each, connection) for each in self._values]

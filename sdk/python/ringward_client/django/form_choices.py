@@ -24,7 +24,9 @@ class FormChoices:
     """What the forms of one view may show to one user. to_view: the permission to which the view maps ``view``."""
 
     def __init__(self, view: Any, user: Any, *, to_view: str) -> None:
-        self._view, self._user, self._to_view = view, user, to_view
+        self._view = view
+        self._user = user
+        self._to_view = to_view
 
     def offered(self, rows: Any, selected: Sequence[Any] = ()) -> Any:
         """Return those of a field's rows that are viewable or whose keys are selected; none if they are not rows."""

@@ -95,7 +95,8 @@ class GuardedView:
 
     def install(self) -> None:
         """Wrap the handler, and restrict the view's serializers and its HTML page."""
-        view, own = self._view, self._own
+        view = self._view
+        own = self._own
         wrap(view, own.method, self._handle_async if _is_async(view, own.method) else self._handle)
         self._serializers.install(view)
         wrap(view, "finalize_response", lambda finalize, *args, **kwargs: self._guard_page(finalize(*args, **kwargs)))
@@ -104,10 +105,13 @@ class GuardedView:
 
     def permits(self, request: Any, row: Any) -> bool:
         """See ``has_object_permission``."""
-        endpoint, model, key = self.endpoint(request.method), row.__class__, getattr(row, "pk", None)
+        endpoint = self.endpoint(request.method)
+        model = row.__class__
+        key = getattr(row, "pk", None)
         pin_key(row)
         if self._parent and isinstance(row, self._parent.key.model):
-            model, key = self._parent.key.related_model, getattr(row, self._parent.key.attname)
+            model = self._parent.key.related_model
+            key = getattr(row, self._parent.key.attname)
         return endpoint.mark == "public" or self._allows_or_hides(endpoint, model, key, hidden=row.__class__)
 
     def _allows_or_hides(self, endpoint: Endpoint, model: Any, key: Any, *, hidden: Any) -> bool:
@@ -130,7 +134,8 @@ class GuardedView:
 
     def _decide(self) -> None:
         """Raise unless the handler may run."""
-        view, own = self._view, self._own
+        view = self._view
+        own = self._own
         if self._unwrapped is None:
             self._unwrapped = {name: getattr(view, name) for name in _ROW_SOURCES if hasattr(view, name)}
         else:  # a renderer runs the GET handler too, which has a permission of its own
@@ -159,7 +164,8 @@ class GuardedView:
                 load()
 
     def _check_url(self, parent: Parent) -> None:
-        own, model = self._own, parent.key.related_model
+        own = self._own
+        model = parent.key.related_model
         self._rules.url_id = parent.id_in_url(self._view)
         if self._rules.url_id is None:
             raise HiddenRow(model)
@@ -266,7 +272,8 @@ class GuardedView:
         return condition
 
     def _new_condition(self, model: Any) -> Any:
-        parent, permission = self._parent, self._own.permission
+        parent = self._parent
+        permission = self._own.permission
         if _is_superuser(self.user):
             return Q()
         if parent and issubclass(model, parent.key.model):

@@ -31,7 +31,10 @@ from .declared import declarations
 
 log = logging.getLogger("ringward_client")
 
-_ALL, _SHOWN, _AS_DELIVERED, _UNKNOWN = "all", "shown", "as delivered", "unknown"
+_ALL = "all"
+_SHOWN = "shown"
+_AS_DELIVERED = "as delivered"
+_UNKNOWN = "unknown"
 _PREFIX = "all_rows/"  # alone, it says that declarations without a stored meaning are new
 _INSERT = "INSERT INTO ringward_leases (holder, entity, ends_at) VALUES (?, ?, 0) ON CONFLICT DO NOTHING"
 _UPDATE = "UPDATE ringward_leases SET holder = ? WHERE entity = ?"
@@ -128,7 +131,8 @@ def store_meanings(using: str) -> None:
 
 def counts_hidden(stored: Callable[[], StoredRows], transaction: DjangoTransaction, source: Source) -> bool:
     """Decide for an ambiguous source. Raises InvalidDeclaration if it needs the option, and CallFailed."""
-    manager, meaning = source.manager, _meaning(transaction, source)
+    manager = source.manager
+    meaning = _meaning(transaction, source)
     if meaning == _AS_DELIVERED:
         meaning = _delivered_meaning(transaction, source, stored())
     counts = {meaning == _ALL} if meaning in (_ALL, _SHOWN) else negations(stored().schema(), manager.type, source.name)

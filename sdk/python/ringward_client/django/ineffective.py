@@ -109,7 +109,8 @@ def _unused_mappings(urls: Iterable[Any]) -> Iterator[Finding]:
 
 
 def _guard_attributes(view: Any) -> Iterator[Finding]:
-    name, mapping = type(view).__name__, _mapping(view)
+    name = type(view).__name__
+    mapping = _mapping(view)
     for key in (key for key, permission in mapping.items() if not permission):
         yield f"{name}.ringward_permissions.{key}", "it names no permission; to need none, mark the handler @public"
     for endpoint in (Endpoint(view, method) for method in view.http_method_names if hasattr(view, method)):
@@ -118,7 +119,8 @@ def _guard_attributes(view: Any) -> Iterator[Finding]:
                 f"{name}.ringward_permissions.{endpoint.action}",
                 "the handler is marked @public, so nothing is checked",
             )
-    parent, model = getattr(view, "ringward_parent", None), model_of_view(view)
+    parent = getattr(view, "ringward_parent", None)
+    model = model_of_view(view)
     if isinstance(parent, Parent) and not parent.lookups and model and not issubclass(model, parent.key.model):
         yield f"{name}.ringward_parent", f"{parent.key} is not a foreign key of the view's model {model._meta.label}"
 
@@ -126,7 +128,8 @@ def _guard_attributes(view: Any) -> Iterator[Finding]:
 def _admins() -> Iterator[Finding]:
     for site in import_module("django.contrib.admin.sites").all_sites:
         for admin in site._registry.values():
-            name, has_mixin = type(admin).__name__, hasattr(admin, "ringward_rows")
+            name = type(admin).__name__
+            has_mixin = hasattr(admin, "ringward_rows")
             for owner, attribute in _attributes(type(admin)):
                 if attribute != "ringward_permissions":
                     yield f"{owner.__name__}.{attribute}", "the admin reads only ringward_permissions"

@@ -95,7 +95,8 @@ def _refuse_query() -> NoReturn:
 def _reads(node: Any, query: Any, key: Any) -> Iterator[tuple[Any, Any]]:
     """Yield the fields in a part of a filter, as in ``Source.reads``."""
     if isinstance(node, Col):
-        keys, table = [key] if key else [], query.alias_map[node.alias]
+        keys = [key] if key else []
+        table = query.alias_map[node.alias]
         while table.parent_alias:
             if not (table.join_field.concrete and table.join_field.remote_field.parent_link):
                 keys.append(table.join_field)
@@ -116,7 +117,8 @@ def _reads(node: Any, query: Any, key: Any) -> Iterator[tuple[Any, Any]]:
 def _is_constant(manager: Any, rows: Any) -> bool:
     """Whether the application's methods that made a queryset use nothing but literals, class constants and the ORM."""
     bases = [each for each in (*type(manager).__mro__[:-1], *type(rows).__mro__[:-1]) if not _is_of_orm(each)]
-    names, owners = [*_ENTRY_POINTS], [manager.model, *bases]
+    names = [*_ENTRY_POINTS]
+    owners = [manager.model, *bases]
     for name in names:  # grows by the attributes that the methods use
         if name[0].isupper() and (values := [*_class_attributes(owners, name)]):
             if not all(isinstance(each, str | int | tuple | list | frozenset | Enum | EnumType) for each in values):

@@ -54,7 +54,8 @@ class Parent:
         """Return the primary key of the parent that the URL names; None if there is no such row."""
         if problem := self.problem(view):
             raise ImproperlyConfigured(f"{type(view).__name__}.ringward_parent {problem}")
-        model, values = self.key.related_model, {field: view.kwargs[name] for field, name in self.lookups.items()}
+        model = self.key.related_model
+        values = {field: view.kwargs[name] for field, name in self.lookups.items()}
         with suppress(model.DoesNotExist, TypeError, ValueError, ValidationError):
             if not any("\0" in str(each) for each in values.values()):  # PostgreSQL's driver would raise
                 return model._default_manager.get(**values).pk
@@ -71,7 +72,9 @@ class ParentRules(KeyRules):
     def __init__(self, user: Any, key: Any, permission: str, *, place: str) -> None:
         super().__init__(user)
         self.url_id: Any = None
-        self._key, self._permission, self._place = key, permission, place
+        self._key = key
+        self._permission = permission
+        self._place = place
 
     @cached_property
     def permissions(self) -> dict[Any, list[str]]:

@@ -31,7 +31,9 @@ class SerializerRules:
     """
 
     def __init__(self, rules: KeyRules, *, offered: Offered, to_change: str) -> None:
-        self._rules, self._offered, self._to_change = rules, offered, to_change
+        self._rules = rules
+        self._offered = offered
+        self._to_change = to_change
         self._for_reading: list[Any] = []
 
     def install(self, view: Any) -> None:
@@ -67,7 +69,9 @@ class SerializerRules:
         if field.read_only:
             return
         visit_fields(field, self._restrict_field)
-        rules, model, source = self._rules, model_of(serializer), field.source or name
+        rules = self._rules
+        model = model_of(serializer)
+        source = field.source or name
         rules.report_open_keys(model, lambda key: source in (key.name, key.attname))
         key, rows = rules.key(model, source), updated_rows(serializer)
         if key and rows is not None and not isinstance(field, Serializer):
@@ -115,7 +119,8 @@ def _protect_parent_rows(serializer: Any, user: Any, permission: str) -> None:
     """Require a permission on a row whose key is given for a new child model, since Django then overwrites that row."""
 
     def protect(owner: Any, name: str, field: Any) -> None:
-        model, name = model_of(owner), field.source or name
+        model = model_of(owner)
+        name = field.source or name
         if field.read_only or not (has_own_permissions(model) and model._meta.concrete_model._meta.parents):
             return
         key = model._meta.pk if name == "pk" else getattr(getattr(model, name, None), "field", None)
@@ -160,7 +165,8 @@ def _restrict_choices(field: Any, *, rows: list[Any], offered: Offered) -> None:
     relation = getattr(field, "child_relation", field)
 
     def get_choices(cutoff: int | None = None) -> Any:
-        shown, queryset = copy(relation), relation.get_queryset()
+        shown = copy(relation)
+        queryset = relation.get_queryset()
         if queryset is not None:
             shown.get_queryset = lambda: offered(queryset, _present_ids(field, rows))
         return type(relation).get_choices(shown, cutoff)

@@ -65,7 +65,8 @@ def _urls() -> Sequence[Any]:
 def _admins() -> Iterator[Finding]:
     for site in import_module("django.contrib.admin.sites").all_sites:
         for model, admin in site._registry.items():
-            has_mixin, name = hasattr(admin, "ringward_rows"), type(admin).__name__
+            has_mixin = hasattr(admin, "ringward_rows")
+            name = type(admin).__name__
             name = f"{model.__name__}Admin" if name == "ModelAdmin" else name  # registered without a class
             if has_own_permissions(model) and not has_mixin:
                 yield name, f"on the site {site.name!r} gives staff every {model._meta.label}; add RingwardAdminMixin"
@@ -85,7 +86,8 @@ def _refusals(view: Any) -> Iterator[str]:
 
 
 def _mistakes(view: Any) -> Iterator[str]:
-    name, parent = type(view).__name__, getattr(view, "ringward_parent", None)
+    name = type(view).__name__
+    parent = getattr(view, "ringward_parent", None)
     if parent and (problem := parent.problem(view)):
         yield f"{name}.ringward_parent {problem}"
     for key in vars(type(view)).get("ringward_permissions", ()):  # an inherited mapping may serve other views too
@@ -156,7 +158,8 @@ def _managers() -> Iterator[Finding]:
             field = model._meta.get_field(related.path.partition(".")[0])
             if field.many_to_many:
                 table = getattr(field, "through", None) or field.remote_field.through
-                columns, remedy = related.where, "select the rows with where="
+                columns = related.where
+                remedy = "select the rows with where="
             elif field.concrete and has_own_permissions(table := field.related_model):
                 columns = table.__ringward__.attributes.values()
                 remedy = "declare the manager's columns as attributes, and test them in the schema"

@@ -143,7 +143,8 @@ def _before_migrations(*, using: str, **_: object) -> None:
 def _after_migrations(*, using: str, **_: object) -> None:
     if connections[using].vendor not in DIALECTS or not (tracker := tracker_of(connections[using])).migration:
         return  # as after flush
-    migration, tracker.migration = tracker.migration, None
+    migration = tracker.migration
+    tracker.migration = None
     with atomic(using):
         migration.finish()
     if any(ambiguous_sources()) and may_deliver(using):

@@ -86,7 +86,8 @@ class _OrmChange:
 def _tracked(using: str) -> Iterator[_OrmChange]:
     """An error that the application catches leaves its own transaction as it would be without this."""
     with nullcontext() if connections[using].in_atomic_block else atomic(using, savepoint=False):
-        transaction, change = DjangoTransaction(using), _OrmChange(using)
+        transaction = DjangoTransaction(using)
+        change = _OrmChange(using)
         if transaction.is_sqlite:
             transaction.execute(WRITE_LOCK)
         yield change
@@ -137,12 +138,14 @@ def _bulk_create(original: Callable[..., Any], queryset: Any, objs: Iterable[Any
     watches = watches and _without_triggers(watches, _database_of(queryset))
     if not watches:
         return original(queryset, objs, *args, **options)
-    objs, using = list(objs), _database_of(queryset)
+    objs = list(objs)
+    using = _database_of(queryset)
     with _tracked(using) as change:
         change.before(watches, [key for key in map(_key_of, objs) if key is not None])
         new = [each for each in objs if _key_of(each) is None]
         # Rows that may conflict get no generated keys back, so those above the highest are read.
-        rows, own = all_rows(queryset.model, using), [watch for watch in watches if watch.key.primary_key]
+        rows = all_rows(queryset.model, using)
+        own = [watch for watch in watches if watch.key.primary_key]
         is_blind = own and new and isinstance(queryset.model._meta.pk, AutoField)
         highest = _last_key(queryset.model, using) if is_blind else 0
         result = original(queryset, objs, *args, **options)
@@ -179,7 +182,8 @@ def _without_triggers(watches: Sequence[TableWatch], using: str) -> Sequence[Tab
 
 
 def _last_key(model: Any, using: str) -> int:
-    quote, column = connections[using].ops.quote_name, model._meta.pk.column
+    quote = connections[using].ops.quote_name
+    column = model._meta.pk.column
     return last_generated_key(DjangoTransaction(using), quote(model._meta.db_table), column, quote(column))
 
 
@@ -194,7 +198,8 @@ def _keys_in(queryset: Any, using: str) -> list[object]:
 def _restricted(queryset: Any, keys: Sequence[object], using: str) -> Any:
     """Leave out rows that begin to match after the keys were read. The keys replace a condition that picks rows."""
     restricted = queryset.filter(pk__in=keys)
-    query, picking = restricted.query, []
+    query = restricted.query
+    picking = []
     for condition in query.where.children:
         with suppress(EmptyResultSet, FullResultSet):
             picking += [condition] if is_unstable(query.get_compiler(using).compile(condition)[0]) else []

@@ -69,7 +69,8 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
             _work(delivery, shard=options.shard)
         delivery.verify()
         verify_triggers(delivery.database)
-        delivered, status = deliver_due(delivery), delivery.status()
+        delivered = deliver_due(delivery)
+        status = delivery.status()
         with _logging_failure("comparing"):
             compare_next_page(delivery, shard=options.shard)
     except (CallFailed, InvalidDeclaration, TooManyDeletions) as error:

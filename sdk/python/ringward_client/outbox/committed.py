@@ -36,7 +36,8 @@ def deliver_committed(delivery: Delivery, receipts: Collection[Receipt], entitie
 
     In an outage one short call without retries goes first. Such probes take at most a tenth of the time.
     """
-    target, began = delivery.stored.target, time.monotonic()
+    target = delivery.stored.target
+    began = time.monotonic()
     outage = _outages.get(target)
     if outage and began < outage.next_probe:
         return

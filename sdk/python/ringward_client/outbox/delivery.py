@@ -60,7 +60,8 @@ class Delivery:
     ) -> Iterator[BatchResult]:
         """As ``deliver_batch`` for any number, and their dependents. Only those that stay busy for a time are so."""
         for batch in batches(entities):
-            left, deadline = batch, time.monotonic() + wait_s
+            left = batch
+            deadline = time.monotonic() + wait_s
             while left:
                 result = self.deliver_batch(left, compares_all=compares_all, is_dry=is_dry)
                 left = [*result.busy] if time.monotonic() < deadline else []
@@ -120,7 +121,8 @@ class Delivery:
 
     def _rows_of_deleted(self, deletions: Collection[Mark]) -> tuple[list[Row], set[str]]:
         """Return all rows of deleted entities, and the undeclared ones that name them; and the dependents."""
-        declarations, deleted = self.database.declarations, by_type(mark.entity for mark in deletions)
+        declarations = self.database.declarations
+        deleted = by_type(mark.entity for mark in deletions)
         declared = {(each.type, name) for each in declarations.values() for name in each.relations}
         wrapped = {mark.entity for mark in deletions if not mark.scope}  # triggers see cascades themselves
         rows: list[Row] = []
@@ -148,7 +150,8 @@ class Delivery:
 
 def marks_of_refused(refused: Mapping[str, str], marks: Collection[Mark]) -> Iterator[Mark]:
     """Yield marks that replace those of entities that are tried again later. refused: why, by entity."""
-    now, deleted = time.time(), {mark.entity for mark in marks if mark.is_deleted}
+    now = time.time()
+    deleted = {mark.entity for mark in marks if mark.is_deleted}
     since = {mark.entity: mark.changed_at for mark in sorted(marks, key=lambda mark: -(mark.changed_at or now))}
     for entity, error in refused.items():
         log.error("a change of %r is not delivered: %r", entity, error)

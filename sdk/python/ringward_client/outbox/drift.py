@@ -45,7 +45,8 @@ class _Unresolved(Exception):
 
 def compare_next_page(delivery: Delivery, *, shard: bool) -> None:
     """Take one step, if it is due. shard: as of ``reconcile``. Raises only if the progress cannot be stored."""
-    database, began = delivery.database, time.time()
+    database = delivery.database
+    began = time.time()
     with database.transaction(is_snapshot=True) as transaction:
         progress, due_at = tables.progress_of(transaction)
     if due_at > began:
@@ -59,9 +60,11 @@ def compare_next_page(delivery: Delivery, *, shard: bool) -> None:
         progress = _advanced(delivery, progress, *scans[name], shard=shard)
         pause_s = max(_PAUSE_S, _PAUSE_PER_STEP * (time.time() - began))
     elif progress.has_failed:
-        progress, pause_s = Progress(progress.compared_at, progress.drift), _REST_S
+        progress = Progress(progress.compared_at, progress.drift)
+        pause_s = _REST_S
     else:
-        progress, pause_s = Progress(began, progress.found), _REST_S
+        progress = Progress(began, progress.found)
+        pause_s = _REST_S
     with _transaction(delivery, is_snapshot=False) as transaction:
         tables.save_progress(transaction, progress, due_at=began + pause_s, if_due_at=began + LEASE_S)
 
@@ -70,7 +73,8 @@ def _advanced(
     delivery: Delivery, progress: Progress, declaration: Declaration, scan: _Scan, *, shard: bool
 ) -> Progress:
     """A page is repeated after an outage. After another failure it is skipped, so that it blocks no other."""
-    cursor, found = Cursor(_PAGE_SIZE, progress.token), list[str]()
+    cursor = Cursor(_PAGE_SIZE, progress.token)
+    found = list[str]()
     try:
         for rows in tables.batches(scan(cursor) if delivery.database.stores(declaration) else ()):
             found += (str(each)[:1000] for each in _drift(delivery, declaration, rows, shard=shard))
@@ -143,7 +147,9 @@ def _unmarked_differences(
     groups = defaultdict(list)
     for row in rows:
         groups[row[2:4]].append(row)
-    wanted, selections, ids = list[Row](), [], {row[1] for row in rows}
+    wanted = list[Row]()
+    selections = []
+    ids = {row[1] for row in rows}
     with _transaction(delivery) as transaction:
         named = {f"{kind}:{name}" for row in rows for kind, name in (row[:2], row[3:5])}
         marked = {mark.entity for mark in tables.marks_of(transaction, named).values()}

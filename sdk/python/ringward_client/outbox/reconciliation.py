@@ -79,7 +79,8 @@ def reconcile(
     the entities whose rows are in this one are compared. only: the one type to compare.
     """
     delivery.verify()
-    database, report = delivery.database, Reconciliation()
+    database = delivery.database
+    report = Reconciliation()
     declarations = _stored_here(database, only, report)
     with database.transaction(is_snapshot=True) as transaction:
         unresolved = unresolved_marks(transaction)

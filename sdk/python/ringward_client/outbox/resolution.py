@@ -40,7 +40,8 @@ def _resolved_or_refused(database: Database, transaction: Transaction, marks: Se
 def _resolved(database: Database, transaction: Transaction, marks: Sequence[Mark]) -> list[Mark]:
     """The marks are of one kind."""
     kind, how, _ = parts_of(marks[0].entity)
-    declaration, keys = database.declarations[kind], [parts_of(mark.entity)[2] for mark in marks]
+    declaration = database.declarations[kind]
+    keys = [parts_of(mark.entity)[2] for mark in marks]
     watches = [each for each in database.watches if each.type == kind]
     if how in (KEY, REPLACED):
         stored_as = watches[0].key if how == REPLACED else watches[0].key._replace(is_id=False)

@@ -35,7 +35,9 @@ class Selection(NamedTuple):
 
     def wanted(self, transaction: Transaction) -> Iterator[Row]:
         """Yield what the application's rows say."""
-        kind, ids, subjects = self.declaration.type, self.ids, self.subjects
+        kind = self.declaration.type
+        ids = self.ids
+        subjects = self.subjects
         for source in self.declaration.sources:
             for entity, value in transaction.select(source, ids, subjects):
                 if entity is None or value is None or (ids is not None and id_text(entity) not in ids):
@@ -93,7 +95,8 @@ def _scoped(
     transaction: Transaction, declaration: Declaration, watch: Watch, pairs: Sequence[tuple[str, str]]
 ) -> Iterator[Selection]:
     """Another table may hold the same relationship, so all sources of a relation are read."""
-    ids, names = {entity for entity, _ in pairs}, {each.name for each in watch.sources}
+    ids = {entity for entity, _ in pairs}
+    names = {each.name for each in watch.sources}
     sources = [each for each in declaration.sources if each.name in names]
     subjects = None
     if watch.subject is not None:

@@ -231,7 +231,8 @@ def status_of(transaction: Transaction) -> OutboxStatus:
     )
     status = OutboxStatus(count, max(0.0, time.time() - oldest) if count else 0.0, {row[0]: row[1] for row in refused})
     progress, _ = progress_of(transaction)
-    status.drift, status.compared_at = progress.drift, progress.compared_at
+    status.drift = progress.drift
+    status.compared_at = progress.compared_at
     return status
 
 

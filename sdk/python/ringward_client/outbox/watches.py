@@ -22,7 +22,9 @@ from ..declarations import Declaration, Source
 from ..keys import id_text
 
 WHOLE = "*"
-ALL, KEY, REPLACED = "all", "key", "replaced"
+ALL = "all"
+KEY = "key"
+REPLACED = "replaced"
 
 
 class Column(NamedTuple):
@@ -121,7 +123,8 @@ def _watches(declaration: Declaration, catalog: Catalog) -> Iterator[Watch]:
 
 def _place(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any, Any, Any]:
     """Return the key, the subject and the ``via`` of the watch for a column of a source."""
-    table, row = catalog.column(source.key)[:2], catalog.primary_key(source.key)
+    table = catalog.column(source.key)[:2]
+    row = catalog.primary_key(source.key)
     is_exact = not catalog.column(source.value).is_caseless
     if via is None and catalog.column(column)[:2] == table:
         has_subject = is_exact and source.key is not row and catalog.column(source.value)[:2] == table

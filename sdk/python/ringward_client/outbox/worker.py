@@ -26,7 +26,8 @@ def deliver_due(delivery: Delivery) -> int:
 
     A type whose tables cannot be read blocks no other type. Its error is raised at the end.
     """
-    count, failures = 0, dict[str, Exception]()
+    count = 0
+    failures = dict[str, Exception]()
     while True:
         with delivery.database.transaction(is_snapshot=True) as transaction:
             due = tables.due_entities(transaction, except_types=failures)
@@ -48,7 +49,8 @@ def deliver_due(delivery: Delivery) -> int:
 
 
 def _deliver(delivery: Delivery, kind: str, entities: Collection[str]) -> int:
-    count, is_known = 0, kind in delivery.database.declarations
+    count = 0
+    is_known = kind in delivery.database.declarations
     resolve(delivery.database, entities)
     if plain := [each for each in entities if not (is_known and parts_of(each)[1])]:
         result = delivery.deliver_batch(plain)

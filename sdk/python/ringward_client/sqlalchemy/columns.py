@@ -24,7 +24,8 @@ _numbers = count()
 
 def holds(column: Any, ids: Iterable[str]) -> ColumnElement[bool]:
     """Return the condition that a column holds exactly one of the ids, whatever its collation."""
-    values, kind = values_of(column, ids), column.type
+    values = values_of(column, ids)
+    kind = column.type
     if isinstance(kind, Integer):  # PostgreSQL hashes an array of the column's own type; a larger id must not fail
         is_narrow = not isinstance(kind, BigInteger) and all(abs(each) < 2**31 for each in values)
         kind = Integer() if is_narrow else BigInteger()
@@ -38,7 +39,8 @@ def holds(column: Any, ids: Iterable[str]) -> ColumnElement[bool]:
 class _ValuesParameter(TypeDecorator[Any]):
     """Values of a type as one parameter: an array on PostgreSQL, and else JSON."""
 
-    impl, cache_ok = Text, True
+    impl = Text
+    cache_ok = True
 
     def __init__(self, kind: Any) -> None:
         super().__init__()
@@ -66,7 +68,8 @@ class _InSet(FunctionElement[bool]):
 def _compile(element: _InSet, compiler: Any, **options: Any) -> str:
     """Text is compared twice: in the column's collation, which its index has, and byte by byte."""
     column, whole, expanded, *unique = element.clauses
-    dialect, process = compiler.dialect, partial(compiler.process, **options)
+    dialect = compiler.dialect
+    process = partial(compiler.process, **options)
     fits_json = dialect.name == "sqlite" and bytes not in python_types(column.type)
     if not (dialect.name == "postgresql" or fits_json):
         return f"({process(column.in_(expanded))})"

@@ -36,7 +36,8 @@ def declarations_of(mappers: Iterable[Any]) -> Mapping[str, Declaration]:
     resolver = _MapperResolver(mappers)
     found: dict[str, Declaration] = {}
     for mapper in resolver.mappers:
-        entity, parent = getattr(mapper.class_, "__ringward__", None), None if mapper.concrete else mapper.inherits
+        entity = getattr(mapper.class_, "__ringward__", None)
+        parent = None if mapper.concrete else mapper.inherits
         _log_ineffective(mapper.class_)
         if entity is None or (parent and entity is getattr(parent.class_, "__ringward__", None)):
             continue
@@ -135,7 +136,8 @@ class _MapperResolver:
 
 def _log_ineffective(model: type) -> None:
     """Log the attributes and options of a class that only Django reads, and an ``Entity`` under a wrong name."""
-    entity, found = getattr(model, "__ringward__", None), []
+    entity = getattr(model, "__ringward__", None)
+    found = []
     for name, value in vars(model).items():
         if entity is None and type(value) is Entity:
             found.append(f"{name} has no effect; an Entity declares a class only under the name __ringward__")
@@ -209,7 +211,8 @@ def _is_one_value(kind: Any, wanted: object) -> bool:
 
 def _value(column: Any, given: Any) -> object:
     """Return a value as a column takes it, or raise. SQLite would compare any value, and find no row."""
-    given, kind = _CONSTANTS.get(type(given), given), column.type
+    given = _CONSTANTS.get(type(given), given)
+    kind = column.type
     if callable(given) or hasattr(given, "is_clause_element") or hasattr(given, "__clause_element__"):
         raise ValueError("expected a constant")
     while isinstance(kind, TypeDecorator):
@@ -223,7 +226,8 @@ def _value(column: Any, given: Any) -> object:
         if given not in kind.enums and not kind.enum_class:
             raise ValueError(f"expected one of {kind.enums}")
         return given if given in kind.enums else kind.python_type(given)
-    value, expected = given, next(python_types(column.type), object)
+    value = given
+    expected = next(python_types(column.type), object)
     if not isinstance(given, expected):
         parse: Any = getattr(expected, "fromisoformat", expected)
         value = parse(given if expected in (bool, int) else str(given))

@@ -53,7 +53,8 @@ def foreign_column(link: Any, *, is_secondary: bool = False) -> Any:
 
 def restriction_to(mapper: Any, table: Any, key: Any = None) -> Restriction:
     """Return what limits a table to rows of a class, or with a key to rows that refer to one of the class."""
-    restriction, known = Restriction(), [table] if key is None else [each.column.table for each in key.foreign_keys]
+    restriction = Restriction()
+    known = [table] if key is None else [each.column.table for each in key.foreign_keys]
     joined = [each for each in lineage(mapper) if each.inherit_condition is not None and not each.single]
     for each in joined:
         if _columns_in(each.inherit_condition) != {*each.local_table.primary_key, *_inherited_keys(each)}:
@@ -80,7 +81,8 @@ def _restriction(condition: Any, table: Any, key: Any) -> Restriction:
         raise InvalidDeclaration(f"the discriminator in {condition} must use the columns of one table")
     if key is None and table in tables:
         return Restriction([condition], [(each, None) for each in columns])
-    key, other = primary_key_of(table) if key is None else key, columns[0].table.alias()
+    key = primary_key_of(table) if key is None else key
+    other = columns[0].table.alias()
     other_key = primary_key_of(other)
     sides = [other_key, key]
     if isinstance(key.type, sa.String) != isinstance(other_key.type, sa.String) and not key.foreign_keys:

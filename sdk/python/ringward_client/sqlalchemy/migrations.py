@@ -50,7 +50,8 @@ def before_drop_all(connection: Any, tables: Any) -> None:
 def _migrating(connection: Connection, base: Any) -> Iterator[None]:
     """On SQLite, and with ``transaction_per_migration``, Alembic has no transaction around the whole run."""
     commit: Callable[[], None] = (lambda: None) if connection.in_transaction() else connection.commit
-    database, transaction = _database(connection, base), SqlalchemyTransaction(connection)
+    database = _database(connection, base)
+    transaction = SqlalchemyTransaction(connection)
     migration = MigrationRun(database, transaction)
     commit()
     listeners = {

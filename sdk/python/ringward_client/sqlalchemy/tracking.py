@@ -76,7 +76,8 @@ class EngineTracker:
         return statement, many, single
 
     def _before_cursor_execute(self, connection: Any, _cursor: Any, statement: str, *_: Any) -> None:
-        driver, is_sqlite = connection.connection.driver_connection, connection.dialect.name == "sqlite"
+        driver = connection.connection.driver_connection
+        is_sqlite = connection.dialect.name == "sqlite"
         self._observers[connection] = Observer(driver, statement, is_sqlite=is_sqlite)
 
     def _after_cursor_execute(self, connection: Any, cursor: Any, *_: Any) -> None:

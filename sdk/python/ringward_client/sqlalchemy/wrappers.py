@@ -101,7 +101,8 @@ def _concerns(watch: TableWatch, statement: Any, parameters: Mapping[str, object
 
 def _last_key(connection: Any, table: Any, parameters: Mapping[str, object]) -> int | None:
     """None unless the database generates the keys."""
-    key, names = table.autoincrement_column, connection.dialect.identifier_preparer
+    key = table.autoincrement_column
+    names = connection.dialect.identifier_preparer
     if key is None or parameters.get(key.key) is not None:
         return None
     return last_generated_key(
@@ -130,7 +131,8 @@ def _matching(query: Any, statement: Any) -> Any:
 
 def _with_picked_rows(connection: Any, statement: Any, parameters: Sequence[Any]) -> tuple[Any, bool]:
     """Replace conditions that pick rows, as at random, by the keys of one pick; return also whether none is left."""
-    conditions, key = statement._where_criteria, [*statement.table.primary_key]
+    conditions = statement._where_criteria
+    key = [*statement.table.primary_key]
     stable = tuple(each for each in conditions if not is_unstable(str(each.compile(dialect=connection.dialect))))
     if len(stable) == len(conditions) or not key or any(parameters):
         return statement, len(stable) == len(conditions)
@@ -154,7 +156,9 @@ def _changes(
     connection: Any, watch: TableWatch, rows: Sequence[Any], result: Any, highest: int | None
 ) -> dict[str, bool]:
     """Return what ``TableWatch.changes`` does. Rows that can't be found again count as changed."""
-    width, context, key = 1 + len(watch.columns), result.context, [*watch.table.primary_key]
+    width = 1 + len(watch.columns)
+    context = result.context
+    key = [*watch.table.primary_key]
     before = [row[:width] for row in rows]
     names = re.compile(rf"{re.escape(watch.key.key)}(_m\d+)?").fullmatch
     written = [(value,) for each in context.compiled_parameters for name, value in each.items() if names(name)]

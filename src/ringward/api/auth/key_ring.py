@@ -48,7 +48,8 @@ class FetchAllowance:
         if now_s < self._last_at_s + self._settings.unknown_key_pause_s:
             return False
         if now_s >= self._began_at_s + self._settings.unknown_key_window_s:
-            self._began_at_s, self._spent = now_s, 0
+            self._began_at_s = now_s
+            self._spent = 0
         if self._spent >= self._settings.unknown_key_tries:
             return False
         self._last_at_s = now_s

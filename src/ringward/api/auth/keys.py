@@ -113,7 +113,8 @@ class Keys:
                 self._replace_named(await asyncio.to_thread(self._parse, file, content))
                 self._content = content
                 log.info("the key file was reloaded", file=str(file.path), keys=len(self._named))
-            self._rejected, self._problem = None, ""
+            self._rejected = None
+            self._problem = ""
         except Misconfigured as error:
             if self._problem != str(error):
                 self._problem = str(error)

@@ -103,7 +103,8 @@ def signer_of(token: str, methods: Collection[str]) -> tuple[str, str]:
         header = None
     if header is None or "crit" in header or "=" in token:  # PyJWT accepts an extension and padding that we don't
         raise _invalid("the bearer token is not a signed JSON web token")
-    key_id, method = header.get("kid"), header.get("alg")
+    key_id = header.get("kid")
+    method = header.get("alg")
     if not key_id or len(key_id) > _MAX_KEY_ID_LENGTH:
         raise _invalid("the token does not name its key (kid)")
     if not isinstance(method, str) or method not in methods:
@@ -142,7 +143,9 @@ class GoodTokens:
     def remember(self, digest: bytes, keys: IssuerKeys, expires_s: float, caller: Caller) -> None:
         """Add a token that is valid under these keys; evicts the oldest if the cache is full."""
         if keys is not self._keys:
-            self._entries, self._keys, self._weight = {}, keys, 0
+            self._entries = {}
+            self._keys = keys
+            self._weight = 0
         if known := self._entries.pop(digest, None):
             self._weight -= _weight_of(known[1])
         self._entries[digest] = expires_s, caller

@@ -115,7 +115,9 @@ class BatchedCall(ABC):
         return None
 
     def _open(self, handler: CheckHandler) -> None:
-        self._handler, self._is_open, self._bound = handler, True, EXACT
+        self._handler = handler
+        self._is_open = True
+        self._bound = EXACT
         self._terms: PeerTerms | None = None
         self._batch: Batch | None = None
         self._sent: PeerCall[CheckResults] | None = None
@@ -193,7 +195,9 @@ class ClientCheck(BatchedCall):
 
         tenant: of its flow, while the node is busy. waited_s: since it arrived in the transport.
         """
-        self._route, self._head, self._caller = route, head, caller
+        self._route = route
+        self._head = head
+        self._caller = caller
         self._is_open = False
         self._context = Context()
         self._context.run(self._begin, tenant, waited_s)
@@ -202,7 +206,9 @@ class ClientCheck(BatchedCall):
         self, route: CheckRoute, head: CallHead, *, caller: Caller, group: GroupRecord, batch: Batch
     ) -> None:
         """Continue a valid call that was observed and admitted with a group, in the batch of that group."""
-        self._route, self._head, self._caller = route, head, caller
+        self._route = route
+        self._head = head
+        self._caller = caller
         self._context = Context()
         self._record = self._context.run(route.records.split, group, head)
         self._began_s = group.began_s
@@ -247,7 +253,8 @@ class ClientCheck(BatchedCall):
 
     def _enter(self) -> Flow:
         if self._entered is None:
-            route, left_s = self._route, self._time_left_s()
+            route = self._route
+            left_s = self._time_left_s()
             key = flow_key(self._request.tenant, route.rpc, left_s)
             self._entered = route.admission.overload.enter(key, self._record.began_s)
             self._deadline_s = inf if left_s is None else perf_counter() + left_s

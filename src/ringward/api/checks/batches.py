@@ -138,7 +138,8 @@ class CheckBatches:
 
     async def run(self, tenant: str, work: Callable[[float], T]) -> T:
         """Do work in a batch, for a call that has a task. work: takes ``arrived``, see ``BatchEntry``."""
-        entry, since_s = _WaitingTask(flow_key(tenant, "", time_left_s()), work), perf_counter()
+        entry = _WaitingTask(flow_key(tenant, "", time_left_s()), work)
+        since_s = perf_counter()
         batch = self.join(entry, (tenant,), staleness_bound())
         try:
             return await entry.result
@@ -167,8 +168,11 @@ class CheckBatches:
                 self._start(lane)
 
     async def _run_entries(self, batch: Batch) -> None:
-        backlogs, deferred, working = self._backlogs, set[BatchEntry](), None
-        yield_at_s, until_s = batch.read_until_s + turns.CHECK_SLICE_S, batch.read_until_s + turns.BATCH_S
+        backlogs = self._backlogs
+        deferred = set[BatchEntry]()
+        working = None
+        yield_at_s = batch.read_until_s + turns.CHECK_SLICE_S
+        until_s = batch.read_until_s + turns.BATCH_S
         while entries := [each for each in batch.entries if each not in deferred]:  # a group may add its single calls
             for entry in entries:
                 if (now_s := perf_counter()) > yield_at_s:

@@ -79,12 +79,15 @@ class GrpcChecks:
 
     def _send_refusals(self) -> None:
         """Together, so that the transport's thread wakes once."""
-        code, details = StatusCode.RESOURCE_EXHAUSTED.value[0], details_of(OVERLOADED)
+        code = StatusCode.RESOURCE_EXHAUSTED.value[0]
+        details = details_of(OVERLOADED)
         while self._refused:
             self._refused.pop().fail(code, OVERLOADED.text, details, OVERLOADED.retry_after_ms)
 
     def _begin_group(self, parts: Sequence[native.KnownCalls]) -> None:
-        admission, calls, count = self.route.admission, parts[0], sum(map(len, parts))
+        admission = self.route.admission
+        calls = parts[0]
+        count = sum(map(len, parts))
         try:
             bound = staleness_bound_of(calls, admission.staleness)
         except InvalidRequest:
@@ -149,7 +152,9 @@ class _GrpcCheck(ClientCheck):
         self._checks.transport.taskless.pop(self.native.id, None)
 
     def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
-        answers, handler, request = self._checks.answers, self._route.handler, self._request
+        answers = self._checks.answers
+        handler = self._route.handler
+        request = self._request
         if answers is None or len(self._message) > MAX_BYTES_REMEMBERED:
             return
         if (revision := handler.pipeline.revision(request.tenant, arrived)) is not None:
@@ -200,7 +205,8 @@ class _ReplayedCalls:
 
     def _replay(self, arrived: float) -> None:
         route = self._checks.route
-        pipeline, recorder = route.handler.pipeline, route.handler.recorder
+        pipeline = route.handler.pipeline
+        recorder = route.handler.recorder
         # All revisions first: the first reply wakes the transport's thread, which should find the others too.
         revisions = [pipeline.revision(calls.tenant, arrived) for calls in self.parts]
         requests = []

@@ -147,7 +147,8 @@ class Admission:
     async def __aenter__(self) -> None:
         control, (rpc, authorization, tenant, left_s, waited_s) = self._control, self._call
         now_s = time.perf_counter()
-        self._began_s, self._deadline_s = now_s - waited_s, inf if left_s is None else now_s + left_s
+        self._began_s = now_s - waited_s
+        self._deadline_s = inf if left_s is None else now_s + left_s
         try:
             caller = await control.authenticator.authenticate(authorization)
         except Unauthenticated:

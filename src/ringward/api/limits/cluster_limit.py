@@ -44,7 +44,8 @@ PAUSE_S = 0.005
 _TRIP_S = 0.05
 _CONNECT_S = 1.0
 
-_FIRST_PAUSE_S, _MAX_PAUSE_S = 1.0, 30.0
+_FIRST_PAUSE_S = 1.0
+_MAX_PAUSE_S = 30.0
 
 # KEYS: the bucket. ARGV: tokens per second, which is also how many it holds; how many are wanted. Time is Redis' own;
 # should it go backwards, none has passed. A bucket that has not been asked until it is full is as good as none.
@@ -282,7 +283,8 @@ class TokenLease:
         elapsed_s = now_s - self._last_lease_at_s
         remembered = max(0.0, 1 - elapsed_s / AHEAD_S)
         self._demand_per_s = self._demand_per_s * remembered + self._asked / max(elapsed_s, AHEAD_S)
-        self._asked, self._last_lease_at_s = 0, now_s
+        self._asked = 0
+        self._last_lease_at_s = now_s
         return waiting + max(0, self._ahead() - self._tokens)
 
     def add_leased(self, tokens: int, *, asked: int, leased_at_s: float, next_in_s: float, now_s: float) -> None:

@@ -116,7 +116,8 @@ class QueueLimit:
         if self.most == inf and waited_s >= NOTED_WAIT_S:
             self.until_s = now_s + max(_CALM_S, 2 * took_s)
             self._note_lateness(now_s, took_s=took_s, waited_s=waited_s, left_s=left_s)
-            growing_s, timeout_s = self._growing_s(now_s, in_progress), took_s + left_s
+            growing_s = self._growing_s(now_s, in_progress)
+            timeout_s = took_s + left_s
             if timeout_s < TIGHT_DEADLINE_S and left_s:
                 is_overloaded = growing_s >= max(_WINDOW_S, timeout_s / 2) and waited_s >= timeout_s / 3
             else:
@@ -133,7 +134,9 @@ class QueueLimit:
         if self.most < inf:
             self.most = self._fitting
         elif is_overloaded:
-            self.most, self.until_s, self.since_s = self._fitting, now_s + _CALM_S, now_s
+            self.most = self._fitting
+            self.until_s = now_s + _CALM_S
+            self.since_s = now_s
 
     def _target_s(self, now_s: float, *, timeout_s: float) -> float:
         is_raised = now_s > self.since_s and (now_s - self.since_s) % _RAISED_EVERY_S > _RAISED_EVERY_S - _RAISED_FOR_S
@@ -155,7 +158,8 @@ class QueueLimit:
             self._first_peak = self._peak = in_progress
         if in_progress <= 1.1 * self._peak:
             return 0.0
-        self._peak, self._grown_at_s = in_progress, now_s
+        self._peak = in_progress
+        self._grown_at_s = now_s
         if now_s - self._growing_since_s < _WINDOW_S / 2:  # the queue may have been between two batches
             self._first_peak = in_progress
         return now_s - self._growing_since_s if in_progress >= 2 * self._first_peak else 0.0
@@ -229,7 +233,8 @@ class OverloadControl:
 
     def drops(self, flow: Flow, began_s: float, deadline_s: float) -> bool:
         """Whether a call whose turn has come is refused after all: it is late, and was admitted before the limit."""
-        limit, now_s = (flow.shared or flow).limit, perf_counter()
+        limit = (flow.shared or flow).limit
+        now_s = perf_counter()
         if limit and began_s < limit.since_s < inf and now_s - began_s > min(_LONG_WAIT_S, deadline_s - now_s):
             self.refused += 1
             return True
@@ -237,7 +242,8 @@ class OverloadControl:
 
     def leave(self, flow: Flow, began_s: float, deadline_s: float) -> None:
         """End the current call. Times are by ``perf_counter``; the deadline of a call that was given up is 0."""
-        limited, now_s = flow.shared or flow, perf_counter()
+        limited = flow.shared or flow
+        now_s = perf_counter()
         self.is_busy = now_s < self._busy_until_s
         if limited.limit is None and now_s - began_s < NOTED_WAIT_S:
             self._waits_s.observe(0.0)

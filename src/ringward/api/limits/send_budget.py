@@ -106,6 +106,7 @@ class LargeResponse:
 
     def hand_over(self) -> bytes:
         """Return the bytes and forget them, when only the client is left to wait for. Called once."""
-        raw, self.raw = self.raw, b""
+        raw = self.raw
+        self.raw = b""
         self._room.release_soon()
         return raw

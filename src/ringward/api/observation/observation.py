@@ -194,7 +194,8 @@ class CallRecord:
 
     def end(self, code: str) -> None:
         """The call has ended with this status, unless it ``failed`` with another one. Once for a call."""
-        left, error = self._observers_left, self._error
+        left = self._observers_left
+        error = self._error
         self._error = None  # the error's frames refer to this record: together they would stay in memory
         if left is None:
             return

@@ -66,7 +66,8 @@ class _SlowCallsOfRpc:
 
     def _log(self, code: str, taken_s: float) -> None:
         if (now_s := self._clock()) >= self._window_ends_s:
-            self._window_ends_s, self._lines = now_s + WINDOW_S, 0
+            self._window_ends_s = now_s + WINDOW_S
+            self._lines = 0
         if self._lines == LINES_PER_WINDOW:
             self._skipped += 1
             return
@@ -83,4 +84,5 @@ class _SlowCallsOfRpc:
             **{f"{name}_ms": round(each_s * 1000) for name, each_s in times_s if each_s >= 0.0005},
             skipped=self._skipped,
         )
-        self._lines, self._skipped = self._lines + 1, 0
+        self._lines = self._lines + 1
+        self._skipped = 0

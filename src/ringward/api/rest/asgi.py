@@ -58,6 +58,7 @@ class _AsgiChannel:
         if message.get("more_body"):
             return
         headers = Headers(raw=list(self._start.get("headers", ())))
-        status, body = self._start["status"], b"".join(self._body)
+        status = self._start["status"]
+        body = b"".join(self._body)
         self._request.respond(status, encode_headers(headers.items()), body, has_length="content-length" in headers)
         self._ended.set()

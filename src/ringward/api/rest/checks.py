@@ -54,7 +54,8 @@ class RestChecks:
     @staticmethod
     def of(endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation) -> RestChecks:
         """The calls of Check or BulkCheck."""
-        rpc, handler = endpoint.rpc.name, endpoint.handler
+        rpc = endpoint.rpc.name
+        handler = endpoint.handler
         assert isinstance(handler, CheckHandler)
 
         def parse(body: bytes, fields: PathFields) -> CheckRequest:
@@ -94,7 +95,8 @@ class RestChecks:
     def read(self, exchange: Exchange) -> CheckRequest:
         """Parse and validate a request; small ones are cached, as in ``RequestReader``. Raises InvalidRequest."""
         warn_of_head(self._route.rpc, exchange.request)
-        body, fields = bytes(exchange.request.body), exchange.path_fields
+        body = bytes(exchange.request.body)
+        fields = exchange.path_fields
         is_small = len(body) <= MAX_BYTES_REMEMBERED // 2 or (
             len(body) <= MAX_BYTES_REMEMBERED and body.count(b"{") + body.count(b"[") <= _MAX_NESTED
         )

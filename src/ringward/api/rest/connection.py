@@ -94,7 +94,8 @@ class HttpConnection(asyncio.Protocol):
         if self._timer is not None:
             self._timer.cancel()
         self._connections.remove(self)
-        request, self._answering = self._answering, None
+        request = self._answering
+        self._answering = None
         self._parser.close()
         self.writable.set()
         if request is not None:
@@ -219,7 +220,8 @@ class HttpConnection(asyncio.Protocol):
     def _refuse(self, error: InvalidHttp) -> None:
         """Queue the response to invalid input, in place of the request whose body it is in."""
         self._refusal = error.http_status, str(error).encode()
-        broken, self._parser.receiving = self._parser.receiving, None
+        broken = self._parser.receiving
+        self._parser.receiving = None
         if broken is None:
             return
         if broken is not self._answering:
@@ -257,10 +259,12 @@ class HttpConnection(asyncio.Protocol):
         if at_s < self._timer_at_s:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer, self._timer_at_s = self._loop.call_at(at_s, self._check_deadline), at_s
+            self._timer = self._loop.call_at(at_s, self._check_deadline)
+            self._timer_at_s = at_s
 
     def _check_deadline(self) -> None:
-        self._timer, self._timer_at_s = None, math.inf
+        self._timer = None
+        self._timer_at_s = math.inf
         if self._close_at_s > self._loop.time():
             self._close_at(self._close_at_s)
         elif not self.transport.is_closing():

@@ -165,7 +165,8 @@ def _message_fields(message: Descriptor) -> Iterator[_MessageField]:
             continue
         shape = _Shape.LIST if field.is_repeated else _Shape.ONE
         if held.GetOptions().map_entry:
-            shape, held = _Shape.MAP, held.fields_by_name["value"].message_type
+            shape = _Shape.MAP
+            held = held.fields_by_name["value"].message_type
         if held is not None:
             yield _MessageField(field.name, field.json_name, shape, held)
 

@@ -41,7 +41,8 @@ def _message_printer(descriptor: Descriptor, built: dict[Descriptor, Printer]) -
     defaults: dict[object, str] = {}
 
     def print_message(message: Message) -> str:
-        members, unset = [], defaults.copy()
+        members = []
+        unset = defaults.copy()
         for field, value in message.ListFields():
             label, print_field = printers[field]
             members.append(label + print_field(value))

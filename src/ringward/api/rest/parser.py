@@ -58,7 +58,8 @@ class RequestParser:
     def feed(self, data: bytes) -> None:
         """Parse the next bytes. Raises InvalidHttp, after which no more may be fed."""
         while data:
-            piece, data = data[:_PIECE_BYTES], data[_PIECE_BYTES:]
+            piece = data[:_PIECE_BYTES]
+            data = data[_PIECE_BYTES:]
             self._head_bytes += len(piece)
             try:
                 self._parser.feed_data(piece)
@@ -98,9 +99,14 @@ class RequestParser:
 
     def on_headers_complete(self) -> None:
         """Queue the request. An exception becomes an error of the parser."""
-        parser, url, headers = self._parser, self._url, self._headers
-        self._url, self._headers, self._head_bytes = b"", {}, 0
-        method, version = parser.get_method(), parser.get_http_version()
+        parser = self._parser
+        url = self._url
+        headers = self._headers
+        self._url = b""
+        self._headers = {}
+        self._head_bytes = 0
+        method = parser.get_method()
+        version = parser.get_http_version()
         if version != "1.1" or headers.get("host") != self._valid_host or "transfer-encoding" in headers:
             _check_head(version, headers)
             self._valid_host = headers.get("host", "")

@@ -61,7 +61,8 @@ class BackupService:
         """A page of versions, newest first; empty for a tenant without a schema."""
         most = _MAX_READABLE_PER_PAGE if request.readable else _MAX_SCHEMAS_PER_PAGE
         wanted = page_request(min(request.page_size or most, most), request.continuous_token)
-        response, read = pb.BackupListSchemasResponse(), partial(self._read_versions, request)
+        response = pb.BackupListSchemasResponse()
+        read = partial(self._read_versions, request)
         response.continuous_token = await fill_page(response.versions, read, wanted, copying(_version_to_proto))
         return response
 

@@ -65,7 +65,8 @@ class BundleListService:
     async def list(self, request: BundleListRequest) -> BundleListResponse:
         """A page of bundles by name."""
         page = page_request(request.page_size, request.continuous_token)
-        response, read = BundleListResponse(), partial(self._bundles.read_page, request.tenant_id)
+        response = BundleListResponse()
+        read = partial(self._bundles.read_page, request.tenant_id)
         response.continuous_token = await fill_page(response.bundles, read, page, copying(bundle_to_proto))
         return response
 

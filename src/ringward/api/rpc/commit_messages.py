@@ -114,7 +114,8 @@ class CommitMessages:
         self, kind: type[Response], place: _Place, *, admits: Admits | None, room: StreamAllowance
     ) -> tuple[list[bytes], _Place | None]:
         """Return the chunks of one message, and where the next one begins, if there is one."""
-        gathered, size_bytes = list[bytes](), 0
+        gathered = list[bytes]()
+        size_bytes = 0
         while True:
             if place.rest is not None or self._first.size_bytes > SMALL_RESPONSE_BYTES:
                 await room.take(MAX_RESPONSE_BYTES)
@@ -174,7 +175,9 @@ class _Stretch:
 
 
 async def _stretch_from(part: Commit, *, read_until_bytes: int) -> _Stretch:
-    watch, feed, size_bytes = list[bytes](), list[bytes](), 0
+    watch = list[bytes]()
+    feed = list[bytes]()
+    size_bytes = 0
     while True:
         for chunks, kind, changes in ((watch, WatchResponse, part.changes), (feed, FeedResponse, part.with_times)):
             async for some in in_turns(changes or (), _CHANGES_PER_CHUNK):
@@ -225,7 +228,8 @@ def _filtered(kind: type[Response], chunk: bytes, admits: Admits) -> bytes:
 
 
 def _fill(message: Any, change: Change) -> None:
-    message.operation, item = _OPERATIONS[change.operation], change.item
+    message.operation = _OPERATIONS[change.operation]
+    item = change.item
     if isinstance(item, RelationTuple):
         fill_tuple(message.tuple, item)
     elif isinstance(item, Relationship):

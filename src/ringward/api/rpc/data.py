@@ -106,7 +106,8 @@ class DataService:
 
     async def read_relationships(self, request: RelationshipReadRequest) -> RelationshipReadResponse:
         """A page of tuples, in order of writing."""
-        read, token = partial(self._relationships, request), request.metadata.snap_token
+        read = partial(self._relationships, request)
+        token = request.metadata.snap_token
         return await read_rows(self._invoker, request.tenant_id, read, snap_token=token, use=TokenUse.CURRENT_ROWS)
 
     async def read_attributes(self, request: AttributeReadRequest) -> AttributeReadResponse:
@@ -116,14 +117,16 @@ class DataService:
 
     async def _relationships(self, request: RelationshipReadRequest, snapshot: Snapshot) -> RelationshipReadResponse:
         read = partial(self._storage.read_tuples, request.tenant_id, snapshot, tuple_filter_from_proto(request.filter))
-        response, page = RelationshipReadResponse(), page_request(request.page_size, request.continuous_token)
+        response = RelationshipReadResponse()
+        page = page_request(request.page_size, request.continuous_token)
         response.continuous_token = await fill_page(response.tuples, read, page, fill_tuple)
         return response
 
     async def _attributes(self, request: AttributeReadRequest, snapshot: Snapshot) -> AttributeReadResponse:
         where = attribute_filter_from_proto(request.filter)
         read = partial(self._storage.read_attributes, request.tenant_id, snapshot, where)
-        response, page = AttributeReadResponse(), page_request(request.page_size, request.continuous_token)
+        response = AttributeReadResponse()
+        page = page_request(request.page_size, request.continuous_token)
         response.continuous_token = await fill_page(response.attributes, read, page, copying(attribute_to_proto))
         return response
 
@@ -291,7 +294,8 @@ def _not_after_of(request: ApplyRequest) -> float:
     """Return it as a Unix time. Raises DeadlineExceeded if it has passed."""
     if not request.HasField("not_after"):
         return inf
-    not_after, now = time_from_proto(request.not_after), datetime.now(UTC)
+    not_after = time_from_proto(request.not_after)
+    now = datetime.now(UTC)
     if not_after <= now:
         raise DeadlineExceeded(f"not_after is {not_after:%FT%TZ}, and the node's clock shows {now:%FT%T.%fZ}")
     return not_after.timestamp()
@@ -333,4 +337,6 @@ class ChangesService:
     """The methods of ``DataService`` that serve ``ringward.v1.Changes``; both services have a Delete."""
 
     def __init__(self, data: DataService) -> None:
-        self.apply, self.add, self.delete = data.apply, data.add, data.delete_matching
+        self.apply = data.apply
+        self.add = data.add
+        self.delete = data.delete_matching

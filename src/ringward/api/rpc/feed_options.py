@@ -21,8 +21,11 @@ class FeedOptions:
 
     def __init__(self, storage: Storage, invoker: Invoker, request: FeedRequest) -> None:
         """Raises InvalidRequest for an empty name."""
-        self._storage, self._invoker, self._request = storage, invoker, request
-        self._types, self._relations = frozenset(request.entity_types), frozenset(request.relations)
+        self._storage = storage
+        self._invoker = invoker
+        self._request = request
+        self._types = frozenset(request.entity_types)
+        self._relations = frozenset(request.relations)
         ensure_names("entity_types", self._types)
         ensure_names("relations", self._relations)
         self._head: Head | None = None
@@ -31,11 +34,13 @@ class FeedOptions:
 
     async def start(self, token: str) -> FeedResponse | None:
         """Return the first message; None if the request has no option."""
-        request, tenant = self._request, self._request.tenant_id
+        request = self._request
+        tenant = self._request.tenant_id
         if not (request.send_start or request.with_schemas or self.has_filter):
             return None
         self._head = await self._storage.head(tenant)
-        version, warnings = self._head.schema_version, []
+        version = self._head.schema_version
+        warnings = []
         if not version:
             warnings = [f"tenant {tenant!r} has no schema, so nothing can be written to it; check the tenant's id"]
         elif self.has_filter:

@@ -73,19 +73,24 @@ class InspectService:
         for report in reports:
             if isinstance(report, NodeReport):
                 node = response.nodes.add(address=report.address, state=report.info.state.value, load=report.load)
-                node.zone, node.release = report.info.member.zone, report.info.member.release
+                node.zone = report.info.member.zone
+                node.release = report.info.member.release
             else:
                 node = response.nodes.add(address=report.address, state="unreachable", problem=report.reason)
                 node.zone = report.zone
             if place := places.get(report.address):
-                node.zone, node.release, node.share = place.member.zone, place.member.release, place.share_ratio
+                node.zone = place.member.zone
+                node.release = place.member.release
+                node.share = place.share_ratio
         for address, reason in sorted(own.refused.items()):
             response.nodes.add(address=address, state="refused", problem=reason)
         return response
 
     async def find_owner(self, request: pb.FindOwnerRequest) -> pb.FindOwnerResponse:
         """The owners of a check. Raises NotFound if the latest schema lacks its entity type or its permission."""
-        tenant, entity, permission = request.tenant_id, entity_from_proto(request.entity), request.permission
+        tenant = request.tenant_id
+        entity = entity_from_proto(request.entity)
+        permission = request.permission
         schema = (await self._invoker.plan(tenant, "")).schema
         if not schema.definition(entity.type).has_member(permission) and permission not in schema.rules:
             raise schema.unknown_member(entity.type, permission)
@@ -121,7 +126,8 @@ class InspectService:
         return await read_rows(self._invoker, request.tenant_id, partial(self._ids, request))
 
     async def _ids(self, request: pb.ListIdsRequest, snapshot: Snapshot) -> pb.ListIdsResponse:
-        tenant, prefix = request.tenant_id, request.prefix
+        tenant = request.tenant_id
+        prefix = request.prefix
         if prefix and not has_id_characters(prefix):
             return pb.ListIdsResponse()
         beyond: str | None = just_before(prefix)

@@ -62,7 +62,8 @@ async def fill_page(
 ) -> str:
     """Read a page into a response, or a shorter one if it is too large. Returns the token of the next page."""
     while True:
-        found, room = await read(page), ResponseSpace()
+        found = await read(page)
+        room = ResponseSpace()
         if await room.add(messages, found.items, fill):
             return found.next_token
         page = PageRequest(len(messages), page.token)
@@ -147,7 +148,8 @@ async def page_of(lookup: Lookup, size: int) -> IdPage:
 
 async def tokens_of(lookup: Lookup, size: int) -> AsyncGenerator[tuple[str, str]]:
     """The next ``size`` ids of a lookup, each with the token that goes on behind it; empty if nothing follows."""
-    snap_token, version = lookup.snap_token, lookup.schema_version
+    snap_token = lookup.snap_token
+    version = lookup.schema_version
     given = 0
     last = ""
     async with aclosing(lookup.ids) as ids:

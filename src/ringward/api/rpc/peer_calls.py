@@ -67,7 +67,8 @@ class PeerCalls:
         is_loading: Callable[[str], bool] = lambda _: False,
         tracer: Tracer | None = None,
     ) -> None:
-        permission, lookup = PermissionService(invoker), LookupService(invoker)
+        permission = PermissionService(invoker)
+        lookup = LookupService(invoker)
         self.check = permission.check
         self.methods: Mapping[int, tuple[type[Message], Any]] = {
             pb.METHOD_CHECK: (public.PermissionCheckRequest, permission.check),
@@ -112,8 +113,11 @@ class _IncomingCall(BatchedCall):
     __slots__ = ("_calls", "_id", "_send", "_span", "_tenant")
 
     def __init__(self, calls: PeerCalls, call_id: int, send: Reply) -> None:
-        self._calls, self._id, self._send = calls, call_id, send
-        self._context, self._began_s = Context(), inf
+        self._calls = calls
+        self._id = call_id
+        self._send = send
+        self._context = Context()
+        self._began_s = inf
         self._span: Span | None = None
         self._open(calls.check)
 
@@ -128,14 +132,16 @@ class _IncomingCall(BatchedCall):
             self._span.end()
 
     def _begin(self, raw: bytes, options: pb.AskOptions | None, raw_terms: bytes, must_wait: bool) -> None:
-        calls, method = self._calls, pb.METHOD_CHECK
+        calls = self._calls
+        method = pb.METHOD_CHECK
         if options is not None:
             method = options.method
             self._apply(options)
         try:
             self._terms = terms = decode_terms(raw_terms)
             self._bound = terms.bound
-            handler, request = calls.methods[method][1], calls.read(method, raw)
+            handler = calls.methods[method][1]
+            request = calls.read(method, raw)
         except Exception:  # a method of a later release, or a context that is nested too deeply for a message
             self._end(b"", pb.AnswerDetails(refusal="it cannot read the request"))
             return
@@ -145,7 +151,8 @@ class _IncomingCall(BatchedCall):
             note_origin(tenant, "")
             self._task = asyncio.get_running_loop().create_task(self._answer_read(handler, request))
             return
-        self._handler, self._request = handler, request
+        self._handler = handler
+        self._request = request
         backlog_s = handler.batches.backlog_s(self)
         if backlog_s > MAX_BACKLOG_S:
             self._end(b"", pb.AnswerDetails(refusal="it is overloaded", cause=pb.AnswerDetails.CAUSE_OVERLOAD))

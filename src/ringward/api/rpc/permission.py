@@ -331,7 +331,8 @@ class LookupService:
 
         Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) if the page would differ from those before it in ``everyone``.
         """
-        wanted, size = request.of, min(request.size, MAX_ITEMS)
+        wanted = request.of
+        size = min(request.size, MAX_ITEMS)
         found, lookup = await self._invoker.lookups.subject_list(wanted, at, about=size + 1)
         if wanted.beyond and not at.state.is_at_token and found.is_everyone != await self._allowed_everyone(wanted):
             message = "a start or an end has changed whether everyone is allowed; begin the list anew"

@@ -75,7 +75,8 @@ class ReadHandler(Generic[R, M]):
         asked, message = request.of if isinstance(request, PageOf) else request, partial(_message_of, request)
 
         def call(state: State | None) -> PeerCall[tuple[M, State]]:
-            offer, response_type = resolver.offer(wanted, state), self.response_type
+            offer = resolver.offer(wanted, state)
+            response_type = self.response_type
             return forwarder.read(
                 holder, asked, offer, method=self.method, message=message, response_type=response_type
             )
@@ -94,7 +95,8 @@ class ReadHandler(Generic[R, M]):
 
 def state_request(request: Request | Read, bound: StalenessBound, terms: PeerTerms | None = None) -> StateRequest:
     """What a request about permissions says about its state."""
-    asked, use = request.of if isinstance(request, PageOf) else request, TokenUse.QUESTION
+    asked = request.of if isinstance(request, PageOf) else request
+    use = TokenUse.QUESTION
     if isinstance(asked, FilterRequest):
         use = TokenUse.AT_LEAST
     elif getattr(asked, "beyond", ""):

@@ -54,11 +54,13 @@ class RelationshipService:
 
     async def read(self, request: pb.ReadRelationshipsRequest) -> pb.ReadRelationshipsResponse:
         """A page of the relationships that hold, followed by the pending ones."""
-        size, selection = page_request(request.page_size, "").size, _selection_of(request)
+        size = page_request(request.page_size, "").size
+        selection = _selection_of(request)
         is_validated = selection.is_narrowed and not request.continuous_token
         before = partial(self._ensure_can_match, selection) if is_validated else None
         while True:
-            read, token = partial(self._read, request, selection, size), _cursor_of(request)[0]
+            read = partial(self._read, request, selection, size)
+            token = _cursor_of(request)[0]
             response = await read_rows(self._invoker, request.tenant_id, read, snap_token=token, before=before)
             if response.snap_token:
                 return response
@@ -66,7 +68,8 @@ class RelationshipService:
 
     async def count(self, request: pb.CountRelationshipsRequest) -> pb.CountRelationshipsResponse:
         """The number of relationships that hold."""
-        selection, storage = _selection_of(request), self._storage
+        selection = _selection_of(request)
+        storage = self._storage
 
         async def count(snapshot: Snapshot) -> pb.CountRelationshipsResponse:
             found = await count_rows(storage.keys, selection.tenant, snapshot, selection.in_table(TUPLES))
@@ -77,7 +80,8 @@ class RelationshipService:
 
     async def _ensure_can_match(self, selection: _RequestFilter, version: str) -> None:
         """A mistyped name would otherwise look like an empty result."""
-        tenant, where = selection.tenant, selection.where
+        tenant = selection.tenant
+        where = selection.where
         filters = [replace(where, relation=each) for each in selection.relations] or [where]
         if len(filters) > 1:  # it is enough if one of the relations takes the subject
             filters = [where, *(TupleFilter(where.entity_type, relation=each) for each in selection.relations)]
@@ -89,14 +93,16 @@ class RelationshipService:
     ) -> pb.ReadRelationshipsResponse:
         """A page; if it is too large, only the relationships that fit, without a snap token."""
         snap_token = encode_snap_token(snapshot, self._storage.mark)
-        response, room = pb.ReadRelationshipsResponse(is_narrowed=selection.is_narrowed), ResponseSpace()
+        response = pb.ReadRelationshipsResponse(is_narrowed=selection.is_narrowed)
+        room = ResponseSpace()
         found, (_, state, position) = response.relationships, _cursor_of(request)
         if state == ACTIVE:
             page = await self._read_active(selection, snapshot, PageRequest(size, position))
             periods = await self._storage.schedule.read_periods(selection.tenant, snapshot, page.items)
             if not await room.add(found, page.items, partial(_fill_active, periods)):
                 return response
-            state, position = ACTIVE if page.next_token else PENDING, page.next_token
+            state = ACTIVE if page.next_token else PENDING
+            position = page.next_token
         is_last = False
         if state == PENDING:
             left = size - len(found)
@@ -131,7 +137,8 @@ class RelationshipService:
 
 def _selection_of(request: pb.ReadRelationshipsRequest | pb.CountRelationshipsRequest) -> _RequestFilter:
     """Raises InvalidRequest for parts that contradict each other."""
-    where, prefix = tuple_filter_from_proto(request.filter), request.entity_id_prefix
+    where = tuple_filter_from_proto(request.filter)
+    prefix = request.entity_id_prefix
     problem = ""
     if prefix and (where.entity_ids or not where.entity_type):
         problem = f"entity_id_prefix {prefix[:200]!r} needs a filter with the entity's type, and without its ids"

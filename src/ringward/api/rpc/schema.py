@@ -36,7 +36,8 @@ class SchemaService:
         Based on the latest version unless one is given; then two changes made at once are applied one after the other,
         never one over the other.
         """
-        tenant, base = request.tenant_id, request.metadata.schema_version
+        tenant = request.tenant_id
+        base = request.metadata.schema_version
         partials = {
             name: Partial(write=tuple(partial.write), update=tuple(partial.update), delete=tuple(partial.delete))
             for name, partial in request.partials.items()

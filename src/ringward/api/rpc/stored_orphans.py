@@ -34,7 +34,8 @@ class OrphanSearch:
         self._storage = storage
         self._tenant = tenant
         self._snapshot = snapshot
-        self._reads_left, self._rows_left = _MAX_READS, _MAX_ROWS
+        self._reads_left = _MAX_READS
+        self._rows_left = _MAX_ROWS
 
     async def report(self, before: CompiledSchema, after: CompiledSchema) -> pb.ValidateSchemaResponse:
         """The orphans, the revived rows, and warnings about stored rows that become wildcards."""

@@ -78,7 +78,8 @@ class WatchService:
 
         Heartbeats also go on while a filter leaves out all commits, so that the client's token stays young.
         """
-        now_s, interval_s = asyncio.get_running_loop().time, self._settings.heartbeat_interval_s
+        now_s = asyncio.get_running_loop().time
+        interval_s = self._settings.heartbeat_interval_s
         ends_at_s = now_s() + self._settings.max_s * random.uniform(0.7, 0.9)  # noqa: S311 - lest all come back at once
         kind = FeedResponse if feed else WatchResponse
         if feed and (start := await feed.start(token)):
@@ -96,7 +97,8 @@ class WatchService:
                         yield response
                         is_sent = True
             if is_sent or now_s() >= due_at_s:
-                token, due_at_s = encode_snap_token(cursor.at, self._mark), min(now_s() + interval_s, ends_at_s)
+                token = encode_snap_token(cursor.at, self._mark)
+                due_at_s = min(now_s() + interval_s, ends_at_s)
                 if not is_sent:
                     yield kind(changes={"snap_token": token}), token
 

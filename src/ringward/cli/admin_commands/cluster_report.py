@@ -22,7 +22,8 @@ _NO_ANSWER = "no answer"
 
 def members_table(found: Found) -> TextTable:
     """One row for each member of the ring, then one for each node that is missing from it."""
-    states, places = _states(found), _asked(found).places
+    states = _states(found)
+    places = _asked(found).places
     rows = [(*_member(place), _percent(place.share_ratio), states[place.member.address]) for place in places]
     rows += [(address, zone or _NOTHING, *[_NOTHING] * 3, states[address]) for address, zone in _absent(found).items()]
     poor = [number for number, row in enumerate(rows) if row[0] in _silences(found)]
@@ -156,7 +157,8 @@ def _minute_of(load: NodeLoad | None) -> _Minute | None:
     """None for a node whose release does not report it."""
     if load is None or not (steps := load.intervals):
         return None
-    length_s, is_measured = sum(step.length_s for step in steps), bool(load.bounds_s)
+    length_s = sum(step.length_s for step in steps)
+    is_measured = bool(load.bounds_s)
     return _Minute(
         length_s=length_s,
         calls=sum(step.calls[-1] for step in steps) if is_measured else None,
@@ -179,9 +181,11 @@ def _added(counts: Iterable[Mapping[str, int]]) -> Mapping[str, int]:
 def _minute_table(found: Found) -> TextTable:
     """One row for each node that answered; red if it is not healthy, or calls failed or were refused."""
     heading = ("NODE", "LAST", "CALLS", "ERRORS", "REFUSED", "FORWARDED", "FOR PEERS", "CPU", "MIB", "LIMIT", "HEALTH")
-    rows, poor = [], set()
+    rows = []
+    poor = set()
     for number, one in enumerate(_descriptions(found)):
-        health, cells = one.load.health if one.load else _UNKNOWN, [_UNKNOWN] * (len(heading) - 2)
+        health = one.load.health if one.load else _UNKNOWN
+        cells = [_UNKNOWN] * (len(heading) - 2)
         if minute := _minute_of(one.load):
             failed = (None if each is None else sum(each.values()) for each in (minute.errors, minute.refusals))
             counts = (minute.calls, *failed, minute.forwarded, minute.answered_for_peers)
@@ -238,7 +242,9 @@ def status_json(found: Found) -> object:
 
 
 def _status_json(one: NodeReport) -> Mapping[str, object]:
-    cache, routing, roll = one.counts.cache, one.counts.routing, one.counts.roll
+    cache = one.counts.cache
+    routing = one.counts.routing
+    roll = one.counts.roll
     return {
         "address": one.address,
         "state": one.info.state.value,
@@ -276,7 +282,9 @@ def _index_json(load: NodeLoad) -> Mapping[str, object]:
 def _work(one: NodeReport | UnreachableNode) -> tuple[str, ...]:
     if isinstance(one, UnreachableNode):
         return (one.address, _NO_ANSWER, *[_NOTHING] * (len(_WORK_HEADING) - 2))
-    cache, routing, roll = one.counts.cache, one.counts.routing, one.counts.roll
+    cache = one.counts.cache
+    routing = one.counts.routing
+    roll = one.counts.roll
     ratio = _hit_ratio(one)
     figures = (routing.owned, routing.near, routing.passed_on, routing.unanswered, one.counts.answered_for_peers)
     return (

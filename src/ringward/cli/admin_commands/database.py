@@ -272,7 +272,8 @@ async def _repair_counter(work: Repair, counter: Counter, *, is_dry: bool, is_ve
 
 
 def _what_it_takes(counter: Counter) -> str:
-    found, about_s = f"{counter.missing} transaction ids are missing", counter.to_use_up // _IDS_PER_S + 1
+    found = f"{counter.missing} transaction ids are missing"
+    about_s = counter.to_use_up // _IDS_PER_S + 1
     if not counter.is_lowering:
         return f"{found}, about {about_s} s"
     return f"{found}, so the stored ids are lowered: about {about_s} s, and {_S_PER_MILLION} s for each million tuples"

@@ -51,7 +51,8 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
     try:
         targets = read_targets(targets_file or TARGETS).of_benchmark(options.benchmark)
         large = _large_runner(options)
-        workloads, systems = () if large else choose_workloads(options), choose_systems(options)
+        workloads = () if large else choose_workloads(options)
+        systems = choose_systems(options)
     except (OSError, ValueError) as error:
         give_up(str(error))
     if is_list:
@@ -83,7 +84,8 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
 
 def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path | None) -> int:
     """Load a running cluster, print the figures and return the exit code. output: the folder for a report."""
-    results, problems = _new_run(options), cluster.problems
+    results = _new_run(options)
+    problems = cluster.problems
     say(f"loading {cluster.node.address} in the temporary tenant {cluster.tenant}")
     workloads = cluster_workloads(options.tuples[0], options.workloads)
     is_complete = _measure(options, workloads, [cluster], results, problems, is_check=False)

@@ -50,7 +50,8 @@ def local_cluster(once: bool) -> None:
     from ringward.demo.layout import ClusterLayout  # noqa: PLC0415 - needs Unix, and --help imports this module
 
     try:
-        file, programs = read_sample(), Programs.found()
+        file = read_sample()
+        programs = Programs.found()
     except UnusableFile as error:
         give_up(*error.problems)
     except Misconfigured as error:
@@ -89,7 +90,8 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Cluster
         address = f"127.0.0.1:{layout.grpc}"
         async with grpc.aio.insecure_channel(address) as channel:
             await demonstrate(GrpcClient(channel), file, address=address)
-        found, options = await _described(layout, layout.nodes[0]), f"-c {layout.file_of(layout.nodes[0])}"
+        found = await _described(layout, layout.nodes[0])
+        options = f"-c {layout.file_of(layout.nodes[0])}"
         say(f"\n$ ringward cluster members {options}", style="bold")
         members_table(found).print()
         say(f"\n$ ringward cluster status {options}", style="bold")

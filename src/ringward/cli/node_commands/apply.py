@@ -78,9 +78,7 @@ def apply(
     revoked = () if written else delete  # with writes, it may replace a relationship by a grant
     for warning in (*written_warnings(node, written), *deleted_warnings(node, revoked, deleted=response.deleted)):
         warn(warning)
-    token, counts = (
-        response.snap_token,
-        {"deleted": response.deleted} if delete and response.HasField("deleted") else {},
-    )
+    token = response.snap_token
+    counts = {"deleted": response.deleted} if delete and response.HasField("deleted") else {}
     deleted = f"deleted: {response.deleted}, " if counts else ""
     print_one({"snap_token": token, **counts}, f"applied, {deleted}snap token {token}", output)

@@ -236,7 +236,8 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
         warn_of_wildcards(*unmatched)
         print_one({"snap_token": token}, f"deleted, snap token {token}", output)
         return
-    token, count = responses[-1].snap_token, sum(response.deleted for response in responses)
+    token = responses[-1].snap_token
+    count = sum(response.deleted for response in responses)
     warn_of_wildcards(*(unmatched if count else patterns))
     for warning in deleted_warnings(node, patterns, deleted=count):
         warn(warning)

@@ -275,7 +275,8 @@ def _line_of(decision: pb.Decision) -> str:
 
 def _lines_of(decision: pb.Decision) -> Iterator[str]:
     """All that is recorded, for people."""
-    cost, caller = decision.cost, decision.caller
+    cost = decision.cost
+    caller = decision.caller
     yield f"{_answer(decision)}  {decision.subject} {decision.permission} {decision.entity}"
     if decision.error:
         yield f"  because of    {decision.error}"

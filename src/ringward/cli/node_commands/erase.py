@@ -97,7 +97,8 @@ def _erase_at(node: NodeClient, addresses: Sequence[str], request: pb.EraseSubje
     for address in addresses:
         following = pb.EraseSubjectRequest(erased_at=total.erased_at)
         following.MergeFrom(request)
-        earlier, total = total, _call(node, address, following)
+        earlier = total
+        total = _call(node, address, following)
         for name in _COUNTS:
             setattr(total, name, getattr(total, name) + getattr(earlier, name))
         total.found |= earlier.found

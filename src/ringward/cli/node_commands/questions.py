@@ -349,7 +349,8 @@ def readings(texts: Sequence[str], parse: Callable[[str], _T]) -> Sequence[_T]:
     Raises InvalidRequest if they cannot be read in any way.
     """
     forms = [f"{texts[2]}#{texts[1]}@{texts[0]}", f"{texts[0]}#{texts[1]}@{texts[2]}"] if len(texts) == 3 else texts
-    found, errors = [], []
+    found = []
+    errors = []
     for form in forms:
         try:
             found.append(parse(form))

@@ -24,7 +24,8 @@ from ringward.text.encoding import decode_text, encoding_of
 from ringward.text.limits import read_limited
 from ringward.validation.schema_files import schema_paths
 
-_UNFORMATTED, _INVALID = 1, 2
+_UNFORMATTED = 1
+_INVALID = 2
 
 
 @click.command("format")
@@ -57,7 +58,8 @@ def _format_all(sources: tuple[str, ...]) -> dict[str, tuple[bytes, bytes]]:
         paths = schema_paths(sources)
     except UnusableFile as error:
         give_up(*error.problems, code=_INVALID)
-    contents, problems = {}, []
+    contents = {}
+    problems = []
     for path in paths:
         try:
             contents[path] = _format(path)
@@ -81,7 +83,8 @@ def _format(path: str) -> tuple[bytes, bytes]:
     if os.path.exists(path) and not os.path.isfile(path):
         raise UnusableFile("not a regular file; use - for a pipe")
     content = read_limited(Path(path))
-    text, encoding = format_schema(decode_text(content)), encoding_of(content)
+    text = format_schema(decode_text(content))
+    encoding = encoding_of(content)
     if content.startswith((codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)):
         return content, f"\ufeff{text}".encode(f"{encoding}-be")
     return content, text.encode(encoding)

@@ -94,7 +94,8 @@ def write(
     """
     many = pop_rollout_options(more)
     composed = schema_in(sources, translates=dry_run, tenant="" if many else node.tenant)
-    text, options = composed.text, ImpactOptions(**more)
+    text = composed.text
+    options = ImpactOptions(**more)
     if not (dry_run or options.may_fail):
         warn_of_ignored("examples", "time_limit", reason="without --dry-run, --fail-on-gain or --fail-on-loss")
     if many:
@@ -241,11 +242,13 @@ def _compare(
 ) -> None:
     """Print the differences from a stored version, and end the command with the exit code of ``diff``."""
     before = read_schema(node, version)
-    text, draft = composed.text, compiled_in(composed, draft)
+    text = composed.text
+    draft = compiled_in(composed, draft)
     changes = changes_between(before, schema_to_proto(draft))
     is_first = not before.entity_definitions
     stored = draft if is_first else compile_schema(read_text(node, version))
-    orphans, revived = find_orphans(node, stored, draft), find_revived(node, stored, draft)
+    orphans = find_orphans(node, stored, draft)
+    revived = find_revived(node, stored, draft)
     if output == "text":
         print_changes(changes)
         for line in (*(f"orphaned: {each}" for each in orphans), *(f"revived: {each}" for each in revived)):

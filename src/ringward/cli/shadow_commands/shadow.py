@@ -150,7 +150,8 @@ def _contexts(kind: str, protocol: str, given: dict[str, Any]) -> tuple[Any, ...
 
     Raises OSError.
     """
-    cert, key = given[f"{kind}_tls_cert_path"], given[f"{kind}_tls_key_path"]
+    cert = given[f"{kind}_tls_cert_path"]
+    key = given[f"{kind}_tls_key_path"]
     if bool(cert) != bool(key):
         raise click.UsageError(f"--{kind}-tls-cert-path and --{kind}-tls-key-path go together")
     if not cert:

@@ -108,7 +108,8 @@ def _compare_tenants(node: NodeClient, source: _ComparedSource, *, all_tenants: 
         say_line(f"{tenant}: surplus tenant")
     is_equal = not surplus
     for tenant in source.tenants:
-        expected, found = source.read(tenant), read_state(client_for(node, tenant))
+        expected = source.read(tenant)
+        found = read_state(client_for(node, tenant))
         if expected.is_absent and found.is_absent:
             unknown.append(f"tenant {tenant!r} exists on neither side")
             continue
@@ -177,7 +178,8 @@ def _version_differences(expected: TenantState, found: TenantState, *, is_exact:
     if shared != [version for version in stored if version in wanted]:
         yield "schema versions are in another order"
     for version in shared:
-        first, second = wanted[version], stored[version]
+        first = wanted[version]
+        second = stored[version]
         if not is_same_schema(first.text, second.text):
             yield f"schema version {version} has another text"
         elif is_exact and first.text != second.text:

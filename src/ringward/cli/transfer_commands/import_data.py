@@ -198,7 +198,8 @@ def _import_one(
         if isinstance(source, ExportFile):
             from_start = from_start or not can_resume(node, source.state)
             rules = versions = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
-            writer, target.schema = BatchWriter(node, versions.version_for), versions.latest
+            writer = BatchWriter(node, versions.version_for)
+            target.schema = versions.latest
         else:
             target.prepare(source, given["schema"], is_dry_run=dry_run)
             source.use_schema(target.schema, target.versions())

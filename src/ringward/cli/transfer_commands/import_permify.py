@@ -26,7 +26,8 @@ __all__ = ("MirrorOptions", "import_permify")
 DIFFERENT = 1
 """The exit code if rows were rejected, or if the comparison found differences."""
 
-_ROUND_S, _MAX_PAUSE_S = 1.0, 10.0
+_ROUND_S = 1.0
+_MAX_PAUSE_S = 10.0
 _SHARE_OF_TIME = 0.1  # in which rounds may keep Permify's database busy
 _TELL_EVERY_S = 10.0
 _MAX_LISTED = 1000
@@ -117,7 +118,8 @@ def _follow(mirror: Mirror, attempts: _Attempts) -> Sequence[TenantReport]:
             now_s = time.monotonic()
             pause_s = min(max(_ROUND_S, (now_s - begun_s) / _SHARE_OF_TIME), _MAX_PAUSE_S)
             if mirror.changes != told and now_s - told_at_s > _TELL_EVERY_S:
-                told, told_at_s = mirror.changes, now_s
+                told = mirror.changes
+                told_at_s = now_s
                 _tell_changes(mirror)
         attempts.is_patient = False
         attempts.stopped.clear()

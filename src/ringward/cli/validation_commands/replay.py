@@ -122,7 +122,9 @@ def _replay(
             tell()
 
         replay_checks(chain([first], checks), comparison, settle, calls=calls)
-    summary.cut, summary.damaged, summary.damaged_count = reader.cut, reader.damaged, reader.damaged_count
+    summary.cut = reader.cut
+    summary.damaged = reader.damaged
+    summary.damaged_count = reader.damaged_count
 
 
 @contextmanager

@@ -147,10 +147,12 @@ async def _settle_all(server: ServiceClient, assertions: Sequence[Assertion]) ->
 
 
 async def _told_one_by_one(server: ServiceClient, assertions: Sequence[Assertion]) -> AsyncIterator[AssertionResult]:
-    scenario, kind = None, None
+    scenario = None
+    kind = None
     for assertion in assertions:
         if assertion.scenario != scenario:
-            scenario, kind = assertion.scenario, None
+            scenario = assertion.scenario
+            kind = None
             _print_scenario(scenario)
         if assertion.kind != kind:
             kind = assertion.kind
@@ -202,7 +204,8 @@ def print_summary(source: str, outcomes: Sequence[AssertionResult]) -> None:
 
 
 def _difference(outcome: AssertionResult) -> list[str]:
-    expected, actual = outcome.assertion.expected, outcome.actual
+    expected = outcome.assertion.expected
+    actual = outcome.actual
     if actual is None:
         return [f"expected: {answer_text(expected)}", f"error:    {outcome.error}"]
     lines = [f"expected: {answer_text(expected)}", f"actual:   {outcome.error or answer_text(actual)}"]

@@ -57,8 +57,12 @@ def _files_of(path: Path, done: set[int]) -> dict[int, Path]:
 
 
 def _erase_from(file: BinaryIO, erasure: Erasure, place: str) -> None:
-    mentions, report, is_of_tenant = erasure.mentions, erasure.report, LineFilter(DecisionQuery(erasure.tenant))
-    needle, offset, size = mentions.needle.encode(), 0, os.fstat(file.fileno()).st_size
+    mentions = erasure.mentions
+    report = erasure.report
+    is_of_tenant = LineFilter(DecisionQuery(erasure.tenant))
+    needle = mentions.needle.encode()
+    offset = 0
+    size = os.fstat(file.fileno()).st_size
     while offset < size and (lines := file.readlines(_BLOCK_BYTES)):
         for line in lines:
             if needle in line.lower() and line.endswith(b"\n") and is_of_tenant(line):

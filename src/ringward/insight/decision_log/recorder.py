@@ -127,7 +127,8 @@ class DecisionRecorder:
         return self._sample_allowed if outcome is _ALLOWED else self._sample_denied
 
     def _current_call_text(self) -> str:
-        call, span = current_call(), current_span()
+        call = current_call()
+        span = current_span()
         return self._call_text(
             call.headers if call and call.headers else _NO_HEADERS,
             current_caller(),

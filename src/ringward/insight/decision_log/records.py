@@ -97,11 +97,13 @@ class DecisionEncoder:
         )
         if question.arguments:
             text += f',"arguments":{_list_text(question.arguments)}'
-        version, cost = request.schema_version, ""
+        version = request.schema_version
+        cost = ""
         if isinstance(results, AuthzError):
             text += _outcome_text(results, is_masked=is_masked)
         else:
-            answer, version = results.answers[number], results.state.schema_version
+            answer = results.answers[number]
+            version = results.state.schema_version
             text += _outcome_text(answer.outcome, is_masked=is_masked)
             if reason := results.reason(number):
                 text += f',"evidence":{_list_text(reason)}'

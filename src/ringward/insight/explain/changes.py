@@ -74,7 +74,8 @@ def breadth_of(changes: Iterable[FactChange], evaluation: ExplainEvaluation) -> 
 
 
 def _is_personal(change: FactChange, evaluation: ExplainEvaluation) -> bool:
-    subject, place = evaluation.subject, place_of(change)
+    subject = evaluation.subject
+    place = place_of(change)
     if isinstance(change.fact, Attribute) and subject == (*place[0], ""):
         return reverse_schema(evaluation.plan).is_private(kind_of(place))
     return change.names(subject)

@@ -143,7 +143,8 @@ async def influences_of(
     while frontier:
         remote: dict[tuple[Edge, str, bool, bool], list[str]] = defaultdict(list)
         for one in frontier:  # grows by the dependents on the same entities
-            entity, kind = one.place[0], kind_of(one.place)
+            entity = one.place[0]
+            kind = kind_of(one.place)
             if one in found:
                 continue
             if one.place not in places:

@@ -64,7 +64,8 @@ async def _proposal(
     (question,) = evaluation.request.questions
     own = [one for one in influences if one.place != (question.entity, question.permission)]
     places = list(dict.fromkeys(one.place for one in own))
-    before, after = await _outcomes(evaluation, places), await _outcomes(evaluation.changed(changes), places)
+    before = await _outcomes(evaluation, places)
+    after = await _outcomes(evaluation.changed(changes), places)
     effects = [
         *dict.fromkeys(_own_effects(own, before, after)),
         *(Effect(*one.place, one.grants, on_others=True, is_certain=False) for one in influences if one.on_others),
@@ -84,7 +85,8 @@ def _own_effects(
     influences: Sequence[Influence], before: dict[Place, Outcome], after: dict[Place, Outcome]
 ) -> Iterator[Effect]:
     for place, grants, _ in influences:
-        old, new = before[place], after[place]
+        old = before[place]
+        new = after[place]
         if old != new:
             yield Effect(*place, new > old, is_certain=FAILED not in (old, new))
         elif old == FAILED:

@@ -248,7 +248,8 @@ def _obstacle(members: Members, place: Place, against: Iterable[Evidence]) -> st
         brought.append(str(Attribute(*place[0], place[1], value)))
     if brought:
         return f"nothing short of a request without {' and '.join(brought)}"
-    subject, schema = members.evaluation.subject, members.evaluation.plan.schema
+    subject = members.evaluation.subject
+    schema = members.evaluation.plan.schema
     reach = schema.reach.get((place[0].type, place[1]))
     if reach and not reach.anyone and RelationTarget(subject.type, subject.relation) not in reach.targets:
         kind = f"{subject.type}#{subject.relation}" if subject.relation else subject.type

@@ -66,7 +66,8 @@ class Explainer:
         another database or a relationship in ``without`` that is not stored, NotFound if there is no schema, and as
         ``engine.explain``.
         """
-        check, now = request.check, self._now()
+        check = request.check
+        now = self._now()
         if request.at is not None and check.snap_token:
             raise InvalidRequest("a check is explained at a time or at a snap token, not at both")
         if request.at is not None and request.at > now + _CLOCK_SKEW:
@@ -139,7 +140,8 @@ class Explainer:
 
     async def _with_causes(self, request: ExplainRequest, moment: _Moment, explanation: Explanation) -> Explanation:
         """Add the other paths of an allowed check or the removals behind a denial, and the forecast."""
-        tenant, history = request.check.tenant, self._store.history
+        tenant = request.check.tenant
+        history = self._store.history
         evaluation = ExplainEvaluation(self._store, moment.plan, moment.snapshot, request.check, request.without)
         if explanation.verdict is Verdict.ALLOWED:
             explanation = await with_other_paths(evaluation, explanation)
@@ -153,7 +155,8 @@ class Explainer:
 
     async def _with_forecast(self, request: ExplainRequest, moment: _Moment, explanation: Explanation) -> Explanation:
         """Add the starts and ends that will change the verdict, and the times that proposals would replace."""
-        tenant, snapshot = request.check.tenant, moment.snapshot
+        tenant = request.check.tenant
+        snapshot = moment.snapshot
         forecast, coming = await forecast_of(self._store, moment.plan, snapshot, request, explanation.verdict)
         added = [change.fact for proposal in explanation.proposals for change in proposal.changes if change.adds]
         rows = [*(one.relationship for one in coming), *(fact for fact in added if isinstance(fact, RelationTuple))]

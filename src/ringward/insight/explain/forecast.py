@@ -150,7 +150,8 @@ class _Timeline:
         inverted: timed relationships that count as absent if they hold, and the reverse. Raises LimitExceeded.
         """
         await give_way()
-        reader, question = _ReaderAtTime(self, time, inverted), self._request.question
+        reader = _ReaderAtTime(self, time, inverted)
+        question = self._request.question
         evaluation = ExplainEvaluation(reader, self._plan, self._snapshot, self._request.check, self._request.without)
         outcome = (await evaluation.answer_about((question.entity, question.permission))).outcome
         return outcome if isinstance(outcome, Verdict) else None, reader.timed

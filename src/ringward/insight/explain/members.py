@@ -319,7 +319,8 @@ class Members:
         )
         attributes = [Attribute(*entity, one, value) for one, value in values if value is not None]
         try:
-            outcome, message = (ALLOWED if overlay.rule_holds(call, entity, facts.attributes) else DENIED), ""
+            outcome = ALLOWED if overlay.rule_holds(call, entity, facts.attributes) else DENIED
+            message = ""
         except AuthzError as error:
             outcome, message = FAILED, str(error)
         return RuleResult(call, entity, outcome, message, attributes)

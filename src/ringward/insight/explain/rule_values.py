@@ -33,7 +33,8 @@ def values_for(result: RuleResult, evaluation: ExplainEvaluation, *, wanted: boo
     An attribute is tried only with values that the rule compares it to, and their neighbours, the nearest to its
     present value first.
     """
-    overlay, rule = evaluation.overlay, result.call.rule
+    overlay = evaluation.overlay
+    rule = result.call.rule
     current: dict[str, PlainValue] = {name: kind.zero for name, kind in rule.parameters.items()}
     current.update({one.name: one.value.value for one in result.attributes})
     conditions = list(_conditions(tree_of(rule.checked_expr)))

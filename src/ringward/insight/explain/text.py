@@ -41,7 +41,8 @@ class _TreeLine(NamedTuple):
 
 def text_of(explanation: Explanation) -> str:
     """The explanation as lines of text. Control characters in ids are escaped, so a terminal shows them as they are."""
-    tree, at = explanation.tree, explanation.at
+    tree = explanation.tree
+    at = explanation.at
     rows = [_TreeLine(_definition(tree, "  "), note=f"schema:{tree.line}" if tree.line else "")]
     if not tree.definition:
         rows = [_TreeLine(f"  {_symbol(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
@@ -72,7 +73,8 @@ def effect_lines(proposal: Proposal, subject: SubjectRef) -> list[str]:
     lines = [_scope(change) for change in proposal.changes if proposal.is_broad and not change.names(subject)]
     groups: dict[str, list[Effect]] = {}
     for effect in proposal.effects:
-        who, verb = "others" if effect.on_others else subject, "gain" if effect.grants else "lose"
+        who = "others" if effect.on_others else subject
+        verb = "gain" if effect.grants else "lose"
         groups.setdefault(f"{who} also {verb}s" if effect.is_certain else f"{who} may {verb}", []).append(effect)
     lines += (f"{start} {_effects_text(effects)}" for start, effects in groups.items())
     if not proposal.is_complete:
@@ -215,7 +217,8 @@ def _minute(moment: datetime) -> str:
 def _aligned(rows: Sequence[_TreeLine]) -> Iterator[str]:
     whats = [len(row.what) for row in rows if row.found and len(row.what) <= _WIDEST_COLUMN]
     founds = [max(len(row.what), max(whats, default=0)) + 3 + len(row.found) for row in rows if row.note]
-    first, second = max(whats, default=0) + 3, min(max(founds, default=0), 2 * _WIDEST_COLUMN) + 3
+    first = max(whats, default=0) + 3
+    second = min(max(founds, default=0), 2 * _WIDEST_COLUMN) + 3
     for row in rows:
         left = f"{row.what:<{first}}{row.found}" if row.found else row.what
         yield (f"{left:<{second}}{row.note}" if row.note else left).rstrip()

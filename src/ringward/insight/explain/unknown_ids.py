@@ -30,7 +30,9 @@ async def unknown_ids(
 
     known: entities that need no search.
     """
-    tenant, context, question = request.check.tenant, request.check.context, request.question
+    tenant = request.check.tenant
+    context = request.check.context
+    question = request.question
     known = known.union(*map(entities_in, context.tuples), *map(entities_in, context.attributes))
     found = []
     for ref in dict.fromkeys((EntityRef(*question.subject[:2]), question.entity)):
@@ -48,7 +50,8 @@ def distance(given: str, stored: str) -> int | None:
     The nearest differs in case, then in punctuation; then come truncated ids and ids with one typo. Numbers that
     differ in a digit are not similar: most of them are.
     """
-    given, stored = given.casefold(), stored.casefold()
+    given = given.casefold()
+    stored = stored.casefold()
     if given == stored:
         return 0
     if (bare := _PUNCTUATION.sub("", given)) and bare == _PUNCTUATION.sub("", stored):
@@ -60,7 +63,8 @@ def distance(given: str, stored: str) -> int | None:
         return 2
     start = len(commonprefix([given, stored]))  # noqa: RUF071 - these are not paths
     end = len(commonprefix([given[start:][::-1], stored[start:][::-1]]))  # noqa: RUF071
-    typed, meant = given[start : len(given) - end], stored[start : len(stored) - end]
+    typed = given[start : len(given) - end]
+    meant = stored[start : len(stored) - end]
     is_typo = max(len(typed), len(meant)) == 1 or (len(typed) == 2 and typed == meant[::-1])
     return 3 if is_typo and len(longer) >= _MIN_TYPO_LENGTH else None
 

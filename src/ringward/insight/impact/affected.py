@@ -22,7 +22,8 @@ class AffectedMembers:
     """
 
     def __init__(self, before: Plan, after: Plan) -> None:
-        schemas, graphs = (after.schema, before.schema), (ReverseSchema(after), ReverseSchema(before))
+        schemas = (after.schema, before.schema)
+        graphs = (ReverseSchema(after), ReverseSchema(before))
         new, old = (dict(_definitions(schema)) for schema in schemas)
         redefined = (one for one in new | old if new.get(one) != old.get(one))
         self.members = reachable(redefined, lambda one: graphs[0].edges[one] + graphs[0].arrows[one])

@@ -20,8 +20,10 @@ from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.base import Storage
 from ringward.storage.reads import PageRequest, TupleFilter
 
-_USUAL_TIME_LIMIT_MS, _MAX_TIME_LIMIT_MS = 120_000, 3_600_000
-_USUAL_EXAMPLES, _MAX_EXAMPLES = 5, 1_000
+_USUAL_TIME_LIMIT_MS = 120_000
+_MAX_TIME_LIMIT_MS = 3_600_000
+_USUAL_EXAMPLES = 5
+_MAX_EXAMPLES = 1_000
 _PROGRESS_EVERY_S = 0.25
 _AT_ONCE = 2
 
@@ -43,7 +45,8 @@ class SchemaComparer:
         for name, most in (("time_limit_ms", _MAX_TIME_LIMIT_MS), ("examples", _MAX_EXAMPLES)):
             if getattr(request, name) > most:
                 raise InvalidRequest(f"{name}: expected at most {most}, got {getattr(request, name)}")
-        tenant, resolver = request.tenant_id, self._invoker.resolver
+        tenant = request.tenant_id
+        resolver = self._invoker.resolver
         limit_s = (request.time_limit_ms or _USUAL_TIME_LIMIT_MS) / 1000
         draft = await resolver.catalog.draft(request.schema)
         wanted = StateRequest(tenant, schema_version=request.schema_version)

@@ -60,7 +60,8 @@ class SchemaComparison:
 
     async def run(self) -> None:
         """Compare everything that the limits allow. Raises what the reader raises."""
-        passes, lookup = self._affected.passes, None
+        passes = self._affected.passes
+        lookup = None
         entities = {kind: await self._entity_ids(kind) for kind in dict.fromkeys(kind for _, kind in passes)}
         self._total = sum(len(entities[kind]) * len(names) for (_, kind), names in passes.items())
         for (target, kind), names in passes.items():
@@ -78,7 +79,8 @@ class SchemaComparison:
         """The results by type and name. interruption: the reason to give for what ``run`` has not reached."""
         for member in self._affected.reported:
             changes = sorted(self._changes[member], key=lambda change: change.kind)
-            kinds, is_incomplete = {change.kind for change in changes}, self._passes_left[member] > 0
+            kinds = {change.kind for change in changes}
+            is_incomplete = self._passes_left[member] > 0
             impact = pb.PermissionImpact(
                 entity_type=member[0],
                 permission=member[1],
@@ -116,7 +118,9 @@ class SchemaComparison:
         self, lookup: BatchLookup, kind: str, groups: Mapping[str, int], counters: Mapping[str, _ChangeCounter]
     ) -> None:
         """Compare the first entity of each group, in batches that get smaller if they reach a limit."""
-        ids, start, size = list(groups), 0, max(1, _PLACES_PER_BATCH // len(counters))
+        ids = list(groups)
+        start = 0
+        size = max(1, _PLACES_PER_BATCH // len(counters))
         while start < len(ids):
             places = [(kind, one, name) for one in ids[start : start + size] for name in counters]
             try:
@@ -148,8 +152,12 @@ class _ChangeCounter:
         """Count the subjects of an entity that stands for so many."""
         if entity_id == STRANGER and self._lookup.target.relation:
             return  # it contains only its own usersets, which are empty
-        was_allowed, was_undecided, was_denied = before[0], before[0] ^ before[1], ~before[1]
-        allowed, undecided, denied = after[0], after[0] ^ after[1], ~after[1]
+        was_allowed = before[0]
+        was_undecided = before[0] ^ before[1]
+        was_denied = ~before[1]
+        allowed = after[0]
+        undecided = after[0] ^ after[1]
+        denied = ~after[1]
         for kind, subjects in (
             (pb.ACCESS_CHANGE_KIND_GAIN, was_denied & allowed),
             (pb.ACCESS_CHANGE_KIND_LOSS, was_allowed & denied),
@@ -164,7 +172,8 @@ class _ChangeCounter:
         if kind not in self._by_kind:
             self._by_kind[kind] = pb.AccessChange(kind=kind, subject_type="#".join(filter(None, self._lookup.target)))
             self._changes.append(self._by_kind[kind])
-        change, new = self._by_kind[kind], subjects & ~self._subjects[kind]
+        change = self._by_kind[kind]
+        new = subjects & ~self._subjects[kind]
         change.entities += 0 if entity_id == STRANGER else alike
         change.unstored_entities |= entity_id == STRANGER
         if not new:

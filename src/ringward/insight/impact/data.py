@@ -57,7 +57,8 @@ class TenantSnapshot:
             attributes=tuple(sorted({name for one in definitions for name in one.attributes})),
             is_partial=True,
         )
-        arrows, nobody = {name for plan in plans for name in plan.arrow_relations}, SubjectRef(kind, STRANGER)
+        arrows = {name for plan in plans for name in plan.arrow_relations}
+        nobody = SubjectRef(kind, STRANGER)
         first_ids: dict[bytes, str] = {}
         sizes: dict[str, int] = {}
         for start in range(0, len(ids), _ENTITIES_PER_READ):

@@ -61,7 +61,8 @@ class BatchLookup:
     async def _solve(
         self, plan: Plan, places: Sequence[Place], of_other_schema: Mapping[Place, BitExtent]
     ) -> dict[Place, BitExtent]:
-        data, linked = self._data, self._affected.linked
+        data = self._data
+        linked = self._affected.linked
         found: dict[Place, BitExtent] = {}
         own_entities: set[Place] = set()
 
@@ -93,7 +94,8 @@ class BatchLookup:
 
     async def _direct_subjects(self, relations: Sequence[DirectSubjects], *, sets: int) -> dict[EntityRelation, int]:
         """What the relations hold. Raises LimitExceeded once so many sets may no longer fit into memory."""
-        data, holding = self._data, dict[EntityRelation, int]()
+        data = self._data
+        holding = dict[EntityRelation, int]()
         for start in range(0, len(relations) + 1, _LISTINGS_PER_READ):
             part = [direct.relation for direct in relations[start : start + _LISTINGS_PER_READ]]
             listings = [SubjectsHeld(*relation, *self.target) for relation in part]
@@ -121,7 +123,9 @@ class BatchLookup:
 
     async def _check(self, plan: Plan, name: str, ids: Sequence[str]) -> list[tuple[bool, bool]]:
         """Whether each subject is certainly allowed on its own entity, and whether it possibly is."""
-        data, kind, found = self._data, self.target.type, list[tuple[bool, bool]]()
+        data = self._data
+        kind = self.target.type
+        found = list[tuple[bool, bool]]()
         for start in range(0, len(ids), _CHECKS_AT_ONCE):
             await give_way()
             part = ids[start : start + _CHECKS_AT_ONCE]

@@ -43,7 +43,9 @@ def example_text(entity_type: str, change: pb.AccessChange, example: pb.ChangedC
 
 def _sentence(impact: pb.PermissionImpact, change: pb.AccessChange) -> str:
     verdict, of_several, of_one = _WORDS[change.kind]
-    kind, example, at_least = impact.entity_type, change.examples[0], "at least " if impact.incomplete else ""
+    kind = impact.entity_type
+    example = change.examples[0]
+    at_least = "at least " if impact.incomplete else ""
     if change.everyone:
         who = f"every {_noun(change)}{f' but {change.subjects}' if change.subjects else ''} {of_one}"
     else:

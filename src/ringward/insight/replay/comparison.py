@@ -144,7 +144,8 @@ class ReplayComparison:
         ]
         former = dict(zip(unrepeatable, self._answers_then([decisions[p] for p in unrepeatable]), strict=True))
         for place, (check, answer) in enumerate(zip(checks, answers, strict=True)):
-            decision, then = check.decision, former.get(place)
+            decision = check.decision
+            then = former.get(place)
             if reason := _why_unjudged(decision, then, answer):
                 question = f"{decision.subject} {decision.permission or '*'} {decision.entity}"
                 batch.unjudged.append(UnjudgedCheck(decision.tenant_id, question, reason))

@@ -88,7 +88,8 @@ class RecordReader:
             self._finished += 1
 
     def _records_in(self, file: TextFile) -> Iterator[LoggedCheck]:
-        has_records, first_damage = False, None
+        has_records = False
+        first_damage = None
         try:
             with file.opened() as text:
                 for line, value, is_cut in _values(file.lines(text)):
@@ -134,7 +135,8 @@ def _values(lines: Iterator[str]) -> Iterator[tuple[int, str, bool]]:
     Each stands on a line, or is spread over several, as ``jq`` prints it unless told otherwise.
     """
     spread: list[str] = []
-    begins, end = 0, ""
+    begins = 0
+    end = ""
     for number, line in enumerate(lines, 1):
         content = line.strip().removesuffix(",")
         if spread:
@@ -143,7 +145,9 @@ def _values(lines: Iterator[str]) -> Iterator[tuple[int, str, bool]]:
                 yield begins, "".join(spread).strip().removesuffix(","), False
                 spread = []
         elif content == "{":
-            spread, begins, end = [line], number, line.rstrip().replace("{", "}")
+            spread = [line]
+            begins = number
+            end = line.rstrip().replace("{", "}")
         elif content not in _AROUND and content != ERASED_RECORD:
             yield number, content, not line.endswith(("\n", "\r"))
     if spread:

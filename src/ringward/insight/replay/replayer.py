@@ -89,7 +89,8 @@ class Replayer:
         tenant, known = head.name, Known(head.database, head, is_fresh=True)
 
         async def replay_one(one: RecordedCheck) -> ReplayedCheck:
-            token, plan = self._readable(one.snap_token), plans[one.schema_version]
+            token = self._readable(one.snap_token)
+            plan = plans[one.schema_version]
             if isinstance(plan, NotFound):
                 return ReplayedCheck(plan, is_at_present=not token)
             version, compiled = plan

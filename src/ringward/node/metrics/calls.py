@@ -184,7 +184,9 @@ def _declare_cache(metrics: Metrics, answering: CheckStack) -> None:
 
 
 def _declare_sharing(metrics: Metrics, answering: CheckStack) -> None:
-    flights, heads, catalog = answering.flights, answering.resolver, answering.catalog
+    flights = answering.flights
+    heads = answering.resolver
+    catalog = answering.catalog
     metrics.counter("ringward_flights_total", "Single-flight evaluations started.", lambda: flights.flown)
     metrics.counter(
         "ringward_flights_joined_total", "Checks that joined an evaluation in progress.", lambda: flights.joined

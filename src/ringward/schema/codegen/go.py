@@ -88,7 +88,8 @@ def render(schema: CompiledSchema, *, package: str, module: str = "ringward") ->
 
 def _entity(entity: EntityDefinition) -> Iterator[str]:
     """Yield the declarations for one entity. Its type is a struct, to which no constant or integer converts."""
-    name, ref = entity.name, _type_name(entity.name, "Ref")
+    name = entity.name
+    ref = _type_name(entity.name, "Ref")
     yield f"// {ref} is an entity of the type {name}.\ntype {ref} struct{{ id string }}"
     yield _function("", f"{_type_name(name)}(id string) {ref}", f"{ref}{{id}}", doc=f"returns the {name} with this id")
     receiver = f"e {ref}"
@@ -105,8 +106,10 @@ def _entity(entity: EntityDefinition) -> Iterator[str]:
 
 def _member(entity: EntityDefinition, name: str, *, is_subject: bool) -> Iterator[str]:
     """Yield the declarations for a relation or permission. is_subject: some relation admits its subject sets."""
-    receiver, method = f"e {_type_name(entity.name, 'Ref')}", _member_name(name)
-    permission, is_relation = f'e.AsEntity().Permission("{name}")', name in entity.relations
+    receiver = f"e {_type_name(entity.name, 'Ref')}"
+    method = _member_name(name)
+    permission = f'e.AsEntity().Permission("{name}")'
+    is_relation = name in entity.relations
     doc = f"is the {'relation' if is_relation else 'permission'} {name}"
     if not (is_relation or is_subject):
         yield _function(receiver, f"{method}() ringward.Permission", permission, doc=doc)
@@ -125,7 +128,8 @@ def _relation(entity: EntityDefinition, name: str) -> Iterator[str]:
     """Yield the methods that write and select. Only the admitted subjects implement the interface that ``Is`` takes."""
     receiver = f"r {_subject_type(RelationTarget(entity.name, name))}"
     path = _joined(_type_name(entity.name), _member_name(name))
-    signature, doc = f"Is(subject subjectOf{path}) ringward.Relationship", "returns the relationship with a subject"
+    signature = f"Is(subject subjectOf{path}) ringward.Relationship"
+    doc = "returns the relationship with a subject"
     yield _function(receiver, signature, "r.p.Entity.Relationship(r.p.Name, subject)", doc=doc)
     match = "ringward.Match{}.Entity(r.p.Entity).Relation(r.p.Name)"
     yield _function(receiver, "Match() ringward.Match", match, doc="selects the relationships with any subject")
@@ -137,7 +141,9 @@ def _relation(entity: EntityDefinition, name: str) -> Iterator[str]:
 
 def _entity_type(entity: EntityDefinition) -> Iterator[str]:
     """Yield the declarations for a field of ``Types``."""
-    name, own, columns = entity.name, f"typeOf{_type_name(entity.name)}", _type_name(entity.name, "Columns")
+    name = entity.name
+    own = f"typeOf{_type_name(entity.name)}"
+    columns = _type_name(entity.name, "Columns")
     yield f"type {own} struct{{ columns {columns} }}"
     doc = "describes the table of the entities, for list filters"
     yield _function(own, f"WithColumns(columns {columns}) {own}", f"{own}{{columns}}", doc=doc)
@@ -160,7 +166,8 @@ def _columns(entity: EntityDefinition) -> Iterator[str]:
                 field = _joined(field, *_target_names(target))
             names[field] = f"{relation}@{target.type}#{target.relation}".rstrip("#")
     names |= {_member_name(name): name for name, kind in entity.attributes.items() if kind is AttributeKind.BOOLEAN}
-    own, struct = _type_name(entity.name, "Columns"), _struct(dict.fromkeys(["ID", *names], "ringward.Column"))
+    own = _type_name(entity.name, "Columns")
+    struct = _struct(dict.fromkeys(["ID", *names], "ringward.Column"))
     yield f"// {own} names the columns of a table. Leave out those that it does not have.\ntype {own} {struct}"
     statements = [
         f'lookup := ringward.Lookup{{Type: "{entity.name}", Permission: permission, ID: c.ID}}',

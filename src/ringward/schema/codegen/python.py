@@ -87,7 +87,8 @@ def _methods(entity: EntityDefinition) -> Iterator[str]:
     ]
     for overloads in (relationships, attributes, sets):
         yield from _declarations(overloads)
-    relation, attribute = _literal(entity.relations), _literal(entity.attributes)
+    relation = _literal(entity.relations)
+    attribute = _literal(entity.attributes)
     parts = f"relation: {relation} = ..., subject: _Subjects = ..., attribute: {attribute} = ..."
     yield f"def match(self, *, {parts}) -> rw.Match: ..."
     yield "@classmethod"

@@ -133,7 +133,8 @@ def _estimate(node: Node, scope: Mapping[str, CostEstimate]) -> CostEstimate:
             return _called(function, [_estimate(argument, scope) for argument in arguments])
         case Literal(items):
             parts = [_estimate(item, scope) for item in items]
-            size, work = 1 + sum(part.size for part in parts), len(parts) + sum(part.work for part in parts)
+            size = 1 + sum(part.size for part in parts)
+            work = len(parts) + sum(part.work for part in parts)
             element = max((part.size for part in parts), default=0)
             only = parts[0] if len(parts) == 1 else None
             return CostEstimate(min(size, _CAP), min(work, _CAP), element=element, length=len(parts), only=only)
@@ -216,10 +217,13 @@ def _folded(node: Comprehension, scope: Mapping[str, CostEstimate]) -> CostEstim
     That is enough, since only macros make folds and they use the accumulator in one way: as a flag or a counter, or as
     a list that each round may copy and add an element to.
     """
-    over, init = _estimate(node.range, scope), _estimate(node.init, scope)
+    over = _estimate(node.range, scope)
+    init = _estimate(node.init, scope)
     inner = {**scope, node.variable: over.only or CostEstimate(over.largest_element), node.accumulator: _EMPTY}
-    step, condition = _estimate(node.step, inner), _estimate(node.condition, inner)
-    folded, copied = CostEstimate(1), 0
+    step = _estimate(node.step, inner)
+    condition = _estimate(node.condition, inner)
+    folded = CostEstimate(1)
+    copied = 0
     if isinstance(node.init, Literal):
         copied = min(over.rounds * step.size, _CAP)
         folded = CostEstimate(copied, element=step.largest_element, length=over.rounds)

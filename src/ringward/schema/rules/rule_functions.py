@@ -70,7 +70,8 @@ def parse_parameters(declaration: str) -> Mapping[str, Parameter]:
 
 def bind_parameters(declaration: str, stored: str, data: Mapping[str, Any]) -> dict[str, Any]:
     """Return the typed value of each parameter: from the stored JSON object, or else from the request's data."""
-    parameters, own = parse_parameters(declaration), parse_values(stored)
+    parameters = parse_parameters(declaration)
+    own = parse_values(stored)
     if not own.keys() <= parameters.keys():  # otherwise a misspelt name would leave its value to the caller
         raise ValueError("the stored values have a key that is not a parameter")
     values = typed_values(parameters, {**data, **own})

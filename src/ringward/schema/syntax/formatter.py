@@ -64,9 +64,11 @@ def _words(tree: SchemaNode) -> Iterator[_Word]:
     for entity in tree.entities:
         roles[entity.body_start - 1] = "open"
         roles.update((member.span.start, "first") for member in entity.members)
-    text, end = tree.source.text, 0
+    text = tree.source.text
+    end = 0
     for kind, span in _tokens_and_comments(tree):
-        word, breaks = tree.source.at(span), text.count("\n", end, span.start)
+        word = tree.source.at(span)
+        breaks = text.count("\n", end, span.start)
         if kind == "COMMENT":
             yield _Word(word.rstrip(), "comment", breaks)
         elif kind == "BODY":
@@ -80,7 +82,8 @@ def _words(tree: SchemaNode) -> Iterator[_Word]:
 
 def _tokens_and_comments(tree: SchemaNode) -> Iterator[tuple[str, TextSpan]]:
     braces = {node.span.end - 1 for node in tree.definitions} | {entity.body_start - 1 for entity in tree.entities}
-    source, end = tree.source, 0
+    source = tree.source
+    end = 0
     for token in tokenise(source):
         span = TextSpan(cast("int", token.start_pos), cast("int", token.end_pos))
         if token.type not in {"_NEWLINE", "_LCB", "RCB"} or span.start in braces:
@@ -143,7 +146,8 @@ def _indented(body: str) -> str:
 
 def _content(tree: SchemaNode) -> list[object]:
     """Return what formatting must keep: definitions, the code and strings of rules, and comments."""
-    source, end = tree.source, 0
+    source = tree.source
+    end = 0
     content: list[object] = [
         replace(node, body=node.name) if isinstance(node, RuleNode) else node for node in tree.definitions
     ]

@@ -127,7 +127,8 @@ class _TreeBuilder(Transformer[Token, object]):
     def begin(self, source: SchemaText, faults: Faults) -> None:
         """Forget the names of the text before."""
         self.unread: set[str] = set()
-        self._source, self._faults = source, faults
+        self._source = source
+        self._faults = faults
         self._entity = ""
         self._definitions: dict[str, Name] = {}
         self._members: dict[str, Name] = {}
@@ -140,7 +141,9 @@ class _TreeBuilder(Transformer[Token, object]):
         return children[0]
 
     def entity(self, children: list[EntityNode | Member | Token]) -> EntityNode:
-        head, members, closing = cast("EntityNode", children[0]), children[1:-1], cast("Token", children[-1])
+        head = cast("EntityNode", children[0])
+        members = children[1:-1]
+        closing = cast("Token", children[-1])
         span = TextSpan(head.span.start, _span(closing).end)
         return replace(head, members=tuple(cast("list[Member]", members)), span=span)
 
@@ -148,7 +151,8 @@ class _TreeBuilder(Transformer[Token, object]):
         keyword, name, brace = children
         if not (is_extension := keyword.value == "extend"):
             self._definition_head(children)
-        self._entity, self._members = name.value, {}
+        self._entity = name.value
+        self._members = {}
         return EntityNode(_name(name), (), _span(keyword), _span(brace).end, is_extension)
 
     def rule_head(self, children: list[Token]) -> _Head:
@@ -251,7 +255,8 @@ def _depth(expression: Expression) -> int:
 
 def _stripped(body: Token) -> Name:
     """The body without the blanks around it."""
-    text, start = body.value, _span(body).start
+    text = body.value
+    start = _span(body).start
     stripped = text.strip(" \t\n")
     start += len(text) - len(text.lstrip(" \t\n"))
     return Name(stripped, TextSpan(start, start + len(stripped)))

@@ -50,7 +50,8 @@ def apply_partials(schema: str | SchemaNode, partials: Mapping[str, Partial]) ->
     """
     base = parse_schema(schema) if isinstance(schema, str) else schema
     if not base.entities:
-        message, code = "no entity references found in schema", ErrorCode.NO_ENTITY_REFERENCES_FOUND_IN_SCHEMA
+        message = "no entity references found in schema"
+        code = ErrorCode.NO_ENTITY_REFERENCES_FOUND_IN_SCHEMA
         raise base.source.fault(0, message, code=code)
     edits = (edit for name in sorted(partials) for edit in _edits(base.source, _entity(base, name), partials[name]))
     return base.source.edited(edits)
@@ -74,7 +75,8 @@ def _edits(source: SchemaText, entity: EntityNode, partial: Partial) -> Iterator
     places: dict[type[Member], tuple[int, str]] = {}
     for old in entity.members:
         start, end = old.span
-        indent, rest = _indent_before(source, start), _REST_OF_LINE.match(source.text, end)
+        indent = _indent_before(source, start)
+        rest = _REST_OF_LINE.match(source.text, end)
         new = wanted.pop(old.name.text, None)
         if new is None:
             yield TextSpan(start - len(indent), rest.end()) if rest and indent is not None else old.span, ""

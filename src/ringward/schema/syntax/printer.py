@@ -53,7 +53,8 @@ def shown_text(stored: str) -> str:
 
 def source_lines(schema: SchemaNode) -> dict[tuple[str, str], MemberSource]:
     """Where each member stands in ``readable_text``, by entity type and name. Entities and rules have the type ""."""
-    is_generated, source = _is_generated(schema), schema.source
+    is_generated = _is_generated(schema)
+    source = schema.source
 
     def line_of(node: Member | EntityNode | RuleNode) -> MemberSource:
         definition = ""

@@ -29,7 +29,10 @@ class RecoveringParser:
     """Parses one text. unread: gets the labels of ``SchemaNode.unread``."""
 
     def __init__(self, parser: InteractiveParser, source: SchemaText, *, faults: Faults, unread: set[str]) -> None:
-        self._parser, self._source, self._faults, self._unread = parser, source, faults, unread
+        self._parser = parser
+        self._source = source
+        self._faults = faults
+        self._unread = unread
         self._statement: list[Token] = []  # the tokens of the unfinished member, rule, or head of an entity
         self._depth = 0  # of the parser's stack before that statement
         self._entity = ""  # the one that is open
@@ -64,11 +67,13 @@ class RecoveringParser:
         except UnexpectedToken:
             accepts = self._parser.accepts()  # type: ignore[no-untyped-call]
             raise unexpected(self._source, token, accepts, after=self._previous) from None
-        kind, statement = token.type, self._statement
+        kind = token.type
+        statement = self._statement
         if kind in _DECLARATIONS:
             self._statement, self._depth = [token], len(self._parser.parser_state.state_stack) - 1
         elif kind == "RCB":
-            self._statement, self._entity = [], ""
+            self._statement = []
+            self._entity = ""
         elif kind == "_LCB" and statement and statement[0].type == "ENTITY":
             self._statement, self._entity, self._was_closed_early = [], statement[1].value, False
         elif (kind == "_LCB" and self._entity) or (kind == "_NEWLINE" and self._previous not in _BEFORE_LINE_BREAK):
@@ -80,7 +85,8 @@ class RecoveringParser:
 
     def _skip(self, refused: Token, tokens: Iterator[Token]) -> Token | None:
         """Drop the broken statement, and return the token to resume with; None if there is none."""
-        dropped, braces = self._drop_statement(), 0
+        dropped = self._drop_statement()
+        braces = 0
         token: Token | None = refused
         while token is not None and not self._resumes_at(token, braces=braces, is_refused=token is refused):
             if token.type == "STRING" and "\n" in token.value:  # a stray quote has swallowed what follows
@@ -105,7 +111,8 @@ class RecoveringParser:
         return token.type in (_DECLARATIONS if self._entity else _DEFINITIONS)
 
     def _drop_statement(self) -> list[Token]:
-        dropped, self._statement = self._statement, []
+        dropped = self._statement
+        self._statement = []
         if dropped:
             state = self._parser.parser_state
             del state.state_stack[self._depth :], state.value_stack[self._depth - 1 :]

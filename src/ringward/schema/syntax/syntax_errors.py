@@ -49,11 +49,14 @@ def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: st
 
     accepts: the types that it could have taken. after: the type of the token before.
     """
-    got, offset, kinds = _kind(token.type), cast("int", token.start_pos), set(map(_kind, accepts))
+    got = _kind(token.type)
+    offset = cast("int", token.start_pos)
+    kinds = set(map(_kind, accepts))
     wanted = [kind for kind in _MESSAGE_ORDER if kind in kinds]
     foreign = foreign_hint(source.text, offset, is_top_level="ENTITY" in wanted)
     slip = _known_slip(token, wanted, got)
-    summary, advice = f"expected {_expected(kinds)}, found {_found(token, got)}", foreign or slip
+    summary = f"expected {_expected(kinds)}, found {_found(token, got)}"
+    advice = foreign or slip
     if got == "ILLEGAL" and not token.value.isprintable():
         summary, advice = invisible_character(token.value)
     elif "RELATION" in kinds and got in _OPERATORS and after == "_NEWLINE":
@@ -61,10 +64,12 @@ def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: st
     elif got == "NEWLINE" and "AND" in kinds and (found := _OPERATOR_AFTER_BREAK.match(source.text, offset)):
         summary, advice = _leading_operator(found[1])
     elif "RELATION" in kinds and (got == "EOF" or (got in _TOP_LEVEL and after == "_NEWLINE")):
-        summary, advice = f"expected `}}` to close the entity, found {_found(token, got)}", ""
+        summary = f"expected `}}` to close the entity, found {_found(token, got)}"
+        advice = ""
     elif got == "IDENT" and not kinds.isdisjoint({"AND", "SIGN", "LSB"}):  # it is not a misspelt keyword
         advice = foreign
-    hint, code = foreign or slip or _listed(wanted), ErrorCode.SCHEMA_PARSE
+    hint = foreign or slip or _listed(wanted)
+    code = ErrorCode.SCHEMA_PARSE
     return source.fault(offset, _message(wanted, got), code=code, hint=hint, summary=summary, advice=advice)
 
 

@@ -164,12 +164,14 @@ def _record_of(message: backup.SchemaVersion) -> SchemaRecord:
 
 
 def _write_requests(tenant: str, records: Sequence[SchemaRecord]) -> Iterator[backup.BackupWriteSchemasRequest]:
-    request, size_bytes = backup.BackupWriteSchemasRequest(tenant_id=tenant), 0
+    request = backup.BackupWriteSchemasRequest(tenant_id=tenant)
+    size_bytes = 0
     for record in records:
         time = time_to_proto(record.created_at)
         size_bytes += request.versions.add(version=record.version, schema=record.text, created_at=time).ByteSize()
         if size_bytes >= _MAX_WRITE_BYTES:
             yield request
-            request, size_bytes = backup.BackupWriteSchemasRequest(tenant_id=tenant), 0
+            request = backup.BackupWriteSchemasRequest(tenant_id=tenant)
+            size_bytes = 0
     if request.versions:
         yield request

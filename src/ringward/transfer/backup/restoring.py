@@ -46,7 +46,8 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
         latest = state.versions[-1].text
         if target.versions and not is_same_schema(target.versions[-1].text, latest):
             is_continued = any(record.version == target.versions[-1].version for record in state.versions)
-            stored, schema = compile_schema(target.versions[-1].text), compile_schema(latest)
+            stored = compile_schema(target.versions[-1].text)
+            schema = compile_schema(latest)
             report_orphans(node, stored, schema, may_refuse=choice == "write" and not is_continued)
         versions = [*target.versions, *(missing if is_dry_run else restore_versions(node, missing))]
         if not (is_dry_run or is_same_schema(versions[-1].text, latest)):  # its id is that of an older version here

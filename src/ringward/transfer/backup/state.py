@@ -69,7 +69,8 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantStat
     """
     gaps: set[Omission] = set()
     if head := _read_head(node):
-        tenant, snap_token = head.tenant if head.HasField("tenant") else None, head.snap_token
+        tenant = head.tenant if head.HasField("tenant") else None
+        snap_token = head.snap_token
         versions = _up_to(head.schema_version, read_versions(node))
     else:
         tenant = next((each for each in registered_tenants(node) if each.id == node.tenant), None)

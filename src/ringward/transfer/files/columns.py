@@ -82,12 +82,14 @@ def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTempla
         return next((name for name in names if name in places), "")
 
     def owner(words: Sequence[str]) -> str:
-        kind, name = known(*(f"{word}_type" for word in words)), known(*(f"{word}_id" for word in words))
+        kind = known(*(f"{word}_type" for word in words))
+        name = known(*(f"{word}_id" for word in words))
         if kind and name:
             return f"{{{kind}}}:{{{name}}}"
         return f"{{{whole}}}" if (whole := known(*words)) else ""
 
-    entity, subject = owner(_ENTITIES), owner(_SUBJECTS)
+    entity = owner(_ENTITIES)
+    subject = owner(_SUBJECTS)
     userset = known(*(f"{word}_relation" for word in _SUBJECTS))
     found = []
     if whole := known(*_WHOLE):
@@ -191,7 +193,8 @@ def read_value(kind_text: str, value: str, declared: AttributeKind | None) -> At
 def _postgres_array(value: str) -> list[str]:
     """Return the items of an array such as ``{"New York",Rome}``. Raises InvalidRequest."""
     text = f"{value[1:-1]}," if value[1:-1].strip() else ""
-    items, start = [], 0
+    items = []
+    start = 0
     while start < len(text):
         found = _ARRAY_ITEM.match(text, start)
         if found is None or found[2] == "NULL":

@@ -116,7 +116,8 @@ def _is_permify_write(fields: Mapping[str, Any], named: Set[str]) -> bool:
 
 
 def _permify_write(fields: Mapping[str, Any]) -> Body:
-    schema, metadata = fields.get("schema"), fields.get("metadata") or {}
+    schema = fields.get("schema")
+    metadata = fields.get("metadata") or {}
     if problem := _permify_problem(fields):
         raise InvalidRequest(problem) if schema is None else InvalidSchemaBody(problem)
     return Body(

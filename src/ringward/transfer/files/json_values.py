@@ -152,5 +152,6 @@ class _Scanner:
         if unread > _MAX_VALUE:
             raise UnusableFile(f"{self._place}:{self._line}: a JSON value exceeds 64 MiB; use a list or JSON lines")
         if more := self._text.read(max(_CHUNK, unread)):
-            self._buffer, self._start = self._buffer[self._start :] + more, 0
+            self._buffer = self._buffer[self._start :] + more
+            self._start = 0
         return bool(more)

@@ -72,7 +72,8 @@ class RowMapper:
     """
 
     def __init__(self, columns: Sequence[str], context: ReadContext, *, first_row: FirstRow | None = None) -> None:
-        options, kind_of = context.options, context.kind_of
+        options = context.options
+        kind_of = context.kind_of
         given = [template_of(text, columns, kind_of) for text in options.templates]
         self.templates = given or templates_for(columns, kind_of)
         self._columns = columns
@@ -141,9 +142,12 @@ class RowMapper:
 
     def check(self, cells: Cells, line: int) -> dict[str, str]:
         """Return an error for each unmapped column that stops the import at this row, unless it has done so before."""
-        errors, granting, is_strict = {}, {}, self._context.options.strict
+        errors = {}
+        granting = {}
+        is_strict = self._context.options.strict
         for place, column in self.unmapped.items():
-            name, cell = self._columns[place], cells[place]
+            name = self._columns[place]
+            cell = cells[place]
             if name in self._reported:
                 continue
             limit = column.limit_in(cell)
@@ -159,9 +163,11 @@ class RowMapper:
 
     def _compare_with_first(self, granting: dict[str, tuple[int, str]], line: int) -> dict[str, str]:
         """Return an error for each column that grants in only one of this row and the first."""
-        first, errors = self._first_row, {}
+        first = self._first_row
+        errors = {}
         if first.line is None:
-            first.line, first.granting = line, granting
+            first.line = line
+            first.granting = granting
         for name in sorted((granting.keys() ^ first.granting.keys()) - self._reported):
             place, cell = granting.get(name) or first.granting[name]
             found = describe_unmapped(name, number=place + 1, cell=cell, limit=UnmappedColumn(name).limit_in(cell))
@@ -199,7 +205,8 @@ class RowMapper:
 
     def _find_bounds(self, unused: Sequence[int]) -> list[int | None]:
         """Return the places of the start and the end: as the options name them, or else by their usual names."""
-        options, columns = self._context.options, self._columns
+        options = self._context.options
+        columns = self._columns
         named = [place_of(name, columns) if name else None for name in (options.start_column, options.end_column)]
         unnamed = [place for place in unused if place not in named]
         return [
@@ -226,7 +233,8 @@ class RowMapper:
         return in_zone(read_time(cell, options.date_format), options.time_zone)
 
     def _end(self, cell: str, line: int) -> datetime | None:
-        options, warnings = self._context.options, self._context.warnings
+        options = self._context.options
+        warnings = self._context.warnings
         if cell.lower() in _NEVER:
             return None
         time = read_time(cell, options.date_format)
@@ -245,7 +253,8 @@ class RowMapper:
 
     def _check_unused(self, cells: Cells, place: int, line: int) -> str:
         """Return why an unused cell rejects its row; empty if it does not."""
-        column, cell = self._columns[place], cells[place]
+        column = self._columns[place]
+        cell = cells[place]
         if place in self._repeated:
             return "" if cell == cells[self._repeated[place]] else f"column {column!r} has two different values"
         restriction = self._restrictions[place]
@@ -255,7 +264,8 @@ class RowMapper:
         meaning, harmless = restriction
         if cell.lower() in harmless:
             return ""
-        name, cell = shlex.quote(column), cell or "empty"
+        name = shlex.quote(column)
+        cell = cell or "empty"
         mapping = f"{_TIME_OPTIONS[meaning]} {name} reads its times, " if meaning in _TIME_OPTIONS else ""
         if meaning == "has a condition" and self._conditions.parts:
             mapping = f"{VALUES_ADVICE}; "

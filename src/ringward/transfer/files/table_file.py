@@ -75,7 +75,8 @@ class _TableLayout:
         for name in self.mapped_names:  # data fails at the first; ``issubset`` would hash every cell
             if name not in map(str.lower, cells):
                 return False
-        names, first = [*map(column_name, cells)], [*map(column_name, self.columns)]
+        names = [*map(column_name, cells)]
+        first = [*map(column_name, self.columns)]
         return len({*names} & {*first} - {""}) > 1 and names[: len(first)] != first
 
     def reader(self, lines: Iterable[str]) -> Any:
@@ -104,7 +105,8 @@ class TableFile(FileReader):
             layout, lines = self._begin(self._file.lines(text))
             if layout is None:
                 return ()
-            mapper, place = layout.mapper, self._file.place
+            mapper = layout.mapper
+            place = self._file.place
             records = self._records(layout, lines, layout.header_line)
             rows = ((line, cells) for line, cells, fault in records if not fault)
             if isinstance(mapper, JsonMapper):
@@ -225,7 +227,9 @@ class TableFile(FileReader):
         first = 0
         delimiters: Sequence[str] = [options.delimiter] if options.delimiter else _DELIMITERS
         if head[0].lower().startswith("sep=") and len(head[0].strip()) == 5:  # written for Excel
-            first, delimiters, head = 1, [head[0][4]], ["\n", *head[1:]]
+            first = 1
+            delimiters = [head[0][4]]
+            head = ["\n", *head[1:]]
         if layout := self._layout_of_rejected(head):
             return layout
         rows = {delimiter: _first_rows(head, delimiter)[:_MAX_ABOVE] for delimiter in delimiters}

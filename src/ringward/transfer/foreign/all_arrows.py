@@ -47,7 +47,8 @@ class AllArrows:
         """
         cycles = self._cycles() if self._uses else {}
         for type_, permission, relation, name in self._uses:
-            use, own = f"{original(relation)}.all({original(name)})", (type_, permission)
+            use = f"{original(relation)}.all({original(name)})"
+            own = (type_, permission)
             for target in self._relations[type_].get(relation, ()):
                 if target.condition:
                     problem = f"is not supported over a relation with a caveat, here {original(target.condition)!r}"

@@ -124,7 +124,8 @@ class SpiceDbAssertions(_Assertions):
             expected: dict[SubjectRef, bool] = {}
             for item in self._fields.items(listed):
                 expected |= self._fields.parsed(item, self._expected) or {}
-            entity, line = self._entity(owner), listed.node.line
+            entity = self._entity(owner)
+            line = listed.node.line
             if any(_CAVEATED in self._fields.text(item) for item in self._fields.items(listed)):
                 place = self._fields.place_of(listed)
                 self._fields.warnings.append(f"{place}: only the listed subjects without {_CAVEATED} are checked")

@@ -43,7 +43,8 @@ def take_condition(tokens: Tokens, title: str, *, needs_all_values: bool) -> For
 
     needs_all_values: a missing value fails the condition even if the others decide it, as in OpenFGA.
     """
-    line, parameters = tokens.line, []
+    line = tokens.line
+    parameters = []
     tokens.take("(")
     while not tokens.skip(")"):
         name = tokens.take()
@@ -55,7 +56,8 @@ def take_condition(tokens: Tokens, title: str, *, needs_all_values: bool) -> For
         if tokens.next != ")":
             tokens.take(",")
     tokens.take("{")
-    body_line, body = tokens.line, tokens.take()
+    body_line = tokens.line
+    body = tokens.take()
     tokens.take("}")
     return ForeignCondition(title, ", ".join(parameters), body, tokens.place, line, body_line)
 

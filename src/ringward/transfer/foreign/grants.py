@@ -96,7 +96,8 @@ class Grants:
 
         One that has ended changes nothing: the result is its ended row, which an import skips.
         """
-        relationship, row = item.relationship, item.relationship.key
+        relationship = item.relationship
+        row = item.relationship.key
         if fault := id_fault(row.entity_id) or id_fault(row.subject_id):
             raise InvalidRequest(fault)
         types = self._types_for(row)

@@ -82,7 +82,8 @@ class RowNames:
         return row if shape == given else RelationTuple(shape[0], row[1], shape[1], shape[2], row[4], shape[3])
 
     def _shape(self, entity_type: str, relation: str, subject_type: str, userset: str) -> _Shape:
-        type_, subject = self.type(entity_type), self.type(subject_type)
+        type_ = self.type(entity_type)
+        subject = self.type(subject_type)
         name = self.member(type_, relation)
         if direct := self._direct.get((type_, name)):
             self._warn(f"{type_}#{name} is a permission; its tuples are stored as {direct}")

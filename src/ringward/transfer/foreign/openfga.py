@@ -51,7 +51,8 @@ def _module(tokens: Tokens, schema: Translation, taken: set[str]) -> None:
         tokens.take("schema")
     tokens.take()  # the version, or the name of the module
     while tokens.next:
-        line, keyword = tokens.line, tokens.take("type", "extend", "condition")
+        line = tokens.line
+        keyword = tokens.take("type", "extend", "condition")
         if keyword == "condition":
             schema.take_condition(tokens, keyword, needs_all_values=True)
             continue
@@ -65,7 +66,8 @@ def _module(tokens: Tokens, schema: Translation, taken: set[str]) -> None:
 
 
 def _define(tokens: Tokens, schema: Translation, type_: str, taken: set[str]) -> None:
-    line, name = tokens.line, schema.take_member(tokens)
+    line = tokens.line
+    name = schema.take_member(tokens)
     schema.begin_member(type_, name, line)
     tokens.take(":")
     longest = longest_direct_name(name, taken)

@@ -55,7 +55,8 @@ def read_spicedb(text: str, place: str, first_line: int, *, read: Callable[[str]
         raise UnusableFile(f"{place}: the schema has only partials; use the file that imports it")
     schema = Translation(place)
     for block in blocks:
-        tokens, schema.place = copy(block.start), block.start.place
+        tokens = copy(block.start)
+        schema.place = block.start.place
         if block.keyword == "definition":
             _definition(tokens, schema, members=partials.expand(block))
         elif block.keyword == "caveat":
@@ -69,10 +70,13 @@ def read_spicedb(text: str, place: str, first_line: int, *, read: Callable[[str]
 def _parse(document: SourceDocument, first_line: int = 1) -> ZedFile:
     """``use import`` and ``use partial`` are optional, as they were in earlier versions of zed."""
     tokens = Tokens(tokenize(with_line_feeds(document.text), first_line, word=_WORD), document.place)
-    imports, blocks, flags = [], [], set()
+    imports = []
+    blocks = []
+    flags = set()
     while tokens.next:
         keyword = tokens.take("definition", "caveat", "use", "partial", "import")
-        start, name = copy(tokens), tokens.take()
+        start = copy(tokens)
+        name = tokens.take()
         match keyword:
             case "use":
                 flags.add(name)
@@ -107,7 +111,8 @@ def _body(tokens: Tokens, flags: Set[str]) -> Iterator[ZedMember | Inclusion]:
 
 
 def _definition(tokens: Tokens, schema: Translation, *, members: Sequence[ZedMember]) -> None:
-    line, name = tokens.line, schema.take_type(tokens)
+    line = tokens.line
+    name = schema.take_type(tokens)
     schema.begin_type(name, line)
     for member in members:
         schema.place = member.start.place
@@ -118,7 +123,8 @@ def _definition(tokens: Tokens, schema: Translation, *, members: Sequence[ZedMem
 
 def _member(tokens: Tokens, schema: Translation, *, type_: str, note: str = "") -> None:
     line = tokens.line
-    kind, member = tokens.take("relation", "permission"), schema.take_member(tokens)
+    kind = tokens.take("relation", "permission")
+    member = schema.take_member(tokens)
     schema.begin_member(type_, member, line, note=note)
     if kind == "relation":
         tokens.take(":")
@@ -135,7 +141,8 @@ def _targets(tokens: Tokens, schema: Translation) -> tuple[list[ForeignTarget], 
     targets: list[ForeignTarget] = []
     permanent = set()
     while True:
-        start, target = copy(tokens), schema.take_target(tokens, targets, has_expiration=True)
+        start = copy(tokens)
+        target = schema.take_target(tokens, targets, has_expiration=True)
         if tokens.taken_since(start)[-2:] not in (["with", "expiration"], ["and", "expiration"]):
             permanent.add(target)
         if not tokens.skip("|"):

@@ -63,7 +63,8 @@ class _StoreFile(FileReader):
 
     def _schema(self, key: str, file_key: str) -> tuple[SourceDocument, int] | None:
         """Return the text under a key, or in the file that another key names, with its first line."""
-        node, file = self._entries.get(key), self._entries.get(file_key)
+        node = self._entries.get(key)
+        file = self._entries.get(file_key)
         if node and (text := _text(self._document, node, key)):
             if file:
                 self._context.warnings.add(f"{file_key} is not read, because the file has a {key} of its own")
@@ -127,7 +128,8 @@ class SpiceDbFile(_StoreFile):
         document, line = found
         if re.search(r"^schema:", document.text, re.MULTILINE):  # schemaFile may name another YAML file
             node = self._value_in(document, "schema")
-            document, line = SourceDocument(document.place, _text(document, node, "schema")), node.line + 1
+            document = SourceDocument(document.place, _text(document, node, "schema"))
+            line = node.line + 1
         translation = read_spicedb(document.text, document.place, line, read=self._read)
         self._expiring = translation.expiring
         return translation

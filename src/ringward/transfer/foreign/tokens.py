@@ -68,14 +68,16 @@ def tokenize(text: str, line: int, *, word: str) -> Iterator[Token]:
     What follows ``) {`` is the CEL expression of a condition, and is one token up to its closing brace.
     """
     match = re.compile(rf"(?P<blank>\s+|//[^\n]*|/\*.*?\*/)|{word}|->|.", re.DOTALL).match
-    start, last = 0, ("", "")
+    start = 0
+    last = ("", "")
     while found := match(text, start):
         is_body = last == (")", "{")
         piece = text[start : _end_of_body(text, start)] if is_body else found[0]
         if is_body or not found["blank"]:
             yield piece or " ", line
             last = (last[1], piece)
-        start, line = start + len(piece), line + piece.count("\n")
+        start = start + len(piece)
+        line = line + piece.count("\n")
 
 
 def _end_of_body(text: str, start: int) -> int:

@@ -89,7 +89,8 @@ class Translation:
 
         has_expiration: ``with expiration`` is no condition. Any relationship may have an end here.
         """
-        line, target = tokens.line, ForeignTarget(self.take_type(tokens))
+        line = tokens.line
+        target = ForeignTarget(self.take_type(tokens))
         if tokens.skip(":"):
             target = target._replace(is_wildcard=bool(tokens.take("*")))
         elif tokens.skip("#"):
@@ -107,13 +108,16 @@ class Translation:
 
     def take_condition(self, tokens: Tokens, keyword: str, *, needs_all_values: bool) -> None:
         """Take the definition that follows the keyword of a condition. needs_all_values: see conditions.py."""
-        line, title, name = tokens.line, f"{keyword} {tokens.next}", self._take_name(tokens, "condition")
+        line = tokens.line
+        title = f"{keyword} {tokens.next}"
+        name = self._take_name(tokens, "condition")
         self.begin_member(_CONDITIONS, name, line)
         self._conditions[name] = take_condition(tokens, title, needs_all_values=needs_all_values)
 
     def _take_name(self, tokens: Tokens, kind: str) -> str:
         """Members of different types collide too, because an arrow can lead to both."""
-        line, name = tokens.line, tokens.take()
+        line = tokens.line
+        name = tokens.take()
         local = local_name(name)
         self._mentions.setdefault(local, f"{self.place}:{line}")
         other = self._originals.setdefault((kind, local), name)
@@ -222,7 +226,8 @@ class Translation:
             if condition not in self._conditions:
                 self.problems.append(f"{origin.place_of(condition)}: {self._original(condition)!r} is not defined")
             passed = [name for _, over, name in self._arrows(type_) if over == relation]
-            holder, holds = unused_name("holder", passed), unused_name("holds", passed)
+            holder = unused_name("holder", passed)
+            holds = unused_name("holds", passed)
             call = f"{rule_name(condition, self.relations)}({stored})"
             operands = {holds: holder} | {name: f"{holder}.{name}" for name in passed}
             taken = {*self.relations, *(rule_name(each, self.relations) for each in self._conditions)}

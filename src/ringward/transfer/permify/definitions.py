@@ -92,7 +92,8 @@ def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None
     if stored and known != len(theirs) - 1:
         report_orphans(node, compile_schema(stored[-1].text), latest, may_refuse=known < 0 and choice == "write")
     ids = {record.version for record in stored}
-    missing, problems = [], []
+    missing = []
+    problems = []
     wanted = [record for record in theirs if record.version not in ids]
     if wanted and not _keeps_ids(node):
         wanted = theirs[known + 1 :]
@@ -123,7 +124,8 @@ def bundle_names(node: NodeClient) -> set[str] | None:
 
 def read_bundles(snapshot: PermifySnapshot, tenant: str) -> tuple[dict[str, base_pb2.DataBundle], list[str]]:
     """Permify's bundles that Ringward can run, by name, and a message for each of the others."""
-    bundles, problems = {}, []
+    bundles = {}
+    problems = []
     for name, payload in snapshot.bundles(tenant).items():
         try:
             bundle = json_format.Parse(payload, base_pb2.DataBundle(), ignore_unknown_fields=True)

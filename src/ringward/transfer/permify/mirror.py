@@ -140,7 +140,8 @@ class Mirror:
 
     def update(self, snapshot: PermifySnapshot) -> None:
         """Bring all tenants to the state of the snapshot."""
-        names, definitions = snapshot.tenants(), snapshot.definitions()
+        names = snapshot.tenants()
+        definitions = snapshot.definitions()
         changed = snapshot.changed_tenants(self._moment) if self._moment else frozenset()
         for tenant in self._selected({*names, *definitions, *self._tenants}):
             if tenant not in self._tenants:
@@ -241,7 +242,8 @@ class TenantMirror:
         if is_usable_id(self.tenant):
             if name is not None and not self._options.is_dry_run:
                 create_tenant(self._node, name)
-            self._failure, self._problems = "", []
+            self._failure = ""
+            self._problems = []
             try:
                 self._update_schemas(snapshot)
                 self._update_bundles(snapshot)
@@ -318,7 +320,8 @@ class TenantMirror:
             self.log.begin_anew()  # before the schema is written, as this run may end in between
             if not self._options.is_dry_run:
                 added = write_schemas(self._node, found)
-        self._rules, self._schema = VersionRules([*found.stored, *added]), found.latest
+        self._rules = VersionRules([*found.stored, *added])
+        self._schema = found.latest
         self._problems += found.problems
 
     def _update_bundles(self, snapshot: PermifySnapshot) -> None:
@@ -356,7 +359,8 @@ class TenantMirror:
             for start in range(0, len(found.missing), BATCH_SIZE):
                 batch = found.missing[start : start + BATCH_SIZE]
                 self.written += len(batch) - len(writer.write(batch))
-            before, found = found, self._compare(snapshot, rules)
+            before = found
+            found = self._compare(snapshot, rules)
             if before.is_complete or found == before:
                 break
         return found

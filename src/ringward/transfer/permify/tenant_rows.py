@@ -126,7 +126,8 @@ def describe_outdated_rows(snapshot: PermifySnapshot, tenant: str, schema: Compi
         if entity and relation in entity.relations and subject not in entity.relations[relation]:
             yield _outdated_message(count, f"{entity_type}#{relation}@{'#'.join(filter(None, subject))}")
     for entity_type, name, example, count in snapshot.attribute_shapes(tenant):
-        entity, value = schema.entities.get(entity_type), read_any(example)
+        entity = schema.entities.get(entity_type)
+        value = read_any(example)
         declared = entity.attributes.get(name) if entity else None
         if declared and not isinstance(value, Rejected) and value.kind is not declared:
             yield _outdated_message(count, f"{entity_type}${name}|{value.kind.keyword}")

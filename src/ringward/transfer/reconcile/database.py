@@ -143,7 +143,8 @@ class _Postgres:
     def rows(self, sql: str, where: Conditions) -> Iterator[Cells]:
         types = self._types[sql]
         cells = ", ".join(f"coalesce({_column(name)}::text, '')" for name in types)
-        tests, values = ["true"], []
+        tests = ["true"]
+        values = []
         for number, (name, texts) in enumerate(where.items(), 1):
             kind, typed = _postgres_values(types[name], texts)
             tests.append(f"{_column(name)}{'::text' * (kind == 'text')} = ANY(${number}::{kind}[])")

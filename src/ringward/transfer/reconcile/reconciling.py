@@ -105,7 +105,8 @@ class Reconciler:
 
     def run(self) -> None:
         """Compare, and repair on request. Raises RepairRefused, ReadFailed and CallFailed."""
-        wanted, stored = self._application.read_all(self._refuse), self._tenant.read_all()
+        wanted = self._application.read_all(self._refuse)
+        stored = self._tenant.read_all()
         with comparison(wanted, stored) as candidates, ThreadPoolExecutor(_CALLS) as pool:
             due_at = self._clock() + self._options.settle_s
             self.report.compared = candidates.wanted

@@ -150,7 +150,9 @@ def _plan(database: Database, transaction: Transaction) -> tuple[list[str], Coll
     triggers = triggers_of(transaction)
     if not triggers.may_change():
         return [], ()
-    renewals, kinds, wanted = [], set(), set()
+    renewals = []
+    kinds = set()
+    wanted = set()
     for watch in database.watches:
         if watch.key.name in (columns := triggers.columns(watch)):
             wanted.add(watch.name)

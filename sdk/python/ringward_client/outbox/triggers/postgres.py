@@ -237,12 +237,15 @@ class PostgresTriggers:
         column change values without firing a trigger. So the function's comment is a digest of all these, and a
         difference counts as a renewal.
         """
-        tables, numbers, function = self._tables(watch), self.columns(watch), self._function(watch.name)
+        tables = self._tables(watch)
+        numbers = self.columns(watch)
+        function = self._function(watch.name)
         present = [each for each in self._triggers if each.watch == watch.name]
         if not all(each.may_get_triggers for each in tables):
             return []
         statements = self._trigger_statements(watch, tables, present)
-        virtual, labels = self._of_columns(_VIRTUAL, watch), self._of_columns(_LABELS, watch)
+        virtual = self._of_columns(_VIRTUAL, watch)
+        labels = self._of_columns(_LABELS, watch)
         body = _body(watch, self._schema, has_virtual=bool(virtual))
         storage = digest([each.file for each in tables], [numbers[each] for each in watch.columns], *virtual, *labels)
         if not statements and (present[0].body, present[0].storage) == (body, storage):

@@ -79,7 +79,8 @@ class SqliteTriggers:
 
     def _wanted(self, watch: Watch, keys: Collection[UniqueKey]) -> Mapping[str, str]:
         """Return the definition of each trigger by its name."""
-        own, table = str(int(watch.is_own)), quoted(watch.key.table)
+        own = str(int(watch.is_own))
+        table = quoted(watch.key.table)
         moved = f"{own} AND {_differ([watch.key.name])}"
         update = [_mark(watch, "OLD", is_whole=moved, is_deleted=moved), _mark(watch, "NEW", is_whole=moved)]
         events = {

@@ -41,7 +41,8 @@ _ITEMS_PER_CHECK = 100  # as in BulkCheck
 _MEMBERS = (*PARTS, "context")
 _BATCH_MEMBERS = EVALUATION_MEMBERS | {"evaluations", "options"}
 _ALLOWED = Verdict.ALLOWED  # members of an enum are slow to look up
-_TRUE, _FALSE = b'{"decision":true}', b'{"decision":false}'
+_TRUE = b'{"decision":true}'
+_FALSE = b'{"decision":false}'
 _STOPS_AT = {"execute_all": None, "deny_on_first_deny": False, "permit_on_first_permit": True}
 
 
@@ -157,7 +158,8 @@ def _read_items(request: JsonObject, items: Sequence[object]) -> Iterator[tuple[
             )
         try:
             check_spelling(own)
-            question, sources = question_of(fields_of(whole)), _sources(whole)
+            question = question_of(fields_of(whole))
+            sources = _sources(whole)
             if sources not in contexts:
                 copies += 1
                 contexts[sources] = context_of(whole)

@@ -58,7 +58,8 @@ def tenant_of(fields: PathFields) -> str:
 def require_access(exchange: Exchange) -> None:
     """Raise PermissionDenied unless the caller may use the tenant, and InvalidRequest unless the body is JSON."""
     fields = exchange.path_fields
-    caller, tenant = current_caller(), tenant_of(fields) if fields else DEFAULT_TENANT
+    caller = current_caller()
+    tenant = tenant_of(fields) if fields else DEFAULT_TENANT
     note_origin(tenant, caller.name)
     caller.require_tenant(tenant)
     declared = exchange.request.headers.get("content-type", "")

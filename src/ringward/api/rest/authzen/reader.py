@@ -151,7 +151,8 @@ def question_of(fields: Fields) -> Question:
 
 def check_of(request: JsonObject, tenant: str, known: frozenset[str] = EVALUATION_MEMBERS) -> CheckRequest:
     """The check for an evaluation, at the head and the latest schema. Also raises Unanswerable."""
-    fields, context = fields_of(request), context_of(request, known)
+    fields = fields_of(request)
+    context = context_of(request, known)
     return CheckRequest(tenant, (question_of(fields),), DEPTH, context=context)
 
 

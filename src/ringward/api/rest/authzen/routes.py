@@ -53,13 +53,15 @@ def authzen_handlers(
 
     Empty for a host that lacks one of the RPCs behind them.
     """
-    endpoints, observation = edge.services.endpoints, edge.observation
+    endpoints = edge.services.endpoints
+    observation = edge.observation
     if not all(rpc in endpoints for rpc in _RPCS):
         return {}
     handlers: list[Any] = [endpoints[rpc].handler for rpc in _RPCS]
     check, bulk_check, *lookups = handlers
     assert isinstance(check, CheckHandler)
-    evaluator, searcher = AuthzenEvaluator(check, bulk_check), Searcher(*lookups)
+    evaluator = AuthzenEvaluator(check, bulk_check)
+    searcher = Searcher(*lookups)
     records = observation.records_of(EdgeTransport.HTTP, EVALUATION)
     return {
         EVALUATION: _BatchedEvaluations(

@@ -77,10 +77,12 @@ def search_of(request: JsonObject, tenant: str, *, searched: str) -> SearchReque
     if isinstance(part := request.get(searched), dict) and part.get(wanted):
         hint = "it does not restrict a search; use the endpoint evaluation to ask about one"
         warn_ignored("AuthZEN", "the member", hint, name=f"{searched}.{wanted}")
-    token, limit = optional(page.get("token"), str, "page.token"), optional(page.get("limit"), int, "page.limit")
+    token = optional(page.get("token"), str, "page.token")
+    limit = optional(page.get("limit"), int, "page.limit")
     if limit < 0:
         raise InvalidRequest(f"page.limit must be at least 0, got {str(limit)[:50]}")
-    size, position = min(limit or DEFAULT_PAGE_SIZE, MAX_ITEMS), ""
+    size = min(limit or DEFAULT_PAGE_SIZE, MAX_ITEMS)
+    position = ""
     if token:
         found = _TOKEN.fullmatch(token)
         if found is None:
@@ -89,7 +91,8 @@ def search_of(request: JsonObject, tenant: str, *, searched: str) -> SearchReque
             raise InvalidRequest("page.token belongs to another search; repeat the first request with the token")
         if page.get("limit") is not None and size != int(found[2]):
             raise InvalidRequest(f"page.limit was {found[2]} on the first page, and cannot change to {size}")
-        size, position = int(found[2]), found[3]
+        size = int(found[2])
+        position = found[3]
     search.fields.require_valid(NO_RESULTS)
     return search._replace(limit=size, position=position, is_paged=request.get("page") is not None)
 

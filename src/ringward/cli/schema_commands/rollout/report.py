@@ -76,7 +76,8 @@ def report_value(tenants: Tenants, pending: Tenants, draft: CompiledSchema) -> d
     """The result as a JSON value. pending: the tenants that the plan changes."""
     groups = [(group, _changes(group[0], draft)) for group in by_schema(pending)]
     counts = {status.value: count for status, count in _counts(tenants).items()}
-    written, failed = sum(one.is_written for one in tenants), sum(bool(one.error) for one in tenants)
+    written = sum(one.is_written for one in tenants)
+    failed = sum(bool(one.error) for one in tenants)
     return {
         "summary": {**counts, "written": written, "failed": failed},
         "diffs": [

@@ -183,7 +183,8 @@ def _require_success(tenants: Tenants, *outcome: str) -> None:
 
 def _for_each(tenants: Tenants, step: Callable[[TenantRollout], None], activity: str) -> None:
     """Run a step for each tenant, show the progress, and record failures. Stops once the node does not answer."""
-    stopped, timeouts = Event(), []
+    stopped = Event()
+    timeouts = []
 
     def attempt(tenant: TenantRollout) -> None:
         if stopped.is_set():

@@ -78,9 +78,11 @@ class TenantRollout:
     def check_first_schema(self, draft: CompiledSchema) -> None:
         """Mark a tenant without a schema as different if the draft may allow anything. A node cannot compare these."""
         if any(any(read_items(self.node, DataPattern(name), page_size=1)) for name in draft.entities):
-            self.status, self.reason = SchemaStatus.DIFFERENT, "no schema, but data that may grant access"
+            self.status = SchemaStatus.DIFFERENT
+            self.reason = "no schema, but data that may grant access"
         elif any(_needs_no_data(one) for entity in draft.entities.values() for one in entity.permissions.values()):
-            self.status, self.reason = SchemaStatus.DIFFERENT, "no schema, and a rule may grant access without data"
+            self.status = SchemaStatus.DIFFERENT
+            self.reason = "no schema, and a rule may grant access without data"
 
     def compare_data(self, draft: CompiledSchema) -> None:
         """Find the rows that stop or start counting."""
@@ -111,13 +113,15 @@ class TenantRollout:
 
         The API has no precondition. A version that slips in between the last read and the write is reported afterwards.
         """
-        latest, planned = read_latest_version(self.node), self.version
+        latest = read_latest_version(self.node)
+        planned = self.version
         self.version = latest.version if latest else ""
         if latest and fingerprint(latest.text) == fingerprint(text):  # by another run
             return
         if self.version != planned:
             raise CallFailed("its schema was changed meanwhile, and is not overwritten", grpc.StatusCode.ABORTED)
-        self.version, self.is_written = write_version(self.node, text).version, True
+        self.version = write_version(self.node, text).version
+        self.is_written = True
         if [*schema_versions(self.node), ""][:2] != [self.version, planned]:
             self._refuse_others_since(planned, text)
 
