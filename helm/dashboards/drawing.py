@@ -58,9 +58,11 @@ def _page_of(dashboard: Dashboard) -> page.Dashboard:
     )
     number = 0
     for row in dashboard.rows:
-        drawn = drawn.with_row(_drawn_row(row).id(number := number + 1))
+        number += 1
+        drawn = drawn.with_row(_drawn_row(row).id(number))
         for panel in row.panels:
-            drawn = drawn.with_panel(_drawn(panel).id(number := number + 1))
+            number += 1
+            drawn = drawn.with_panel(_drawn(panel).id(number))
     return drawn
 
 

@@ -79,7 +79,8 @@ def tuple_from_proto(row: pb.Tuple) -> RelationTuple:
 
 def tuple_to_proto(row: RelationTuple) -> pb.Tuple:
     """The message of a relation tuple."""
-    fill_tuple(message := pb.Tuple(), row)
+    message = pb.Tuple()
+    fill_tuple(message, row)
     return message
 
 
