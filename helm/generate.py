@@ -1,6 +1,6 @@
-"""``python -m helm.generate``: the chart's schema, its list of defaults and its README's tables, from values.yaml.
+"""Generates the chart's JSON schema, its list of defaults and the tables of its README from values.yaml.
 
-With ``--check`` nothing is written, and the exit code tells whether something would be.
+Run it as ``python -m helm.generate``. With ``--check`` it writes nothing, and exits 1 if a file is out of date.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ CHART = values_file.PATH.parent
 
 
 def generated() -> dict[Path, str]:
-    """Each generated file with what it should hold."""
+    """Return the expected text of each generated file."""
     entries = values_file.entries(values_file.PATH.read_text(encoding="utf-8"))
     readme = (CHART / "README.md").read_text(encoding="utf-8")
     sizes = (CHART / "templates" / "_sizes.tpl").read_text(encoding="utf-8")
@@ -34,7 +34,10 @@ def generated() -> dict[Path, str]:
 
 
 def flat_defaults(entries: list[ChartValue]) -> dict[str, Any]:
-    """The defaults by their dotted keys. Templates compare values with them, and can't read values.yaml."""
+    """Return the defaults by their dotted keys.
+
+    Templates compare values with their defaults, but cannot read values.yaml.
+    """
     flat: dict[str, Any] = {}
     waiting = [(entry.key, entry.default) for entry in entries if not entry.is_section]
     while waiting:
@@ -47,7 +50,7 @@ def flat_defaults(entries: list[ChartValue]) -> dict[str, Any]:
 
 
 def values_table(entries: list[ChartValue]) -> str:
-    """All values with default and meaning; a section that has a comment stands before its values."""
+    """Return a Markdown table of all values, in which a section with a comment precedes its values."""
     rows = ["| value | default | meaning |", "|--|--|--|"]
     for entry in entries:
         if entry.comment:
@@ -57,7 +60,7 @@ def values_table(entries: list[ChartValue]) -> str:
 
 
 def sizes_table(template: str) -> str:
-    """The sizes, as the template has them."""
+    """Return a Markdown table of the sizes that the template ``ringward.sizes`` defines."""
     body = re.search(r'define "ringward\.sizes" -}}\n(.*?){{- end }}', template, re.DOTALL)
     if body is None:
         raise ValueError("the template has no sizes")
@@ -74,7 +77,7 @@ def sizes_table(template: str) -> str:
 
 
 def main() -> None:
-    """Write what differs, or with ``--check`` say what does."""
+    """Update the stale files, or with ``--check`` exit with their names."""
     is_check = sys.argv[1:] == ["--check"]
     differing = [path for path, text in generated().items() if not path.exists() or path.read_text("utf-8") != text]
     if is_check and differing:
@@ -84,7 +87,7 @@ def main() -> None:
 
 
 def _filled(text: str, name: str, content: str) -> str:
-    """The text with what stands between the marks of that name replaced."""
+    """Return the text with new content between the two marker comments of a name."""
     begin = f"<!-- {name}: made by python -m helm.generate -->"
     end = f"<!-- end of {name} -->"
     before, found, rest = text.partition(begin)
@@ -95,7 +98,7 @@ def _filled(text: str, name: str, content: str) -> str:
 
 
 def _flow(value: Any) -> str:
-    """A value on one line, as YAML."""
+    """Return a value as one line of YAML."""
     if isinstance(value, dict | list):
         return yaml.safe_dump(value, default_flow_style=True, width=1000, sort_keys=False).strip()
     return json.dumps(value, ensure_ascii=False)

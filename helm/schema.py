@@ -1,7 +1,7 @@
-"""The chart's ``values.schema.json``: what each value may be, from its default, the bounds here, and the settings.
+"""Builds the chart's ``values.schema.json`` from the defaults, the constraints below and the settings table.
 
-Nothing is accepted that is not known: a misspelt key is refused where it would otherwise be ignored. What ``config``
-may hold is made from the table of the program's settings, so that chart and program cannot drift apart.
+The schema rejects unknown keys, since Helm would silently ignore a misspelt one. The keys of ``config`` come from the
+program's settings table, so that chart and program cannot drift apart.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ DECIDED = (
     "server.name_override",
     "server.rate_limit",
 )
-"""Settings that values of their own decide, so ``config`` may not; those that end in a dot, all below it."""
+"""Settings that have chart values of their own, so ``config`` may not set them. A final dot makes a prefix."""
 
 _TEXT: Schema = {"type": "string"}
 _TEXTS: Schema = {"type": "object", "additionalProperties": {"type": "string"}}
@@ -71,7 +71,10 @@ def _object(required: Sequence[str] = (), **properties: Schema) -> Schema:
 
 
 def _containers(**more: Schema) -> Schema:
-    """Only the fields that the templates read; the API server validates the rest."""
+    """Return the schema of a list of containers, with only the fields that the templates read.
+
+    The API server validates the rest.
+    """
     port = {"type": "object", "required": ["containerPort"], "properties": {"containerPort": _PORT}}
     fields = {
         "name": {"type": "string", "pattern": "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"},
@@ -191,11 +194,15 @@ BOUNDS: Mapping[str, Schema] = {
     "tolerations": _OBJECTS,
     "zone.from": _one_of("podLabel", "node", "value", "none"),
 }
-"""What a value may be beyond the type of its default; lists and mappings stand here all."""
+"""The schema of each value that is more than a plain string or boolean. Every list and mapping needs one."""
 
 
 def schema_of(entries: Sequence[ChartValue]) -> Schema:
-    """The schema of all values. Raises ValueError for a list or mapping without bounds, and for bounds of nothing."""
+    """Return the JSON schema of all values.
+
+    Raises:
+        ValueError: A number, list or mapping is missing from ``BOUNDS``, or ``BOUNDS`` names an unknown value.
+    """
     if unknown := BOUNDS.keys() - {entry.key for entry in entries}:
         raise ValueError(f"bounds are given for values there are not: {', '.join(sorted(unknown))}")
     root: Schema = {
@@ -213,12 +220,12 @@ def schema_of(entries: Sequence[ChartValue]) -> Schema:
 
 
 def settable() -> list[Setting]:
-    """The settings that ``config`` may hold."""
+    """Return the settings that ``config`` may hold."""
     return [setting for setting in SETTINGS if setting.secrecy is Secrecy.OPEN and not _is_decided(setting.key)]
 
 
 def secret_variables() -> list[str]:
-    """The variables of settings that are secrets, in order."""
+    """Return the environment variables of the secret settings, sorted."""
     return sorted(ENV_PREFIX + setting.env_suffix for setting in SETTINGS if setting.secrecy is not Secrecy.OPEN)
 
 
@@ -273,7 +280,7 @@ def _section() -> Schema:
 
 
 def _put(root: Schema, place: Sequence[str], schema: Schema, description: str) -> None:
-    """Hang a schema below the sections that lead to it, which are made where they are missing."""
+    """Insert a schema at a path of keys, and create the sections that are missing on the way."""
     *above, name = place
     section = root
     for step in above:

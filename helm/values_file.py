@@ -1,4 +1,4 @@
-"""The chart's ``values.yaml`` as documentation: each value with its place, its default and the comment above it."""
+"""Parses the chart's ``values.yaml`` into values, each with its key, its default and the comment above it."""
 
 from __future__ import annotations
 
@@ -18,9 +18,13 @@ class Undocumented(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class ChartValue:
-    """One value. place: its keys from the root. is_section: others stand below it, and it has no default of its own.
+    """One value or section of ``values.yaml``.
 
-    A mapping written in braces is a value, one written over several lines a section.
+    A mapping in braces is a value; one that is written over several lines is a section.
+
+    Attributes:
+        place: The path of keys from the root.
+        is_section: Whether it only groups other values. A section has no default.
     """
 
     place: tuple[str, ...]
@@ -30,12 +34,16 @@ class ChartValue:
 
     @property
     def key(self) -> str:
-        """The place as people write it: ``cluster.keySecret.name``."""
+        """The dotted key, such as ``cluster.keySecret.name``."""
         return ".".join(self.place)
 
 
 def entries(text: str) -> list[ChartValue]:
-    """All values and commented sections, in their order. Raises Undocumented for a value without a comment."""
+    """Return all values and sections, in the order of the file.
+
+    Raises:
+        Undocumented: A value has no comment.
+    """
     root = yaml.compose(text, yaml.SafeLoader)
     if not isinstance(root, yaml.MappingNode):
         raise TypeError("values are a mapping")

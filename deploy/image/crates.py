@@ -9,7 +9,7 @@ from typing import Any
 
 
 def main() -> None:
-    """Read what cargo prints from standard input, and rewrite the file."""
+    """Read the output of ``cargo metadata`` from standard input, and add its crates to the file."""
     path = Path(sys.argv[1])
     bill = json.loads(path.read_text(encoding="utf-8"))
     bill["components"] += [component_of(package) for package in linked(json.load(sys.stdin))]
@@ -17,7 +17,8 @@ def main() -> None:
 
 
 def linked(metadata: dict[str, Any]) -> list[dict[str, Any]]:
-    """The packages that the root needs at run time, themselves or through others: not for its tests or its build."""
+    """Return the root's direct and transitive run-time dependencies, without those for tests and builds."""
+    # Cargo gives a normal dependency the kind null; the other kinds are "dev" and "build".
     needs = {
         node["id"]: [each["pkg"] for each in node["deps"] if any(kind["kind"] is None for kind in each["dep_kinds"])]
         for node in metadata["resolve"]["nodes"]
@@ -33,10 +34,11 @@ def linked(metadata: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def component_of(package: dict[str, Any]) -> dict[str, Any]:
-    """The crate as a component of CycloneDX."""
+    """Return the CycloneDX component for a crate."""
     url = f"pkg:cargo/{package['name']}@{package['version']}"
     component = {"type": "library", "bom-ref": url, "name": package["name"], "version": package["version"], "purl": url}
     if package["license"]:
+        # Older crates write "MIT/Apache-2.0", which is not an SPDX expression.
         component["licenses"] = [{"expression": package["license"].replace("/", " OR ")}]
     return component
 

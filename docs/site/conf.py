@@ -26,7 +26,7 @@ release = tomllib.loads((_ROOT / "pyproject.toml").read_text("utf-8"))["project"
 extensions = ["myst_parser", "sphinx_copybutton"]
 root_doc = "README"
 include_patterns = ["*.md", "docs/**.md", "deploy/README.md", "helm/ringward/README.md"]
-exclude_patterns = [".*", "build", "native", "src", "tests", "**/node_modules"]  # not even searched
+exclude_patterns = [".*", "build", "native", "src", "tests", "**/node_modules"]  # so that Sphinx does not scan them
 smartquotes = False  # they would turn --flag into a dash
 
 # The pages are plain CommonMark with tables and GitHub's anchors.
@@ -70,6 +70,7 @@ def setup(app: Sphinx) -> None:
 
 
 def _add_navigation(_: Sphinx, page: str, source: list[str]) -> None:
+    """Append a hidden table of contents to the root page and to the index of the decision records."""
     if page == "docs/adr/README":
         source[0] += _toctree(_PAGE_LINK.findall(source[0]))
     elif page == root_doc:

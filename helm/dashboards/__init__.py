@@ -1,1 +1,11 @@
-"""The Grafana dashboards, written down: what is shown and what it should look like. Their JSON is generated from it."""
+"""Defines the Grafana dashboards, and generates their JSON.
+
+Every panel says what healthy looks like, and what to do otherwise.
+
+    panels.py                                        the types that describe a dashboard
+    overview.py, cluster.py, storage.py, node.py     one dashboard each
+    drawing.py                                       converts a dashboard to Grafana's JSON
+    generate.py                                      writes the files into the chart, or checks them
+
+Start at panels.py.
+"""

@@ -1,4 +1,4 @@
-"""How the nodes stand with one another."""
+"""Defines the cluster dashboard: membership, forwarded checks, and nodes that join or restart."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Dashboards as Grafana reads them, by its own typed builders.
+"""Converts dashboards to Grafana's JSON, with Grafana's own typed builders.
 
-What they all share is decided here: the data source and the nodes are chosen by variables, legends are tables of what
-matters, the pages are linked to one another. Written for Grafana 11 and whatever later one takes its dashboards.
+This module adds what all dashboards share: variables that select the data source and the nodes, legends as tables, and
+links to the other dashboards. The output is for Grafana 11, and for later versions that accept its format.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ _PanelBuilder: TypeAlias = timeseries.Panel | stat.Panel | heatmap.Panel
 
 
 def draw(dashboard: Dashboard) -> str:
-    """The dashboard in JSON, as a file ends: with a line feed."""
+    """Return the dashboard as JSON, with a final line feed."""
     return json.dumps(_page_of(dashboard).build(), cls=JSONEncoder, indent=2, ensure_ascii=False) + "\n"
 
 
 def expression_of(query: PanelQuery) -> str:
-    """What Prometheus is asked, with the variables of the dashboard for the nodes."""
+    """Return the PromQL of a query, with ``<nodes>`` replaced by matchers on the dashboard's variables."""
     return query.expression.replace(NODES, _MATCHERS)
 
 
@@ -72,7 +72,10 @@ def _link_to_others() -> page.DashboardLink:
 
 
 def _variables(*, picks_rpc: bool) -> Iterator[page.DatasourceVariable | page.QueryVariable]:
-    """Of these a namespace is missing where there is no Kubernetes: ``.*`` matches that as well."""
+    """Yield the variables of a dashboard.
+
+    Outside Kubernetes, series have no namespace label. The value of "All" is ``.*``, which matches them too.
+    """
     yield page.DatasourceVariable("datasource").label("Data source").type("prometheus")
     yield _choice("namespace", "label_values(ringward_build_info, namespace)").label("Namespace").all_value(".*")
     yield _one_of("job", 'label_values(ringward_build_info{namespace=~"$namespace"}, job)').label("Job")
@@ -80,7 +83,7 @@ def _variables(*, picks_rpc: bool) -> Iterator[page.DatasourceVariable | page.Qu
     yield _choice("instance", f"label_values({nodes}, instance)").label("Node").all_value(".*")
     if picks_rpc:
         calls = f"ringward_requests_total{{{_MATCHERS}}}"
-        # Health and reflection are no work of callers.
+        # Offer only the API's RPCs: health checks and reflection are not the callers' work.
         rpcs = _choice("rpc", f"label_values({calls}, rpc)").label("RPC").regex(r"/^base\.v1\..+/")
         yield rpcs.all_value("base.v1.+")
 
@@ -162,7 +165,7 @@ def _lines(panel: Panel) -> timeseries.Panel:
 
 
 def _thresholds(panel: Panel) -> page.ThresholdsConfig:
-    """From below upwards: what is good, then what warns, then what alarms; the other way round where little is bad."""
+    """Return a panel's thresholds in ascending order: green, amber, red, or the reverse if low values are bad."""
     bad = [(panel.warns_at, _AMBER), (panel.alarms_at, _RED)]
     given = [(value, colour) for value, colour in bad if value is not None]
     if not panel.is_low_bad:

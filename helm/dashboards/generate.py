@@ -1,7 +1,7 @@
-"""Generates the dashboards of the chart, which the compose file shows too, from what is written in this package.
+"""Generates the JSON files of the dashboards, which the chart and the compose file both use.
 
 python -m helm.dashboards.generate             writes helm/ringward/files/dashboards/*.json
-python -m helm.dashboards.generate --check     writes nothing; exits 1 and names files that are not what it would write
+python -m helm.dashboards.generate --check     writes nothing; exits 1 and names the files that are out of date
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ FILES = Path(__file__).parents[1] / "ringward" / "files" / "dashboards"
 
 
 def main(arguments: list[str] | None = None) -> None:
-    """Run the command line at the top of this file. Raises SystemExit for stale files."""
+    """Update the stale files, or with ``--check`` exit with their names."""
     parser = argparse.ArgumentParser(prog="python -m helm.dashboards.generate", description="Generate the dashboards.")
     parser.add_argument("--check", action="store_true", help="only compare; exit 1 if a file is not up to date")
     check = parser.parse_args(arguments).check
@@ -37,7 +37,11 @@ def main(arguments: list[str] | None = None) -> None:
 
 
 def stale_files(folder: Path, fresh: dict[str, str]) -> list[str]:
-    """The names of files in the folder that differ from the fresh ones: changed, missing or left over."""
+    """Return the names of the folder's files that are changed, missing or left over.
+
+    Args:
+        fresh: The expected text of each file, by name.
+    """
     here = {path.name: path.read_text(encoding="utf-8") for path in folder.glob("*.json")}
     return sorted(name for name in here.keys() | fresh.keys() if here.get(name) != fresh.get(name))
 

@@ -1,4 +1,4 @@
-"""One node as a process: what it takes from its machine, and what it has to give up."""
+"""Defines the node dashboard: the resources of the process, its event loop, its limits and its telemetry."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The page to open first: is the service well, and if not, where to look."""
+"""Defines the overview dashboard, which shows whether the service is healthy and where to look if it is not."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ _FAULTS = (
 _TURNED_AWAY = (
     'ringward_requests_total{<nodes>, rpc=~"$rpc", code!~"OK|INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}'
 )
-# Who watches stays for hours, which says nothing of how fast anything is.
+# Watch is left out: its streams last for hours, so their duration says nothing about latency.
 _TIMES = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"$rpc", rpc!~".+/Watch"}'
 _CHECKS = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"base.v1.Permission/Check|access/v1/evaluation"}'
 
 
 def _with_zone(by_node: str) -> str:
-    """The query, whose series are nodes, by the zones of these."""
+    """Return a query that sums a per-node query by the zone of each node."""
     return (
         f"sum by (zone) (({by_node}) * on (namespace, job, instance) group_left (zone) ringward_build_info{{<nodes>}})"
     )

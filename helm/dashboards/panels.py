@@ -1,4 +1,4 @@
-"""The words dashboards are written in: panels that say what is healthy and what to do otherwise, in rows."""
+"""Defines the types that describe a dashboard: rows of panels, each with its queries and its advice."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from enum import Enum
 
 NODES = "<nodes>"
-"""Stands, among the matchers of a query, for the nodes that are looked at: ``up{<nodes>}``."""
+"""A placeholder among the matchers of a query, for the selected nodes: ``up{<nodes>}``."""
 
 
 class Unit(Enum):
-    """What a number counts, by Grafana's names."""
+    """The unit of a value, by Grafana's id for it."""
 
     COUNT = "short"
     SECONDS = "s"
@@ -23,7 +23,7 @@ class Unit(Enum):
 
 
 class PanelStyle(Enum):
-    """How a panel draws: lines over time, areas that add up, one number of now, or how often which value came."""
+    """The kind of a panel: lines over time, stacked areas, the current value, or a heatmap."""
 
     LINES = "lines"
     STACK = "stack"
@@ -33,9 +33,11 @@ class PanelStyle(Enum):
 
 @dataclass(frozen=True, slots=True)
 class PanelQuery:
-    """What Prometheus is asked, and how series are named: ``{{label}}`` in ``legend``, which numbers may leave empty.
+    """One PromQL query of a panel.
 
-    exemplars: show traces of calls that were counted.
+    Attributes:
+        legend: The name of each series, in which ``{{label}}`` is replaced. A single number needs none.
+        exemplars: Whether to show exemplars, which link to the traces of single calls.
     """
 
     expression: str
@@ -45,10 +47,16 @@ class PanelQuery:
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """One picture.
+    """One graph or number of a dashboard.
 
-    healthy: what it looks like when all is well; otherwise: what to do if not. width: of 24. warns_at, alarms_at: from
-    where on the number is bad; the least good ones where ``is_low_bad``. highest: of its axis, if that is known.
+    Attributes:
+        healthy: What the panel looks like when all is well.
+        otherwise: What to do if it doesn't.
+        width: In columns; a row has 24.
+        warns_at: The threshold between green and amber.
+        alarms_at: The threshold at which red begins.
+        is_low_bad: Whether the bad values lie below the thresholds, and not above them.
+        highest: The maximum of the y-axis, if there is a natural one.
     """
 
     title: str
@@ -74,7 +82,12 @@ class PanelRow:
 
 @dataclass(frozen=True, slots=True)
 class Dashboard:
-    """One page. name: of its file, and in its address. picks_rpc: the reader may choose RPCs, ``$rpc``."""
+    """One Grafana dashboard.
+
+    Attributes:
+        name: Used in its file name and in its URL.
+        picks_rpc: Whether it has the variable ``$rpc``, with which the reader selects RPCs.
+    """
 
     name: str
     title: str

@@ -1,4 +1,4 @@
-"""What checks cost, what the cache spares, and how the database bears it."""
+"""Defines the storage dashboard: the cost of checks, the tenant index, the cache, writes and the database."""
 
 from __future__ import annotations
 

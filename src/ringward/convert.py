@@ -1,6 +1,6 @@
 """Converts protobuf messages to the types of ``model/`` and back.
 
-Messages must have passed ``api.validation``. What that does not cover, the Any of an attribute, is checked here.
+Messages must have passed the API's validation. That does not look into the Any of an attribute, so it is checked here.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from ringward.storage.reads import AttributeFilter, TupleFilter
 _MAX_NAMES = 1000
 
 MAX_CONTEXTUAL = 20_000
-"""How many contextual tuples and attributes a request may bring: the engine needs a tenth of a second for them."""
+"""The limit on a request's contextual tuples and attributes. The engine needs a tenth of a second for so many."""
 
 TYPE_URL_PREFIX = "type.googleapis.com/base.v1."
 
@@ -61,38 +61,45 @@ _new_tuple = tuple.__new__  # creates a named tuple in half the time of its cons
 
 
 def entity_from_proto(entity: pb.Entity) -> EntityRef:
-    """The entity."""
+    """Convert a message to an entity."""
     return _new_tuple(EntityRef, (entity.type, entity.id))
 
 
 def subject_from_proto(subject: pb.Subject) -> SubjectRef:
-    """The subject."""
+    """Convert a message to a subject."""
     return _new_tuple(SubjectRef, (subject.type, subject.id, subject.relation))
 
 
 def tuple_from_proto(row: pb.Tuple) -> RelationTuple:
-    """The relation tuple."""
+    """Convert a message to a relation tuple."""
     entity = row.entity
     subject = row.subject
     return _new_tuple(RelationTuple, (entity.type, entity.id, row.relation, subject.type, subject.id, subject.relation))
 
 
 def tuple_to_proto(row: RelationTuple) -> pb.Tuple:
-    """The message of a relation tuple."""
+    """Convert a relation tuple to a message."""
     message = pb.Tuple()
     fill_tuple(message, row)
     return message
 
 
 def fill_tuple(message: pb.Tuple, row: RelationTuple) -> None:
-    """Set the fields of a message. For a part of a larger one, that is several times as fast as copying it there."""
+    """Set the fields of a message from a relation tuple.
+
+    For a message inside a larger one, this is several times as fast as building it and copying it there.
+    """
     entity = message.entity
     subject = message.subject
     entity.type, entity.id, message.relation, subject.type, subject.id, subject.relation = row
 
 
 def attribute_from_proto(attribute: pb.Attribute) -> Attribute:
-    """The attribute. Raises InvalidRequest (ATTRIBUTE_TYPE_MISMATCH) for a value that is none of the eight kinds."""
+    """Convert a message to an attribute.
+
+    Raises:
+        InvalidRequest: The value has none of the eight attribute types (ATTRIBUTE_TYPE_MISMATCH).
+    """
     entity = attribute.entity
     try:
         value = value_from_any(attribute.value)
@@ -103,7 +110,7 @@ def attribute_from_proto(attribute: pb.Attribute) -> Attribute:
 
 
 def attribute_to_proto(attribute: Attribute) -> pb.Attribute:
-    """The message of an attribute."""
+    """Convert an attribute to a message."""
     return pb.Attribute(
         entity=pb.Entity(type=attribute.entity_type, id=attribute.entity_id),
         attribute=attribute.name,
@@ -112,7 +119,11 @@ def attribute_to_proto(attribute: Attribute) -> pb.Attribute:
 
 
 def value_from_any(packed: PackedAny) -> AttributeValue:
-    """The value an Any carries. Raises ValueError, quoting the type URL, if it is none of the eight kinds."""
+    """Unpack an attribute value from an Any.
+
+    Raises:
+        ValueError: It has none of the eight attribute types, or cannot be decoded. The message quotes the type URL.
+    """
     kind = _KINDS.get(packed.type_url)
     if kind is None:
         raise ValueError(f"expected a value of {TYPE_URL_PREFIX}BooleanValue or its like, got {packed.type_url!r}")
@@ -125,14 +136,18 @@ def value_from_any(packed: PackedAny) -> AttributeValue:
 
 
 def value_to_any(value: AttributeValue) -> PackedAny:
-    """The Any that carries a value."""
+    """Pack an attribute value into an Any."""
     packed = PackedAny()
     packed.Pack(_VALUE_MESSAGES[value.kind](data=value.value))
     return packed
 
 
 def context_from_proto(context: pb.Context) -> Context:
-    """The context. Raises InvalidRequest for very many items, and as ``attribute_from_proto`` does."""
+    """Convert a message to a context.
+
+    Raises:
+        InvalidRequest: It has more than ``MAX_CONTEXTUAL`` tuples and attributes, or an invalid attribute.
+    """
     tuples = context.tuples
     attributes = context.attributes
     if not (tuples or attributes):
@@ -149,7 +164,7 @@ def context_from_proto(context: pb.Context) -> Context:
 
 
 def context_to_proto(context: Context) -> pb.Context:
-    """The message of a context."""
+    """Convert a context to a message."""
     data = Struct()
     data.update(dict(context.data))
     return pb.Context(
@@ -160,7 +175,11 @@ def context_to_proto(context: Context) -> pb.Context:
 
 
 def checked_context_to_proto(context: Context) -> pb.Context:
-    """The message of a context from a file or an option. Raises InvalidRequest if protobuf cannot carry its data."""
+    """Convert a context from a file or an option to a message.
+
+    Raises:
+        InvalidRequest: Protobuf cannot carry its data.
+    """
     try:
         return context_to_proto(context)
     except (RecursionError, DecodeError) as error:
@@ -170,7 +189,11 @@ def checked_context_to_proto(context: Context) -> pb.Context:
 
 
 def arguments_from_proto(arguments: Sequence[pb.Argument]) -> tuple[str, ...]:
-    """The attribute names that arguments stand for. Raises InvalidRequest (INTERNAL) for an argument without one."""
+    """Return the attribute names of rule arguments.
+
+    Raises:
+        InvalidRequest: An argument has no name (INTERNAL).
+    """
     if not arguments:
         return ()
     names = tuple(argument.computed_attribute.name for argument in arguments)
@@ -180,7 +203,11 @@ def arguments_from_proto(arguments: Sequence[pb.Argument]) -> tuple[str, ...]:
 
 
 def time_from_proto(timestamp: Timestamp) -> datetime:
-    """The time, in UTC. Raises InvalidRequest for one that is none."""
+    """Convert a timestamp to a time in UTC.
+
+    Raises:
+        InvalidRequest: It is out of range.
+    """
     try:
         return timestamp.ToDatetime(UTC)
     except (ValueError, OverflowError) as error:
@@ -188,7 +215,7 @@ def time_from_proto(timestamp: Timestamp) -> datetime:
 
 
 def time_to_proto(time: datetime) -> Timestamp:
-    """The message for a time."""
+    """Convert a time to a timestamp."""
     timestamp = Timestamp()
     timestamp.FromDatetime(time)
     return timestamp
@@ -210,14 +237,22 @@ class _TimedMessage(Protocol):
 
 
 def period_from_proto(message: _TimedMessage) -> Period:
-    """The times of a message. Raises InvalidRequest as ``Period.between``."""
+    """Return the period between a message's ``starts_at`` and ``ends_at``.
+
+    Raises:
+        InvalidRequest: A time is out of range, or ``Period.between`` rejects the two.
+    """
     start = time_from_proto(message.starts_at) if message.HasField("starts_at") else None
     end = time_from_proto(message.ends_at) if message.HasField("ends_at") else None
     return Period.between(start, end) if start or end else ALWAYS
 
 
 def relationship_from_proto(message: _TimedMessage) -> Relationship:
-    """The relationship of a message. Raises InvalidRequest (VALIDATION), naming it, for invalid times."""
+    """Convert a message to a relationship with its period.
+
+    Raises:
+        InvalidRequest: Its times are invalid (VALIDATION). The error names the relationship.
+    """
     key = tuple_from_proto(message.tuple)
     try:
         return Relationship(key, period_from_proto(message))
@@ -226,7 +261,7 @@ def relationship_from_proto(message: _TimedMessage) -> Relationship:
 
 
 def period_to_proto(period: Period) -> tuple[Timestamp | None, Timestamp | None]:
-    """The fields ``starts_at`` and ``ends_at``."""
+    """Return the values for the fields ``starts_at`` and ``ends_at``."""
     start, end = (None if bound is None else Timestamp(seconds=bound) for bound in period)
     return start, end
 
@@ -246,7 +281,7 @@ def ensure_names(field: str, names: Collection[str]) -> None:
 
 
 def tuple_filter_from_proto(where: pb.TupleFilter) -> TupleFilter:
-    """The filter; absent parts restrict nothing."""
+    """Convert a message to a tuple filter, in which empty fields match everything."""
     return TupleFilter(
         entity_type=where.entity.type,
         entity_ids=tuple(where.entity.ids),
@@ -258,7 +293,7 @@ def tuple_filter_from_proto(where: pb.TupleFilter) -> TupleFilter:
 
 
 def attribute_filter_from_proto(where: pb.AttributeFilter) -> AttributeFilter:
-    """The filter; absent parts restrict nothing."""
+    """Convert a message to an attribute filter, in which empty fields match everything."""
     return AttributeFilter(
         entity_type=where.entity.type,
         entity_ids=tuple(where.entity.ids),
@@ -267,7 +302,7 @@ def attribute_filter_from_proto(where: pb.AttributeFilter) -> AttributeFilter:
 
 
 def bundle_from_proto(bundle: pb.DataBundle) -> Bundle:
-    """The bundle, its templates as they are."""
+    """Convert a message to a bundle, without parsing its templates."""
     operations = [
         BundleOperation(
             relationships_write=tuple(operation.relationships_write),
@@ -281,7 +316,7 @@ def bundle_from_proto(bundle: pb.DataBundle) -> Bundle:
 
 
 def bundle_to_proto(bundle: Bundle) -> pb.DataBundle:
-    """The message of a bundle."""
+    """Convert a bundle to a message."""
     operations = [
         pb.Operation(
             relationships_write=operation.relationships_write,
@@ -294,7 +329,7 @@ def bundle_to_proto(bundle: Bundle) -> pb.DataBundle:
     return pb.DataBundle(name=bundle.name, arguments=bundle.arguments, operations=operations)
 
 
-def _plain_struct(struct: Struct) -> dict[str, Any]:  # JSON: any shape
+def _plain_struct(struct: Struct) -> dict[str, Any]:
     fields = struct.fields
     return {key: _plain_value(fields[key]) for key in fields}
 
@@ -312,7 +347,7 @@ def _plain_value(value: JsonValue) -> Any:
 
 
 def expansion_to_proto(expansion: Expansion) -> pb.Expand:
-    """The whole tree as one message."""
+    """Convert an expansion tree to one nested message."""
     message = pb.Expand(
         entity=pb.Entity(type=expansion.entity.type, id=expansion.entity.id),
         permission=expansion.permission,

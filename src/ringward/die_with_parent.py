@@ -18,7 +18,10 @@ _PR_SET_PDEATHSIG = 1
 
 
 def command_prefix() -> tuple[str, ...]:
-    """The arguments to put before a command, given by its path, so that it ends with this process."""
+    """Return the arguments to put before a command so that it ends with this process.
+
+    The command must be given by its path, since ``PATH`` is not searched.
+    """
     return (sys.executable, "-I", "-S", __file__, str(os.getpid()))
 
 
@@ -26,6 +29,7 @@ def main(parent: int, *command: str) -> None:
     """Replace this process by the command, unless the parent has ended already."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGINT)
+    # Check after prctl: if the parent ended before that call, the signal will never come.
     if os.getppid() == parent:
         os.execv(command[0], command)  # noqa: S606 - there is no shell, on purpose
 

@@ -1,8 +1,11 @@
-"""Asks a release whether it works, over REST: `ask.py URL`. Made for `helm test`.
+"""Tests a release over REST for `helm test`.
 
-TENANT: make that tenant, write to it, check, and remove it; without it health alone is asked for. TOKENS: preshared
-keys, of which the first is shown. TLS: folder with ca.crt, by which the release is known, and the certificate that is
-shown, tls.crt and tls.key.
+Usage: ask.py URL
+
+Environment:
+    TENANT: A tenant to create, write to, check and delete. Without it, only the health check runs.
+    TOKENS: Preshared keys, separated by commas. The first is sent.
+    TLS: A folder with the release's CA (ca.crt) and the client certificate (tls.crt, tls.key).
 """
 
 import json
@@ -17,7 +20,7 @@ SCHEMA = "entity user {}\nentity document {\n  relation owner @user\n  permissio
 
 
 def tls_of(folder: Path) -> ssl.SSLContext:
-    """What the certificates in a folder make; a CA that is not there is that of the system."""
+    """Return a TLS context for the certificates in a folder; without ca.crt it trusts the system's CAs."""
     ca = folder / "ca.crt"
     trusted = ssl.create_default_context(cafile=str(ca) if ca.exists() else None)
     trusted.load_cert_chain(folder / "tls.crt", folder / "tls.key")
@@ -25,7 +28,7 @@ def tls_of(folder: Path) -> ssl.SSLContext:
 
 
 class Release:
-    """One that answers at a URL."""
+    """A REST client of the release under test."""
 
     def __init__(self, url: str, token: str, tls: ssl.SSLContext | None) -> None:
         self._url = url
@@ -33,7 +36,7 @@ class Release:
         self._tls = tls
 
     def ask(self, path: str, body: object = None, method: str = "") -> dict[str, object]:
-        """The answer. Ends the program, saying what was asked, if there is none."""
+        """Send a request and return its JSON response; exit with the path and the error if it fails."""
         sent = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self._url + path, sent, self._headers, method=method or None)
         try:
@@ -46,7 +49,7 @@ class Release:
             sys.exit(f"{path}: {error}")
 
     def decides(self, tenant: str) -> None:
-        """Write and check. Ends the program if a check is decided wrongly."""
+        """Write to a new tenant, run two checks and delete it; exit if a verdict is wrong."""
         self.ask("/v1/tenants/create", {"id": tenant, "name": tenant})
         try:
             self.ask(f"/v1/tenants/{tenant}/schemas/write", {"schema": SCHEMA})
@@ -68,7 +71,7 @@ class Release:
 
 
 def main() -> None:
-    """Ask; end with 1 and a line if something is wrong."""
+    """Run the test; exit with 1 and a message if it fails."""
     folder = os.environ.get("TLS", "")
     tenant = os.environ.get("TENANT", "")
     token = os.environ.get("TOKENS", "").partition(",")[0]

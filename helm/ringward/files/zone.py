@@ -1,6 +1,8 @@
-"""Copies a configuration with the zone of this pod's machine in it: `zone.py FROM TO`. Made for an init container.
+"""Copies a configuration file, and fills in the zone of this pod's machine.
 
-Asks the API server for the machine NODE_NAME by the account's token, which may read machines and nothing else.
+Usage, in an init container: zone.py FROM TO
+
+It reads the machine NODE_NAME from the API server with the service account's token, which may only read machines.
 """
 
 import http.client
@@ -18,7 +20,12 @@ TRIES = 5
 
 
 def labels_of(machine: str) -> dict[str, str]:
-    """The labels of a machine. Raises OSError if nobody answers, ValueError saying why for any other answer."""
+    """Return the labels of a Kubernetes node.
+
+    Raises:
+        OSError: The API server did not answer.
+        ValueError: It answered with an error.
+    """
     trusted = ssl.create_default_context(cafile=str(ACCOUNT / "ca.crt"))
     host = os.environ["KUBERNETES_SERVICE_HOST"]
     port = int(os.environ["KUBERNETES_SERVICE_PORT"])
@@ -38,7 +45,7 @@ def labels_of(machine: str) -> dict[str, str]:
 
 
 def main() -> None:
-    """Write the copy, without a zone where the machine has none; end with 1 and a line if that cannot be known."""
+    """Write the copy, with an empty zone if the machine has none; exit with 1 if its labels cannot be read."""
     machine = os.environ["NODE_NAME"]
     given = Path(sys.argv[1])
     target = Path(sys.argv[2])
