@@ -96,7 +96,8 @@ class BanFinder:
                 return edge.kind
             if self._is_only_excluded(edge.kind):
                 id_ = _ANY_ENTITY
-            if (place := (edge.kind, id_)) in seen or place in self._harmless:
+            place = (edge.kind, id_)
+            if place in seen or place in self._harmless:
                 continue
             seen.add(place)
             for above in self._reverse.edges[edge.kind]:

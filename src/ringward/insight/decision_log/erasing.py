@@ -63,7 +63,10 @@ def _erase_from(file: BinaryIO, erasure: Erasure, place: str) -> None:
     needle = mentions.needle.encode()
     offset = 0
     size = os.fstat(file.fileno()).st_size
-    while offset < size and (lines := file.readlines(_BLOCK_BYTES)):
+    while offset < size:
+        lines = file.readlines(_BLOCK_BYTES)
+        if not lines:
+            break
         for line in lines:
             if needle in line.lower() and line.endswith(b"\n") and is_of_tenant(line):
                 record = line.rstrip().decode(errors="replace")

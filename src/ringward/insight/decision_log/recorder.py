@@ -140,9 +140,13 @@ class DecisionRecorder:
         """The part of a record that tells of a call. Its own ids count if none are given."""
         header = call.header
         text = _caller_text(caller.name, getattr(call, "peer", ""), (header("user-agent") or "")[:_MAX_AGENT])
-        if request_id or (request_id := usable_id(header(REQUEST_ID))):
+        if not request_id:
+            request_id = usable_id(header(REQUEST_ID))
+        if request_id:
             text += f',"request_id":{quoted(request_id)}'
-        if trace_id or (trace_id := _trace_id(header("traceparent"))):
+        if not trace_id:
+            trace_id = _trace_id(header("traceparent"))
+        if trace_id:
             text += f',"trace_id":"{trace_id}"'
         return text
 
