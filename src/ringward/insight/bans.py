@@ -28,7 +28,12 @@ _ANY_ENTITY = ""
 
 
 class SubjectFact(NamedTuple):
-    """A relationship or attribute of a subject. denies: for a ban a permission that it restricts, as ``type.name``."""
+    """A relationship or attribute of a subject.
+
+    Attributes:
+        is_pending: Whether it is a relationship whose start has not been applied yet.
+        denies: For a ban, one permission that it restricts, as ``type.name``.
+    """
 
     item: RelationTuple | Attribute
     is_pending: bool = False
@@ -36,7 +41,7 @@ class SubjectFact(NamedTuple):
 
 
 class FactReader:
-    """Reads a tenant's facts at one snapshot. Raises as the store."""
+    """Reads a tenant's facts at one snapshot, and lets the store's errors pass."""
 
     def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot) -> None:
         self._tuples = partial(storage.read_tuples, tenant, snapshot)
@@ -73,6 +78,7 @@ class BanFinder:
         self._reverse = reverse_schema(plan)
         self._subject = subject
         self._facts = [fact for fact in facts if not _is_default(fact.item)]
+        # A tuple and an attribute both begin with entity type, entity id and member name.
         self._own_members = {fact.item[2] for fact in self._facts if fact.item[:2] == subject}
         self._harmless: set[tuple[MemberKind, str]] = set()
         self._excludable: dict[MemberKind, bool] = {}
@@ -88,12 +94,14 @@ class BanFinder:
         return bans
 
     async def _first_exclusion(self, item: RelationTuple | Attribute) -> MemberKind | None:
+        """Search from a fact, depth first, and return the first permission that has it behind a ``not``, or None."""
         stack = [(edge, item.entity_id) for edge in self._edges_from(item)]
         seen = set()
         while stack:
             edge, id_ = stack.pop()
             if edge.negates:
                 return edge.kind
+            # Every use of this member leads to an exclusion, so it is a ban on any entity: no links need to be read.
             if self._is_only_excluded(edge.kind):
                 id_ = _ANY_ENTITY
             place = (edge.kind, id_)
@@ -101,8 +109,10 @@ class BanFinder:
                 continue
             seen.add(place)
             for above in self._reverse.edges[edge.kind]:
+                # Following an edge may read the store, so skip those from which the schema leads to no exclusion.
                 if above.negates or self._is_excludable(above.kind):
                     stack += [(above, each) for each in await self._follow(above, EntityRef(edge.kind[0], id_))]
+        # No exclusion was reached from any of these places, so the searches for later facts can skip them.
         self._harmless |= seen
         return None
 
@@ -129,14 +139,14 @@ class BanFinder:
         return [link.item.entity_id for link in await self._reader.relationships(where)]
 
     def _is_excludable(self, kind: MemberKind) -> bool:
-        """Whether a member can stand under an exclusion, whatever is stored."""
+        """Return whether the schema has a path from a member to an exclusion, whatever is stored."""
         if kind not in self._excludable:
             above = self._reverse.dependents(kind)
             self._excludable[kind] = any(edge.negates for each in above for edge in self._reverse.edges[each])
         return self._excludable[kind]
 
     def _is_only_excluded(self, kind: MemberKind) -> bool:
-        """Whether every use of a member leads to an exclusion."""
+        """Return whether every use of a member leads to an exclusion."""
         if kind not in self._only_excluded:
             granted = reachable([kind], lambda one: (edge for edge in self._reverse.edges[one] if not edge.negates))
             self._only_excluded[kind] = all(map(self._is_excludable, granted))
@@ -144,6 +154,7 @@ class BanFinder:
 
 
 def _is_default(item: RelationTuple | Attribute) -> bool:
+    """Return whether the item is an attribute with its zero value, whose deletion changes nothing."""
     return isinstance(item, Attribute) and item.value.value == item.value.kind.zero
 
 

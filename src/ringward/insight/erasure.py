@@ -46,11 +46,20 @@ class LogEraser(Protocol):
         """Whether the store is PostgreSQL, which other nodes may share."""
 
     async def erase(self, erasure: Erasure, *, erased_at: Set[str], node_count: int) -> None:
-        """Erase here, and report if nodes other than ``erased_at`` may have logs. node_count: 0 if unknown."""
+        """Erase a subject from this node's log, and report whether other nodes may have logs too.
+
+        Args:
+            erased_at: The nodes that the erasure has reached, including this one.
+            node_count: The number of nodes according to the caller; 0 if unknown.
+        """
 
 
 class ErasureService:
-    """Answers the Erasure service. is_person: whether the name of a caller is a token's subject, and not a key's."""
+    """Implements the Erasure service.
+
+    Args:
+        is_person: Returns whether a caller's name is the subject of a token, and not the name of a key.
+    """
 
     def __init__(
         self, storage: Storage, invoker: Invoker, *, logs: LogEraser, is_person: Callable[[str], bool]
@@ -62,14 +71,27 @@ class ErasureService:
         self._out_of_reach = [text for text in _OUT_OF_REACH if logs.is_postgres or not text.startswith("PostgreSQL")]
 
     async def erase_subject(self, request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
-        """As ``erase``. Raises InvalidRequest for options, so that no client comes to rely on them here."""
+        """Erase a subject like ``erase``, but refuse its options.
+
+        A node of 0.2.0 ignores the options of this RPC, so no client must come to rely on them.
+
+        Raises:
+            InvalidRequest: ``dry_run`` or ``keep_bans`` is set.
+        """
         if request.dry_run or request.keep_bans:
             problem = "dry_run and keep_bans need Erase (POST /v1/tenants/{tenant_id}/erasures)"
             raise InvalidRequest(f"{problem}: here a node of 0.2.0 would ignore them and erase", ErrorCode.VALIDATION)
         return await self.erase(request)
 
     async def erase(self, request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
-        """Raises InvalidRequest for the wildcard, NotFound for an unknown tenant, and as a write does."""
+        """Erase a subject from the store and from this node's decision log, and report what is left.
+
+        It can also fail like any write. ADR 0024 explains the two commits.
+
+        Raises:
+            InvalidRequest: The subject is the wildcard.
+            NotFound: The tenant is unknown.
+        """
         tenant = request.tenant_id
         subject = EntityRef(request.subject.type, request.subject.id)
         if subject.id == WILDCARD:
@@ -84,6 +106,7 @@ class ErasureService:
         bans = await BanFinder(reader, plan, subject=subject, facts=facts).bans() if plan else []
         kept = {_key_of(ban) for ban in bans if request.keep_bans}
         erasure = Erasure(tenant, await self._mentions_of(tenant, subject, plan), request.dry_run, kept)
+        # The caller passes ``erased_at`` on from node to node. A dry run at a node must not count for a real erasure.
         erased_at = {name for name in request.erased_at if request.dry_run or not name.startswith(_DRY_RUN)}
         erased_at.add(_DRY_RUN + self._logs.node if request.dry_run else self._logs.node)
         reached = {name.removeprefix(_DRY_RUN) for name in erased_at}
@@ -91,14 +114,16 @@ class ErasureService:
         response = pb.EraseSubjectResponse(erased_at=sorted(erased_at), out_of_reach=self._out_of_reach)
         if request.dry_run:
             await erase_logs()
-            if not request.erased_at:  # else the first node has counted what the store has
+            # Only the first node counts what the store has, since all nodes share it.
+            if not request.erased_at:
                 await self._storage.erase(erasure, head.snapshot)
                 response.deleted = len(facts) - len(kept)
                 erasure.report.history_entries += response.deleted  # those that the deletion would add
         else:
             author = _author_of(erasure)
             deletion, response.deleted = await self._delete(erasure, facts, author)
-            await self._invoker.resolver.heads.read_back(tenant)  # an index that misses the deletion is loaded again
+            # Apply the deletion here before its rows are removed: an index that missed it would be loaded again.
+            await self._invoker.resolver.heads.read_back(tenant)
             await _settle(response.deleted)
             await erase_logs()
             async with self._invoker.writing(tenant):
@@ -113,15 +138,17 @@ class ErasureService:
             if not erasure.kept:
                 change = AtomicChange(deletes=filters_of(erasure.mentions.subject))
                 return await self._storage.apply(erasure.tenant, change, author=author)
+            # The subject's filters would delete the kept bans too, so delete the other facts by key.
             keys = [key for key in map(_key_of, facts) if key not in erasure.kept]
             change = AtomicChange(writes=[Changeset.deleting(keys)])
             applied = await self._storage.apply(erasure.tenant, change, author=author)
             return applied._replace(deleted=len(keys))
 
     async def _mentions_of(self, tenant: str, subject: EntityRef, plan: Plan | None) -> SubjectMentions:
-        """Decide whether the id without its type means the subject, since an entity of another type may have it too.
+        """Return a matcher for the subject's mentions, having decided where its bare id counts as one.
 
-        Any such entity may be what a plain value means, but only an actor what a caller or a distinctive id does.
+        An entity of another type may have the same id. A plain value could mean any such entity. A caller's name or a
+        distinctive id could only mean one that is an actor.
         """
         others = [type_ for type_ in plan.schema.entities if type_ != subject.type] if plan else []
         sharing = {

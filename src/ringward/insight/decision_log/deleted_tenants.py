@@ -1,8 +1,8 @@
-"""Keeps the records of a deleted tenant from the next owner of its id.
+"""Hides the records of a deleted tenant from the next owner of its id.
 
-A sink keeps records whatever becomes of their tenant, so searches filter them. The time of the deletion is not enough:
-checks that began before it are recorded after it, clocks differ, and the former owner's application may go on asking.
-So a record must also name a schema version that the tenant has now. A failed check, which may name none, must be
+A sink keeps a tenant's records after its deletion, so searches filter them. The time of the deletion is not enough:
+checks that began before it are recorded after it, clocks differ, and the former owner's application may go on sending
+checks. So a record must also name a schema version that the tenant has now. A failed check may name none; it must be
 younger than the tenant.
 """
 
@@ -21,7 +21,12 @@ _DELETIONS = HistoryFilter(kinds=frozenset({ItemKind.TENANT}), is_deletion=True)
 
 @dataclass(slots=True)
 class PresentTenant:
-    """A tenant whose id has been deleted before. versions: those known to be its own."""
+    """The current tenant of an id that was deleted before.
+
+    Attributes:
+        deleted_at: The time of the id's last deletion.
+        versions: The schema versions known to belong to the current tenant.
+    """
 
     storage: Storage
     id: str
@@ -30,11 +35,14 @@ class PresentTenant:
     versions: set[str]
 
     async def owns(self, decision: Decision) -> bool:
-        """Whether a record from after ``deleted_at`` is of this tenant."""
+        """Return whether a record from after ``deleted_at`` belongs to this tenant."""
+        # A request that failed as a whole has no snap token, and its schema version, if any, is only the caller's
+        # claim.
         if not decision.snap_token:
             return decision.time.ToDatetime(UTC) >= self.created_at
         version = decision.schema_version
-        if version not in self.versions and await self.storage.schemas.read(self.id, version):  # written meanwhile
+        # An unknown version may have been written since the search began.
+        if version not in self.versions and await self.storage.schemas.read(self.id, version):
             self.versions.add(version)
         return version in self.versions
 
@@ -54,6 +62,7 @@ async def tenant_after_deletion(storage: Storage, tenant: str) -> PresentTenant 
 
 async def _last_deletion(storage: Storage, tenant: str) -> datetime | None:
     page = await storage.history.read(tenant, _DELETIONS, PageRequest(1))
+    # The store scans a limited number of entries for each page, so an empty page need not be the last.
     while page.next_token and not page.items:
         page = await storage.history.read(tenant, _DELETIONS, PageRequest(1, page.next_token))
     return page.items[0].time if page.items else None

@@ -1,9 +1,9 @@
 """Writes the decision log to a file of JSON lines, and rotates it by size.
 
-``decisions.jsonl`` is the one that is written; ``decisions.jsonl.1`` was written before it, and so on.
+``decisions.jsonl`` is the current file, ``decisions.jsonl.1`` the one before it, and so on.
 
-Files are read and written on threads that end with the process: a disk that hangs, or a pipe that nobody reads, holds
-up neither checks nor the end of the node.
+Files are read and written on daemon threads, so a disk that hangs or a pipe without a reader blocks neither checks nor
+the node's shutdown.
 """
 
 from __future__ import annotations
@@ -37,18 +37,21 @@ T = TypeVar("T")
 
 _STDOUT = Path("/dev/stdout")
 _POLL_S = 0.25
-_POLLS_PER_SIGN = 4  # of life, while nothing is found
-_TURN_S = 0.05  # of a thread, after which what was found is sent
-_PAUSE_S = 0.0005  # between blocks, or the thread would keep the interpreter's lock for most of its turn
+_POLLS_PER_SIGN = 4  # empty polls between two heartbeats
+_TURN_S = 0.05  # how long a thread reads before it hands over its matches
+_PAUSE_S = 0.0005  # between blocks, or the thread would hold the GIL for most of that time
 _BLOCK_BYTES = 64 * 1024
-_PARSED_PER_TURN = 20  # of the event loop, some 40 µs each
+_PARSED_PER_TURN = 20  # records parsed before other tasks may run; each takes about 40 µs
 
 
 class DecisionFile:
-    """Writes and searches the log. max_files: how many there are at most, with the one that is written.
+    """Writes and searches a decision log in files.
 
-    A path that is no regular file, such as ``/dev/stdout``, is written only. is_durable: whether a write returns only
-    after fsync. The path is opened for each write, so another program may rotate the file.
+    Args:
+        path: Opened for each write, so another program may rotate the file. If it is not a regular file, such as
+            ``/dev/stdout``, it cannot be searched.
+        max_files: How many files to keep, including the current one.
+        is_durable: Whether a write returns only after fsync.
     """
 
     def __init__(self, path: Path, *, max_bytes: int, max_files: int, is_durable: bool = False) -> None:
@@ -65,9 +68,14 @@ class DecisionFile:
         return f"<DecisionFile {self._path}>"
 
     def prepare(self) -> None:
-        """Make the file if there is none. Raises Misconfigured if it can't be written."""
+        """Create the file if it is missing.
+
+        Raises:
+            Misconfigured: It cannot be written.
+        """
         try:
             self._make_folder()
+            # Test the name too: /dev/stdout looks like a regular file when the output is redirected to one.
             self._is_regular = not str(self._path).startswith("/dev/") and (
                 not self._path.exists() or stat.S_ISREG(self._path.stat().st_mode)
             )
@@ -83,7 +91,10 @@ class DecisionFile:
             raise Misconfigured(f"decisions.path: cannot write {self._path}: {reason}") from error
 
     def reopen(self) -> None:
-        """Create the file again if it was moved away. Returns at once, and logs the outcome."""
+        """Create the file again if it was moved away.
+
+        This returns at once. A thread does the work and logs the outcome.
+        """
 
         def create() -> None:
             try:
@@ -98,12 +109,17 @@ class DecisionFile:
             _on_thread(create)
 
     async def write(self, records: Sequence[str]) -> None:
-        """Append records. Raises NotTaken if the disk does not take all of them; then it has none of them.
+        """Append all of the records, or none.
 
-        If this is cancelled, the disk may still take them: a second call with the same records waits for that.
+        If this is cancelled, the write goes on in its thread. A retry with the same sequence object waits for that
+        write, instead of repeating it.
+
+        Raises:
+            NotTaken: The write failed.
         """
         writing = self._writing
         if writing is None or writing.records is not records:
+            # The write of a cancelled call may still be running, and two threads must not append or rotate at once.
             if writing is not None:
                 await asyncio.wait([writing.end])
             text = "\n".join((*records, "")).encode()
@@ -116,17 +132,22 @@ class DecisionFile:
         self._writing = None
 
     async def erase(self, erasure: Erasure, node: str) -> None:
-        """Erase a subject from all files. node: its name, for the report."""
+        """Erase a subject from all files.
+
+        Args:
+            node: The name of this node, for the report.
+        """
         if not self._is_regular:
             erasure.report.remaining.append(
                 f"decisions are written to {self._path}; erase them where that is collected"
             )
             return
-        async with self._erasing:  # two that redact one record would undo each other
+        # One erasure at a time: two that redact the same record would undo each other.
+        async with self._erasing:
             await _on_thread(lambda: erase_from_files(self._path, erasure, place=f"decisions of the node {node}"))
 
     async def search(self, query: DecisionQuery) -> AsyncGenerator[Decision | None]:
-        """See ``DecisionSearch``."""
+        """Yield the matching records, as ``DecisionSearch`` describes."""
         if not self._is_regular:
             raise InvalidRequest(f"the decision log is written to {self._path}, which cannot be searched")
         files: list[_ReadFile] = []
@@ -149,7 +170,11 @@ class DecisionFile:
                 file.close()
 
     async def _found(self, query: DecisionQuery, files: list[_ReadFile]) -> AsyncGenerator[Sequence[bytes]]:
-        """The lines that a query wants, and no line as a sign of life. files: gets those that are open."""
+        """Yield batches of matching lines; an empty batch is a heartbeat.
+
+        Args:
+            files: Receives the files that this opens. The caller closes them.
+        """
         wanted = LineFilter(query)
         files += await _on_thread(lambda: self._opened(query))
         if query.most:
@@ -164,12 +189,14 @@ class DecisionFile:
                 yield lines
 
     async def _followed(self, wanted: LineFilter, files: list[_ReadFile]) -> AsyncGenerator[Sequence[bytes]]:
-        """New lines as they are written, from where the last of the files was read to."""
+        """Yield new matching lines as they are written, from the read position of the last file on."""
         polls = 0
         while True:
+            # Look for a successor before reading. If there is one, the current file is complete, and this read misses
+            # none of its lines.
             following = await _on_thread(lambda: self._after(files[-1] if files else None))
             for file in files[-1:]:
-                async for lines in file.found(wanted):  # to its very end if another file follows
+                async for lines in file.found(wanted):
                     polls = 0
                     yield lines
             if following is not None:
@@ -188,12 +215,14 @@ class DecisionFile:
             size = os.fstat(file).st_size
             if self._is_regular and size and size + len(text) > self._max_bytes:
                 os.close(file)
-                file = -1
+                file = -1  # so that it is not closed twice if the rotation fails
                 self._rotate()
                 file = self._open()
                 size = os.fstat(file).st_size
             inode = os.fstat(file).st_ino
-            if self._is_regular and (inode, size) != self._last_end:  # a new file, or not as the last write left it
+            # The file is new, or not as the last write left it. It may end in a partial line, and its name may
+            # not be durable yet.
+            if self._is_regular and (inode, size) != self._last_end:
                 self._end_last_line()
                 size = os.fstat(file).st_size
                 self._sync_folder(self._path.resolve().parent)
@@ -205,8 +234,9 @@ class DecisionFile:
                     os.fsync(file)
                 self._last_end = inode, size + len(text)
             except OSError:
+                # Undo the partial write, so that no half line stays and a retry writes nothing twice.
                 with suppress(OSError):
-                    os.ftruncate(file, size)  # no half of a line stays, and nothing is written twice
+                    os.ftruncate(file, size)
                 raise
         finally:
             if file >= 0:
@@ -229,11 +259,12 @@ class DecisionFile:
 
     def _open(self) -> int:
         if self._path == _STDOUT:
-            return os.dup(1)  # which, unlike its path, can be written by a user that did not open it
+            # Opening the path would fail if another user had created the pipe or file behind it.
+            return os.dup(1)
         return os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
     def _end_last_line(self) -> None:
-        """End a line that broke off with the process or the machine, so that only this one is lost."""
+        """Terminate a last line that a crash cut off, so that the next record is not lost with it."""
         with suppress(FileNotFoundError), self._path.open("rb+") as file:
             if file.seek(0, os.SEEK_END):
                 file.seek(-1, os.SEEK_END)
@@ -241,7 +272,7 @@ class DecisionFile:
                     file.write(b"\n")
 
     def _rotate(self) -> None:
-        """Number each file one higher; the oldest is replaced."""
+        """Rename each file to the next higher number, which overwrites the oldest."""
         if (oldest := self._numbered(self._max_files - 1)).exists():
             log.info("removing the oldest file of the decision log", path=str(oldest), max_files=self._max_files)
         if self._max_files == 1:
@@ -254,7 +285,7 @@ class DecisionFile:
         return self._path.with_name(f"{self._path.name}.{number}") if number else self._path
 
     def _opened(self, query: DecisionQuery) -> Sequence[_ReadFile]:
-        """The files that may have what a query wants, and the one that is written, the oldest first."""
+        """Open the current file and the older ones that may match a query, and return them oldest first."""
         since_s = query.since.timestamp() if query.since else 0.0
         files: list[_ReadFile] = []
         for number in range(self._max_files):
@@ -262,6 +293,8 @@ class DecisionFile:
                 file = _ReadFile(self._numbered(number))
             except FileNotFoundError:
                 break
+            # A file that was last written before ``since`` has no match, nor have older ones. The current file stays
+            # open in any case, since the query may follow it.
             if file.changed_s < since_s and number:
                 file.close()
                 break
@@ -269,8 +302,12 @@ class DecisionFile:
         return files
 
     def _after(self, current: _ReadFile | None) -> _ReadFile | None:
-        """The file that was begun after this one; None if it is the one that is written."""
+        """Open and return the file that follows ``current``, or return None if ``current`` is still being written.
+
+        If ``current`` is None or has been removed, this is the oldest file.
+        """
         following: _ReadFile | None = None
+        # Go from the newest file to the oldest, and compare inodes: rotations have changed the names.
         for number in range(self._max_files):
             try:
                 file = _ReadFile(self._numbered(number))
@@ -286,7 +323,7 @@ class DecisionFile:
 
 
 class _Writing(NamedTuple):
-    """Records that are being written, and the end of that."""
+    """A write in progress: its records, and the future of its thread."""
 
     records: Sequence[str]
     end: asyncio.Future[None]
@@ -305,14 +342,14 @@ class _ReadFile:
         self._is_over = False
 
     def close(self) -> None:
-        """Close the file, or have the thread that reads it close it. Never waits."""
+        """Close the file without waiting; if a thread is reading it, that thread closes it afterwards."""
         self._is_over = True
         if self._reading.acquire(blocking=False):
             self._file.close()
             self._reading.release()
 
     async def found(self, wanted: LineFilter) -> AsyncGenerator[Sequence[bytes]]:
-        """The lines that are wanted from here to the present end, some at a time."""
+        """Yield batches of matching lines, from the read position to the present end of the file."""
         is_at_end = False
         while not is_at_end:
             lines, is_at_end = await _on_thread(lambda: self._read_on(wanted))
@@ -320,9 +357,10 @@ class _ReadFile:
                 yield lines
 
     def _read_on(self, wanted: LineFilter) -> tuple[Sequence[bytes], bool]:
-        """Read on for a moment: what was found, and whether that was all."""
+        """Read for up to ``_TURN_S``, and return the matching lines and whether the end was reached."""
         with self._reading:
             found = self._read(wanted)
+        # A ``close`` during the read could not take the lock, and left the closing to this thread.
         if self._is_over:
             self.close()
         return found
@@ -341,7 +379,7 @@ class _ReadFile:
 
 
 async def _newest(files: Sequence[_ReadFile], wanted: LineFilter, most: int) -> Sequence[bytes]:
-    """The last lines that are wanted; files are read from the newest on until there are enough."""
+    """Return the last matching lines, reading from the newest file backwards until there are enough."""
     newest: list[bytes] = []
     for file in reversed(files):
         found: deque[bytes] = deque(maxlen=most - len(newest))
@@ -354,7 +392,7 @@ async def _newest(files: Sequence[_ReadFile], wanted: LineFilter, most: int) -> 
 
 
 def _on_thread(work: Callable[[], T]) -> asyncio.Future[T]:
-    """The result of work that is done on a thread of its own, which the end of the process does not wait for."""
+    """Run a function on a new daemon thread, and return a future of its result."""
     loop = asyncio.get_running_loop()
     result: asyncio.Future[T] = loop.create_future()
 

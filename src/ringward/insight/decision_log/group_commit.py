@@ -27,11 +27,13 @@ class _CommitGroup:
 
 
 class GroupCommit:
-    """Commits records while ``run`` runs.
+    """Commits records in groups while ``run`` is running.
 
-    place: the sink, for logs. write: returns once records are on stable storage; raises NotTaken. settings: only
-    ``max_waiting``, ``max_per_batch`` and ``patience_s`` apply. The records of one call are never split, so they may
-    exceed the first two.
+    Args:
+        place: The name of the sink, for log messages.
+        write: Returns once the records are on stable storage, or raises NotTaken.
+        settings: Only ``max_waiting``, ``max_per_batch`` and ``patience_s`` apply. The records of one call are never
+            split, so they may exceed the first two.
     """
 
     def __init__(
@@ -48,16 +50,23 @@ class GroupCommit:
 
     @property
     def counts(self) -> ExportQueueCounts:
-        """The figures at this moment. The checks of lost records were not answered."""
+        """The current counts of records; the checks of lost records were not answered."""
         return ExportQueueCounts(self._sent, self._lost, self._waiting)
 
     async def commit(self, records: Sequence[str]) -> None:
-        """Return once the records are committed. Raises Unavailable; then, or if cancelled, they still may be."""
+        """Wait until the records are committed.
+
+        After an error or a cancellation, they may still be committed.
+
+        Raises:
+            Unavailable: The write failed or timed out.
+        """
         if not records:
             return
         while self._waiting >= self._settings.max_waiting:
             self._has_room.clear()
             await self._has_room.wait()
+        # Joining the last group is safe: ``run`` removes a group from the queue before it writes it.
         if not self._groups or len(self._groups[-1].records) >= self._settings.max_per_batch:
             self._groups.append(_CommitGroup())
             self._has_groups.set()
@@ -69,7 +78,10 @@ class GroupCommit:
             raise Unavailable("the decision log cannot be written, and decisions.durable requires a record; try again")
 
     async def run(self) -> None:
-        """Write groups until cancelled. Must outlive the callers of ``commit``."""
+        """Write groups until cancelled.
+
+        This must outlive the callers of ``commit``, which would otherwise wait for ever.
+        """
         while True:
             while not self._groups:
                 self._has_groups.clear()
@@ -88,7 +100,7 @@ class GroupCommit:
         try:
             async with asyncio.timeout(self._settings.patience_s):
                 await self._write(records)
-        except Exception as error:  # a bug, too, fails this group only
+        except Exception as error:  # even a bug must fail only this group, and not end ``run``
             if not self._is_failing:
                 reason = str(error) if isinstance(error, NotTaken) else repr(error)
                 log.warning("the decision log cannot be written; recorded checks fail", to=self._place, reason=reason)

@@ -1,7 +1,7 @@
-"""Records the answers of checks: the one place that all of them pass, whatever brought them.
+"""Records the answers of checks, whichever RPC or transport they came by.
 
-Sampling is decided here, and ``records.py`` encodes. A check waits for room in the queue with ``when_full: wait``, and
-for the commit of its records in a durable log.
+This module samples, and ``records.py`` encodes. With ``when_full: wait``, a check waits for room in the queue. In a
+durable log, it waits for the commit of its records.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from ringward.telemetry.sampling import TraceParent
 from ringward.telemetry.spans import current_span
 
 _MAX_AGENT = 200
-_ALLOWED = Verdict.ALLOWED  # which takes a while to look up
+_ALLOWED = Verdict.ALLOWED  # looking up an enum member is slow
 
 
 class DecisionRecorder:
@@ -50,15 +50,19 @@ class DecisionRecorder:
         self._chance = chance
 
     def has_room_for(self, checks: int) -> bool:
-        """False if so many checks may have to wait for the log; always in a durable one."""
+        """Return whether so many checks can be recorded without waiting, which is never so in a durable log."""
         return self._ready_queue(checks) is not None
 
     async def record(
         self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
     ) -> None:
-        """Record the sampled answers to a request of the present call. began_s: by ``perf_counter``.
+        """Record the sampled answers to a request of the current call.
 
-        Raises Unavailable if a durable log cannot commit them.
+        Args:
+            began_s: When the request began, by ``perf_counter``.
+
+        Raises:
+            Unavailable: A durable log cannot commit the records.
         """
         records = self._records(method, request, outcome, began_s)
         if isinstance(self._queue, GroupCommit):
@@ -70,7 +74,7 @@ class DecisionRecorder:
             self._queue.put(record)
 
     def try_record(self, method: str, request: CheckRequest, results: CheckResults, began_s: float) -> bool:
-        """``record`` without waiting; False, and nothing is recorded, if it might have to wait."""
+        """Record like ``record`` if that needs no waiting, and return whether it did."""
         queue = self._ready_queue(len(request.questions))
         if queue is None:
             return False
@@ -81,9 +85,10 @@ class DecisionRecorder:
     def record_cached(
         self, request: CheckRequest, results: CheckResults, *, call: CallHead, caller: Caller, began_s: float
     ) -> bool:
-        """The same for a Check whose response is replayed.
+        """Record a Check whose response is replayed, if it is sampled.
 
-        False if it would have to wait until other records are written; then nothing is recorded.
+        Returns:
+            False if it would have to wait for the log. Nothing is recorded then.
         """
         rate = self._rate(request.tenant, request.questions[0].permission, results.answers[0].outcome)
         if rate < 1 and self._chance() >= rate:
@@ -100,7 +105,7 @@ class DecisionRecorder:
         return True
 
     def _ready_queue(self, checks: int) -> ExportQueue[str] | None:
-        """The queue, if so many checks can put their records and be answered at once."""
+        """Return the queue if so many checks can put their records into it without waiting, else None."""
         queue = self._queue
         return None if isinstance(queue, GroupCommit) or (self._waits and queue.room_now < checks) else queue
 
@@ -113,6 +118,7 @@ class DecisionRecorder:
             rate = self._rate(request.tenant, question.permission, verdict)
             if rate < 1 and self._chance() >= rate:
                 continue
+            # All records of a request share this text. It is built only once a question is sampled.
             if not rest:
                 context = "" if request.context is NO_CONTEXT else context_text(request.context, self._mask)
                 rest = self._current_call_text() + context
@@ -137,7 +143,10 @@ class DecisionRecorder:
         )
 
     def _call_text(self, call: CallHead, caller: Caller, *, request_id: str = "", trace_id: str = "") -> str:
-        """The part of a record that tells of a call. Its own ids count if none are given."""
+        """Return the fields of a record that describe the call.
+
+        An id that is not given is taken from the call's headers.
+        """
         header = call.header
         text = _caller_text(caller.name, getattr(call, "peer", ""), (header("user-agent") or "")[:_MAX_AGENT])
         if not request_id:
@@ -158,16 +167,16 @@ def _caller_text(name: str, address: str, agent: str) -> str:
 
 
 class _NoHeaders:
-    """Stands for a call that is none of a client."""
+    """Stands in for the headers of a call that did not come from a client."""
 
     def header(self, name: str) -> None:
-        """None."""
+        """Return None for every header."""
 
 
 _NO_HEADERS = _NoHeaders()
 
 
 def _trace_id(traceparent: str | None) -> str:
-    """The trace that a caller names, whether it is sampled or not."""
+    """Return the trace id of a ``traceparent`` header, sampled or not; empty if there is none."""
     parent = TraceParent.parse(traceparent) if traceparent else None
     return f"{parent.trace_id:032x}" if parent else ""

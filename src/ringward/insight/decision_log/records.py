@@ -1,7 +1,7 @@
 """Encodes a check as a record: the JSON form of ``ringward.v1.Decision``, on one line.
 
-Records are written by hand and in parts, since most of a record repeats when a cached check is asked for again: that
-part is remembered. So a record costs some microseconds the first time, and a fraction of that later.
+Records are formatted by hand and in parts. Most of a record is the same whenever a cached check is repeated, and that
+part is cached too. So a record costs some microseconds the first time, and a fraction of that later.
 """
 
 from __future__ import annotations
@@ -38,7 +38,12 @@ _MASKED_FAILURE = RuleFailed("failed to evaluate expression: details omitted, as
 
 
 class DecisionEncoder:
-    """Makes records of checks. node: the name of this node. mark: of the store, for snap tokens."""
+    """Encodes the records of one node.
+
+    Args:
+        node: The name of this node.
+        mark: The mark of the database, for snap tokens.
+    """
 
     def __init__(self, node: str, mark: int) -> None:
         self._node = quoted(node)
@@ -47,14 +52,19 @@ class DecisionEncoder:
         self._numbers = count(1)
         self._token = lru_cache(16)(self._encoded_token)
         self._known: dict[int, _KnownAnswer] = {}
-        self._second = self._begin = self._time = ""  # the present second, and how records begin in it
+        # The current second, and the prefixes of the id and the time that all its records share.
+        self._second = self._begin = self._time = ""
 
     def record(self, answer: str, rest: str, began_s: float) -> str:
-        """The record of a check that was answered just now.
+        """Return the whole record of a check that was just answered.
 
-        answer: of ``answer``. rest: of ``call_text`` and ``context_text``. began_s: by ``perf_counter``.
+        Args:
+            answer: The result of ``answer`` or ``cached_answer``.
+            rest: The fields that describe the call, followed by the result of ``context_text``.
+            began_s: When the check began, by ``perf_counter``.
         """
         now = str(time_ns())
+        # The last nine digits are nanoseconds. The date is formatted only once a second.
         if now[:-9] != self._second:
             self._second = now[:-9]
             self._begin = f'{{"id":"{id_prefix(int(self._second))}{self._process}'
@@ -63,11 +73,13 @@ class DecisionEncoder:
         return f'{self._begin}{next(self._numbers)}{self._time}{now[-9:-3]}Z"{answer}{duration_us}}}{rest}}}'
 
     def cached_answer(self, request: CheckRequest, results: CheckResults, rate: float) -> str:
-        """The same as ``answer`` for a single question that is answered from the cache."""
+        """Return the text of ``answer`` for a single question that the cache answered, and cache that text."""
+        # An entry keeps its request alive, so no other object can have that id.
         known = self._known.get(id(request))
         if known is None or not known.is_of(request, results):
             text = self.answer("Check", request, 0, results, rate)
-            if request.context is not NO_CONTEXT or len(text) > _MAX_REMEMBERED_CHARACTERS:  # an entry holds both
+            # An entry holds the request and the text, so caching large ones would leave its size unbounded.
+            if request.context is not NO_CONTEXT or len(text) > _MAX_REMEMBERED_CHARACTERS:
                 return text
             if len(self._known) >= _REMEMBERED:
                 self._known.clear()
@@ -84,10 +96,15 @@ class DecisionEncoder:
         *,
         is_masked: bool = False,
     ) -> str:
-        """The part of a record that is the same whenever a question is answered alike; the duration comes next.
+        """Return the part of a record that is the same whenever a question gets the same answer.
 
-        method: such as ``Check``. number: of the question. rate: the share of such checks that is recorded.
-        is_masked: whether a part of the context is left out of the record.
+        It ends with the key of the duration, whose value ``record`` appends.
+
+        Args:
+            method: The name of the RPC, such as ``Check``.
+            number: The index of the question in the request.
+            rate: The share of such checks that is recorded.
+            is_masked: Whether a part of the context is left out of the record.
         """
         question = request.questions[number]
         text = (
@@ -123,7 +140,10 @@ class DecisionEncoder:
 
 
 class _KnownAnswer:
-    """The text of an answer from the cache. What it is made of is compared by identity: equal parts are shared."""
+    """The cached text of an answer, with the objects that it was encoded from.
+
+    They are compared by identity, since a repeated check shares them.
+    """
 
     __slots__ = ("_answer", "_reason", "_request", "_snapshot", "text")
 
@@ -135,7 +155,10 @@ class _KnownAnswer:
         self.text = text
 
     def is_of(self, request: CheckRequest, results: CheckResults) -> bool:
-        """True if the text is that of these results, too. Another schema version would come with another snapshot."""
+        """Return whether the text also describes these results.
+
+        The schema version is not compared: another one would come with another snapshot.
+        """
         return (
             self._request is request
             and self._snapshot is results.state.snapshot
@@ -145,10 +168,13 @@ class _KnownAnswer:
 
 
 def context_text(context: Context, mask: Sequence[str]) -> str:
-    """The part of a record that has the context. It is the last, so that nothing in it is taken for another field.
+    """Return the fields of a record that hold the context.
 
-    mask: paths of data to leave out, such as ``user.email``; ``*`` for all. A context that is too long is left out as a
-    whole.
+    They come last in the record, so that nothing in them is mistaken for another field. A context that is too long is
+    left out as a whole.
+
+    Args:
+        mask: Paths of the data to leave out, such as ``user.email``; ``*`` for all.
     """
     data, matched = apply_masks(context.data, mask)
     if len(context.tuples) + len(context.attributes) > _MAX_CONTEXTUAL or _is_long(data):
@@ -156,7 +182,7 @@ def context_text(context: Context, mask: Sequence[str]) -> str:
     message = context_to_proto(Context(context.tuples, context.attributes, data))
     try:
         written = json_format.MessageToDict(message, preserving_proto_field_name=True)
-    except json_format.SerializeToJsonError:  # a number that JSON does not have
+    except json_format.SerializeToJsonError:  # NaN or infinity, which JSON cannot represent
         return _MASKED
     text = json.dumps(written, separators=(",", ":"))
     if len(text) > _MAX_CONTEXT_CHARACTERS:
@@ -166,12 +192,12 @@ def context_text(context: Context, mask: Sequence[str]) -> str:
 
 
 def is_masked_text(text: str) -> bool:
-    """True if a result of ``context_text`` leaves something out."""
+    """Return whether a result of ``context_text`` leaves something out."""
     return text.startswith(_MASKED)
 
 
 def _is_long(data: Mapping[str, Any]) -> bool:
-    """True if the data is surely too long as text; stops looking as soon as that is known."""
+    """Return whether the data is certainly too long as text, and stop counting as soon as it is."""
     characters = 0
     values: list[Any] = [data]
     while values and characters <= _MAX_CONTEXT_CHARACTERS:
@@ -188,11 +214,12 @@ def _is_long(data: Mapping[str, Any]) -> bool:
 
 
 def _outcome_text(outcome: Verdict | AuthzError, *, is_masked: bool) -> str:
-    """The verdict, or the code of an error and what it says to clients."""
+    """Return the field for a verdict, or for an error with the code and message that clients get."""
     if isinstance(outcome, Verdict):
         return f',"can":"{RESULT_NAMES[outcome]}"'
     if is_masked and isinstance(outcome, RuleFailed):
-        outcome = _MASKED_FAILURE  # a rule may quote parts of a value or derive others, so no search would find all
+        # A rule's error may quote parts of a masked value, or values derived from it, so it cannot be redacted.
+        outcome = _MASKED_FAILURE
     code = outcome.code.wire_name if outcome.code else code_of(outcome).name
     return f',"error":{quoted(f"{code}: {shorten(explanation_of(outcome))}")}'
 

@@ -1,4 +1,4 @@
-"""Finds records of the decision log: the port for it, and a filter for records in their JSON form."""
+"""Defines the port for searching the decision log, and a filter for records in their JSON form."""
 
 from __future__ import annotations
 
@@ -24,19 +24,26 @@ class DecisionSearch(Protocol):
     """A decision log that can be searched."""
 
     def search(self, query: DecisionQuery) -> AsyncGenerator[Decision | None]:
-        """The records that a query wants, the oldest first. Raises Unavailable or StorageFailed if it can't be read.
+        """Yield the records that match a query, oldest first.
 
-        If the query follows, None comes about every second while nothing else does.
+        A query that follows the log also yields None about once a second while there are no new records.
+
+        Raises:
+            Unavailable, StorageFailed: The log cannot be read.
         """
 
 
 def as_decision(line: str | bytes) -> Decision:
-    """A record from its JSON form. Raises json_format.ParseError for what is none."""
+    """Parse a record from its JSON form.
+
+    Raises:
+        json_format.ParseError: The line is not a record.
+    """
     return json_format.Parse(line, Decision(), ignore_unknown_fields=True)
 
 
 class LineFilter:
-    """Tells which lines a query wants, without parsing them: it knows the form that ``DecisionEncoder`` gives them."""
+    """Matches lines against a query without parsing them, by the exact form that ``DecisionEncoder`` writes."""
 
     def __init__(self, query: DecisionQuery) -> None:
         whole = {
@@ -50,7 +57,7 @@ class LineFilter:
         for name, value in (("entity", query.entity), ("subject", query.subject)):
             if ":" in value:
                 texts.append(f'"{name}":{quoted(value)}')
-            elif value:  # a type
+            elif value:  # only a type: match its prefix, without the closing quote
                 texts.append(f'"{name}":{quoted(f"{value}:")}'.removesuffix('"'))
         if query.only_failed:
             texts.append(',"error":"')
@@ -59,8 +66,9 @@ class LineFilter:
         self._until = _time_text(query.until) if query.until else b""
 
     def __call__(self, line: bytes) -> bool:
-        """True for a line that is wanted."""
-        line = line.partition(b',"context":{')[0]  # the last field, in which callers may write what they like
+        """Return whether a line matches the query."""
+        # Cut off the context, which is the last field: callers can put anything there, including what is searched for.
+        line = line.partition(b',"context":{')[0]
         if not all(text in line for text in self._texts):
             return False
         if not (self._since or self._until):
@@ -71,5 +79,5 @@ class LineFilter:
 
 
 def _time_text(time: datetime) -> bytes:
-    """The time as it stands in records; such texts are in the order of their times."""
+    """Return a time in the format of records, which sorts chronologically."""
     return time.astimezone(UTC).replace(tzinfo=None).isoformat(timespec="microseconds").encode()

@@ -20,7 +20,12 @@ _HEARTBEAT_S = 30.0  # below the time after which balancers close a silent strea
 
 
 class DecisionStreams:
-    """Answers from the decision log. obstacle: why it can't be searched, if there is none to search."""
+    """Serves searches of the decision log.
+
+    Args:
+        log: None if there is no log to search.
+        obstacle: The error message for that case.
+    """
 
     def __init__(self, log: DecisionSearch | None, obstacle: str = "") -> None:
         self._log = log
@@ -38,10 +43,17 @@ class DecisionStreams:
     async def answers(
         self, request: DecisionsRequest, storage: Storage
     ) -> AsyncGenerator[DecisionsResponse | StreamOpened]:
-        """The records that are asked for, and then new ones if the request follows. An empty response is a heartbeat.
+        """Yield the matching records, and then new ones if the request follows the log.
 
-        storage: says whether the tenant was deleted before.
-        Raises NotServed without a log, InvalidRequest for a time that is none, Unavailable and StorageFailed.
+        An empty response is a heartbeat.
+
+        Args:
+            storage: Used to find out whether the tenant's id was deleted before.
+
+        Raises:
+            NotServed: There is no log to search.
+            InvalidRequest: A time or the verdict of the request is invalid.
+            Unavailable, StorageFailed: The log cannot be read, or the node is stopping.
         """
         if self._log is None:
             raise NotServed(self._obstacle)
@@ -66,7 +78,8 @@ class DecisionStreams:
 
 
 def _query(request: DecisionsRequest) -> DecisionQuery:
-    if request.can and request.can not in VERDICTS:  # it would select all decisions
+    # Otherwise an unknown verdict would become None below, which selects all decisions.
+    if request.can and request.can not in VERDICTS:
         raise InvalidRequest(f"can: expected CHECK_RESULT_ALLOWED or CHECK_RESULT_DENIED, got {request.can}")
     return DecisionQuery(
         tenant=request.tenant_id,

@@ -20,53 +20,65 @@ log = structlog.get_logger(__name__)
 
 _VERDICTS = {result: verdict for verdict, result in RESULT_NAMES.items()}
 _PER_PAGE = 500
-_PER_TURN = 50  # of the event loop, some 10 µs each
+_PER_TURN = 50  # records parsed before other tasks may run; each takes about 10 µs
 _POLL_S = 1.0
-_LATE_S = 5.0  # a record may be written so long after its time; one that comes later is not followed
+_LATE_S = 5.0  # followers miss a record that is written later than this after its time
 _BETWEEN_REMOVALS_S = 600.0
 
 
 class DecisionRows(Protocol):
-    """The rows of the table; ``storage/postgres/write/decisions.py`` has them."""
+    """The port to the table's rows, which ``storage/postgres/write/decisions.py`` implements.
+
+    Every method raises AuthzError if the database fails.
+    """
 
     async def add(self, records: Sequence[StoredDecision]) -> None:
-        """Add records, but for those that are there. Raises AuthzError."""
+        """Add records, and skip those that are already stored."""
 
     async def read(
         self, query: DecisionQuery, after: RecordPlace | None, most: int
     ) -> Sequence[tuple[RecordPlace, str]]:
-        """Records that a query wants, with their places, from the oldest on. Raises AuthzError."""
+        """Return a page of matching records with their positions, oldest first."""
 
     async def read_newest(self, query: DecisionQuery) -> Sequence[tuple[RecordPlace, str]]:
-        """The ``most`` newest of them, the oldest first. Raises AuthzError."""
+        """Return the newest matching records, up to the query's limit, oldest first."""
 
     async def remove(self, before: datetime) -> int:
-        """Remove older records; how many there were. Raises AuthzError."""
+        """Remove the records from before a time, and return their number."""
 
 
 class DecisionTable:
-    """Writes and searches the log. keep_s: how long records are kept."""
+    """Writes and searches a decision log in a table.
+
+    Args:
+        keep_s: How long records are kept.
+    """
 
     def __init__(self, rows: DecisionRows, *, keep_s: float) -> None:
         self._rows = rows
         self._keep_s = keep_s
 
     async def write(self, records: Sequence[str]) -> None:
-        """Add records. Raises NotTaken."""
+        """Add records to the table.
+
+        Raises:
+            NotTaken: The database failed.
+        """
         rows = []
         for number, record in enumerate(records, 1):
             rows.append(_stored(record))
             if number % _PER_TURN == 0:
-                await asyncio.sleep(0)  # no ``give_way``: checks wait for a durable log
+                # Not ``give_way``, which would put this behind the checks that are waiting for a durable log.
+                await asyncio.sleep(0)
         try:
             await self._rows.add(rows)
         except AuthzError as error:
             raise NotTaken(str(error), may_come_again=True) from error
 
     async def search(self, query: DecisionQuery) -> AsyncGenerator[Decision | None]:
-        """See ``DecisionSearch``."""
-        place: RecordPlace | None = None
-        recent: dict[str, datetime] = {}  # ids sent, so that records that come late are found and none is sent twice
+        """Yield the matching records, as ``DecisionSearch`` describes."""
+        place: RecordPlace | None = None  # the time and id of the last record read
+        recent: dict[str, datetime] = {}  # the time of each record sent, by id
         if query.most:
             rows = await self._rows.read_newest(query)
             for place, text in rows:
@@ -81,6 +93,8 @@ class DecisionTable:
         while query.follows:
             yield None
             await asyncio.sleep(_POLL_S)
+            # Nodes write their records late and out of order. So each poll reads the last seconds again, and skips the
+            # records that were already sent.
             begin = datetime.now(UTC) - timedelta(seconds=_LATE_S)
             recent = {record_id: time for record_id, time in recent.items() if time >= begin}
             place = (begin, "")
@@ -91,7 +105,7 @@ class DecisionTable:
                         yield as_decision(text)
 
     async def remove_old(self) -> None:
-        """Remove what is older than is kept, again and again; a failure is logged."""
+        """Remove expired records periodically until cancelled, and log failures."""
         while True:
             try:
                 removed = await self._rows.remove(datetime.now(UTC) - timedelta(seconds=self._keep_s))
@@ -104,9 +118,10 @@ class DecisionTable:
 
 
 def _stored(record: str) -> StoredDecision:
-    """A record with what it is searched by. PostgreSQL has no place for a zero character in texts."""
+    """Return a record together with the columns that it is searched by."""
     fields = json.loads(record)
     texts = (fields["entity"], fields["permission"], fields["subject"])
+    # PostgreSQL cannot store NUL in a text column.
     entity, permission, subject = (text.replace("\0", "\ufffd") for text in texts)
     return StoredDecision(
         fields["id"],
