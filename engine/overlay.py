@@ -73,9 +73,9 @@ class Overlay:
         parameters = call.rule.parameters
         values: dict[str, PlainValue] = {name: kind.zero for name, kind in parameters.items()}
         for name in call.arguments:
-            value = (self.attributes.get(EntityAttribute(*entity, name)) if self.attributes else None) or stored.get(
-                name
-            )
+            value = self.attributes.get(EntityAttribute(*entity, name)) if self.attributes else None
+            if not value:
+                value = stored.get(name)
             if value is None:
                 continue
             if value.kind is not parameters.get(name):

@@ -152,7 +152,12 @@ class Plan:
         if key not in self._derived:
             variant = self._derived[key] = Plan(change(self.schema, *arguments))
             owner = ref(self)  # a cycle would keep both in memory
-            variant.on_growth = lambda size_bytes: Plan._grow(plan, size_bytes) if (plan := owner()) else None
+
+            def grow_owner(size_bytes: int) -> None:
+                if plan := owner():
+                    Plan._grow(plan, size_bytes)
+
+            variant.on_growth = grow_owner
             self._grow(variant.size_bytes)
         return cast("Plan", self._derived[key])
 

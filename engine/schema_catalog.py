@@ -131,7 +131,8 @@ class SchemaCatalog:
         if len(self._plans) > self._entries:
             self._remove(next(iter(self._plans)))
         if plan not in self._digests:
-            self._digests[plan], plan.on_growth = digest, self._grow
+            self._digests[plan] = digest
+            plan.on_growth = self._grow
             self._grow(plan.size_bytes)
 
     def _grow(self, size_bytes: int) -> None:

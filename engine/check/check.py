@@ -202,7 +202,8 @@ class CheckRun:
     def _search(self, question: Question, max_steps: int) -> Decision | None:
         self.steps_left = max_steps
         self._undecided.clear()
-        (entity_type, entity_id), subject = question.entity, question.subject
+        entity_type, entity_id = question.entity
+        subject = question.subject
         union = self._plan.unions_for(subject).get((entity_type, question.permission))
         if union is None or not self.overlay.fits_schema:
             return None

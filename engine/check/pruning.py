@@ -83,7 +83,9 @@ class Pruner:
                 graph, f"{subject[0]}:{subject[1]}", self._contextual
             )
             self.steps += ancestors.steps
-        has_memory = ancestors.can_grow(limit) and self._grow_in_memory(ancestors, limit, max_steps)
+        has_memory = False
+        if ancestors.can_grow(limit):
+            has_memory = self._grow_in_memory(ancestors, limit, max_steps)
         if ancestors.is_complete:
             return ancestors
         if not ancestors.can_grow(limit) or (has_memory and width < _MIN_WIDTH_TO_READ):
@@ -99,7 +101,9 @@ class Pruner:
         unions = self._plan.unions_for(subject)
         wide = {}
         for kind, width in Counter(place[::2] for place in places).items():
-            if width > MAX_NARROW_WIDTH and kind in unions and (one := self.ancestors(subject, unions[kind], width)):
+            if width <= MAX_NARROW_WIDTH or kind not in unions:
+                continue
+            if one := self.ancestors(subject, unions[kind], width):
                 wide[kind] = one
         await self.read_pending()
         found = {kind: one.found[unions[kind]] for kind, one in wide.items() if one.is_complete}
@@ -123,17 +127,26 @@ class Pruner:
         before = ancestors.steps
         lookups = ancestors.lookups
         end = min(limit, before + max_steps)
-        while ancestors.done < len(lookups) and (max_steps := max_steps - 1) > 0:
+        # Lookups that find nothing add no steps, so their number is bounded separately.
+        while ancestors.done < len(lookups) and max_steps > 1:
+            max_steps -= 1
             (predicate, slot), key = lookups[ancestors.done]
             room = end - ancestors.steps
-            entities = () if room <= 0 else holders(predicate.entity_type, slot, key, room) if holders else None
+            entities: Sequence[EntityKey] | None = None
+            if room <= 0:
+                entities = ()
+            elif holders:
+                entities = holders(predicate.entity_type, slot, key, room)
             if entities is None:
                 cached = self._memory.find(_ANY_SUBJECT, holders_key(predicate.entity_type, slot, key), "")
                 if cached is None:
                     break
                 entities = cached.reason or ()
+            # A list that fills the room may be cut off, so its lookup is not done.
             if len(entities) >= room:
-                ancestors.exceeded = limit if end == limit else ancestors.exceeded
+                # Running out of this call's steps does not show that the limit is too low.
+                if end == limit:
+                    ancestors.exceeded = limit
                 break
             ancestors.done += 1
             if entities:
@@ -150,7 +163,9 @@ class Pruner:
         for (ancestors, predicate, listing), (ids, through) in zip(lists, found, strict=True):
             before = ancestors.steps
             if through is not None or before + len(ids) > limits[ancestors] or self.steps > _MAX_TOTAL_STEPS:
-                ends[ancestors], ancestors.exceeded = ancestors.done, limits[ancestors]
+                # The list is cut off or too long. Leave this level's lookups undone, so the search stays incomplete.
+                ends[ancestors] = ancestors.done
+                ancestors.exceeded = limits[ancestors]
                 continue
             entities = tuple([f"{predicate.entity_type}:{one}" for one in ids])
             ancestors.add(predicate, entities)

@@ -147,7 +147,10 @@ class FactBatcher:
         """As ``SearchScope.has_read``. What is missing is added to the next batch."""
         entity_type, _, entity_id = entity.partition(":")
         known = self._known.get((subject, entity_type, entity_id))
-        if known is None or (part := known.partial.get(slot)) is None:
+        if known is None:
+            return True
+        part = known.partial.get(slot)
+        if part is None:
             return True
         if keys is None:
             self._want_whole(known)
@@ -181,7 +184,9 @@ class FactBatcher:
     def _note_partial(self, known: KnownFacts, read: EntityRead, facts: Facts) -> None:
         for relation, subjects in (*facts.usersets.items(), *facts.subjects.items()):
             if len(subjects) >= FIRST_SUBJECTS:
-                known.partial_reads += () if read in known.partial_reads else (read,)
+                if read not in known.partial_reads:
+                    known.partial_reads += (read,)
+                # The store cuts off the relation as a whole, so any of its slots may be incomplete.
                 for target in self.plan.schema.entities[read.entity_type].relations[relation]:
                     known.partial.setdefault(slot_of(relation, *target), _PartialSlot())
 

@@ -108,7 +108,8 @@ class _NodeFacts:
                 return self._predicate(operand, DENIED)
             case ArrowLeaf(relation, name):
                 ends = ((end.type, end.id, name) for end in self._ends(relation, self._facts.subjects))
-                return [], [found for end in ends if (found := self._deciders.get(end)) and found.outcome == DENIED]
+                deciders = (self._deciders.get(end) for end in ends)
+                return [], [found for found in deciders if found and found.outcome == DENIED]
             case _:
                 return None
 
@@ -127,8 +128,11 @@ class _NodeFacts:
         plan = node.walk.predicates[node.entity_type, name]
         if isinstance(plan, RelationPlan) and plan.wildcard and plan.wildcard in self._ends(name, self._facts.usersets):
             return [str(RelationTuple(node.entity_type, node.entity_id, name, *plan.wildcard))], []
-        if name != node.name and (found := self._deciders.get((node.entity_type, node.entity_id, name))):
-            return ([], [found]) if found.outcome == ALLOWED else None
+        # A relation that a permission refers to may have a node of its own, which then has the proof.
+        if name != node.name:
+            found = self._deciders.get((node.entity_type, node.entity_id, name))
+            if found:
+                return ([], [found]) if found.outcome == ALLOWED else None
         return self._through(name, [(end, end.relation) for end in self._ends(name, self._facts.usersets)])
 
     def _through(self, relation: str, ends: Iterable[tuple[SubjectRef, str]]) -> _Proof | None:

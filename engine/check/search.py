@@ -135,11 +135,15 @@ class UnionSearch:
                     continue
                 ends = record[slot]
                 if len(ends) >= _MIN_BRANCHES:
+                    # Widths add up over the whole search, so that a tree of many narrow hops is pruned too.
                     self._widths[following] = width = self._widths.get(following, 0) + len(ends)
                     is_wide = len(ends) > MAX_NARROW_WIDTH or width > _MAX_NARROW_TREE
-                    if is_wide and (ends := self._pruned(entity, slot, following, ends)) is None:
-                        result = UNDECIDED
-                        continue
+                    if is_wide:
+                        ends = self._pruned(entity, slot, following, ends)
+                        if ends is None:
+                            # The ancestors, or more of this slot, have to be read first.
+                            result = UNDECIDED
+                            continue
                 if len(queue) + len(ends) > scope.steps_left:
                     return UNDECIDED
                 for end in ends:
@@ -182,7 +186,8 @@ class UnionSearch:
                 return ends if scope.has_read(subject, entity, slot, None) else None
             if not new.is_complete:
                 return None
-            self._pruned_by += (ancestors := new,)
+            ancestors = new
+            self._pruned_by += (ancestors,)
             self._entities += ancestors.dependencies
         found = ancestors.found[predicate]
         fewer, more = (found, ends) if len(found) < len(ends) else (ends, found)

@@ -147,7 +147,10 @@ class Walk:
         tally = self._facts.tally
         for root in roots:
             root.needed += 1
-        while (roots := [root for root in roots if root.outcome is None]) and self._frontier:
+        while True:
+            roots = [root for root in roots if root.outcome is None]
+            if not roots or not self._frontier:
+                break
             frontier = self._frontier
             self._frontier = []
             if self._pruner and len(frontier) > MAX_NARROW_WIDTH:
