@@ -1,1 +1,17 @@
-"""The permission engine. It is independent of peers, sockets and storage formats."""
+"""Evaluates permissions: checks, lookups, list filters and expansions.
+
+The engine is independent of peers, sockets and storage formats. It reads at one snapshot through ``GraphReader``, and
+uses
+caches through ``CheckMemory``. A *predicate* is a relation, permission or attribute of an entity type, and a *place* is
+a
+predicate at one entity.
+
+    check/, lookup/, expand.py             answer requests
+    plan.py, planner.py, rewrites.py       prepare a schema version for each type of subject
+    unions.py                              compiles those rewrites to the flat form that most checks use
+    schema_catalog.py                      caches plans, with sizes.py and thread_jobs.py
+    decisions.py                           outcomes, decisions and the ``CheckMemory`` port
+    records.py, overlay.py, wildcards.py   the data: entity records, a request's context, and ``type:*``
+
+Start at plan.py, then read check/check.py.
+"""

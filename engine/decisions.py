@@ -1,4 +1,4 @@
-"""Outcomes and decisions of checks, and the port through which the engine asks for sub-checks and records.
+"""Defines the outcomes and decisions of checks, and the port through which the engine gets sub-checks and records.
 
 The three outcomes are ordered by truth, DENIED < FAILED < ALLOWED, so the operators are arithmetic: a union is the
 maximum of its operands, an intersection the minimum, and the complement of ``x`` is ``ALLOWED - x``. This is Kleene's
@@ -21,7 +21,7 @@ ALLOWED: Final = 2
 Outcome = int  # one of the three; a plain int, since a check compares it several times per node
 
 ANY_ENTITY: EntityKey = ""
-"""Changes with every entity. Decisions that read very many entities depend on this one instead."""
+"""A dependency that changes whenever any entity does; it replaces the entities of a decision that read very many."""
 
 MAX_ENTITIES = 256
 """A cached decision that depends on more entities depends on all. Each costs 30 ns when it is used after a write."""
@@ -31,17 +31,25 @@ Reason = tuple[str, ...]
 
 
 def holders_key(entity_type: str, slot: str, subject: EntityKey) -> EntityKey:
-    """A dependency that changes when any entity of a type gains a subject in a slot. It starts with ``@``."""
+    """Return the dependency that changes when any entity of a type gains a subject in a slot.
+
+    It starts with ``@``, unlike the key of an entity.
+    """
     return f"@{entity_type}#{slot}:{subject}"
 
 
 @dataclass(slots=True, eq=False)
 class Decision:
-    """The verdict of a check or sub-check. Never changed; not frozen, as that would triple the cost of making one.
+    """The verdict of a check or sub-check.
 
-    outcome: ALLOWED or DENIED. levels: a depth that is enough for it. entities: all whose facts it depends on, and
-    the ``holders_key`` of each lookup that pruned it. count: how many predicates were visited. reason: None unless
-    it was asked for.
+    Treat it as immutable. It is not frozen because that would triple the cost of creating one.
+
+    Attributes:
+        outcome: ALLOWED or DENIED.
+        levels: A depth that is enough to reach the verdict.
+        entities: The entities whose facts it depends on, and the ``holders_key`` of each lookup that pruned it.
+        count: The number of predicates visited.
+        reason: None unless it was requested.
     """
 
     outcome: Outcome
@@ -55,13 +63,13 @@ class CheckMemory(Protocol):
     """What is in memory for one request: at its snapshot, under its schema version and context."""
 
     def records(self) -> Peek:
-        """The entity records that need no read."""
+        """Return a function that gets the entity records that are in memory."""
 
     def holders(self) -> PeekHolders | None:
-        """The holders of subjects that need no read; None if no records are kept for this request."""
+        """Return a function that lists a subject's holders from memory; None if no records are kept for this request."""
 
     def find(self, subject: SubjectRef, entity: EntityKey, name: str) -> Decision | None:
-        """The cached decision of a sub-check, with its reason if the request wants reasons."""
+        """Return the cached decision of a sub-check, with its reason if the request wants reasons."""
 
     def keep(self, subject: SubjectRef, entity: EntityKey, name: str, decision: Decision) -> None:
         """Cache the decision of a sub-check."""

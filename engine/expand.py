@@ -56,7 +56,7 @@ Read = Callable[[Sequence[EntityRead]], Awaitable[Sequence[Facts]]]
 
 
 async def expand(reader: GraphReader, schema: CompiledSchema, snapshot: Snapshot, request: ExpandRequest) -> Expansion:
-    """The tree of a permission, relation or attribute of an entity; for the name of a rule an empty leaf.
+    """Return the tree of a permission, relation or attribute of an entity; for the name of a rule, an empty leaf.
 
     Raises NotFound for an unknown type or name, LimitExceeded for a tree too deep or too large, and what the reader
     raises.
@@ -81,7 +81,7 @@ class _Expander:
         self._nodes = 0
 
     async def expand_place(self, place: Place, *, path: tuple[Place, ...], depth: int) -> Expansion:
-        """The tree of a predicate; an empty leaf if there is no such predicate, or if it occurs on its own path."""
+        """Return the tree of a predicate; an empty leaf if there is no such predicate, or if it occurs on its own path."""
         entity = EntityRef(*place[:2])
         name = place[2]
         self._count(depth)
@@ -105,6 +105,8 @@ class _Expander:
         match rewrite:
             case SetOperation(operator):
                 self._count(depth)
+                # Nest the operands in pairs only if that fits into the levels that are left; else list them side by
+                # side.
                 is_binary = depth + depth_of(rewrite, is_binary=True) < MAX_LEVELS
                 sides = rewrite.sides if is_binary else rewrite.operands
                 children = [await self._rewrite(side, place, facts, path=path, depth=depth + 1) for side in sides]
@@ -117,7 +119,8 @@ class _Expander:
                     await self.expand_place((end.type, end.id, name), path=path, depth=depth + 1) for end in ends
                 ]
                 return Expansion(entity, relation, Branch(Combination.UNION, children))
-            case SubjectArrow():  # a condition like a rule, but there is no subject whose values could be shown
+            case SubjectArrow():
+                # A condition like a rule, but there is no subject whose values could be shown.
                 self._count(depth)
                 return Expansion(entity, text_of(rewrite), Values({}))
             case RuleCall(rule, arguments):
@@ -126,7 +129,10 @@ class _Expander:
                 return Expansion(entity, rule, Values(values), arguments)
 
     async def _relation(self, place: Place, facts: Facts, *, path: tuple[Place, ...], depth: int) -> Expansion:
-        """A leaf with the subjects; with usersets a union of their trees and that leaf, which lists them last."""
+        """Return a leaf with the subjects of a relation, usersets last.
+
+        If there are usersets, return the union of their trees and that leaf instead.
+        """
         entity = EntityRef(*place[:2])
         relation = place[2]
         subjects = self._subjects(place, facts)
@@ -139,7 +145,7 @@ class _Expander:
         return Expansion(entity, relation, Branch(Combination.UNION, (*trees, leaf)))
 
     def _subjects(self, place: Place, facts: Facts) -> Sequence[SubjectRef]:
-        """Stored subjects that the schema still admits, then contextual ones."""
+        """Return the stored subjects that the schema still admits, then the contextual ones."""
         definition = self._schema.entities[place[0]]
         stored = [subject for subject in facts.subjects.get(place[2], ()) if definition.admits(place[2], subject)]
         return tuple(dict.fromkeys((*stored, *self._overlay.subjects.get(EntityRelation(*place), ()))))

@@ -1,6 +1,6 @@
-"""Contextual tuples, attributes and data of a request, laid over the stored ones.
+"""Lays the contextual tuples, attributes and data of a request over the stored ones.
 
-Attributes and rules are evaluated here, as both kinds of value decide them.
+Attributes and rules are evaluated here, since they depend on both contextual and stored values.
 """
 
 from __future__ import annotations
@@ -29,9 +29,11 @@ _Call = tuple[str, tuple[PlainValue, ...]]
 class Overlay:
     """The context of one request.
 
-    subjects: contextual subjects by entity relation, in the order given, without repetition. attributes: contextual
-    values, the last one given for a key. fits_schema: whether the schema would admit every contextual tuple; if not,
-    the reach of its permissions does not hold for this request.
+    Attributes:
+        subjects: Contextual subjects by entity relation, in the order given, without duplicates.
+        attributes: Contextual values. The last one given for a key wins.
+        fits_schema: Whether the schema would admit every contextual tuple. If not, the reach of its permissions does
+            not hold for this request.
     """
 
     __slots__ = ("attributes", "fits_schema", "rules", "subjects")
@@ -45,13 +47,13 @@ class Overlay:
         self.fits_schema = all(_fits(schema, row) for row in context.tuples)
 
     def entity_ids(self, entity_type: str) -> set[str]:
-        """The entities of a type that the context names, as entity or as subject."""
+        """Return the ids of the entities of a type that the context names, as entity or as subject."""
         ids = {key.entity_id for key in self.attributes if key.entity_type == entity_type}
         ids |= {entity_id for kind, entity_id, _ in self.subjects if kind == entity_type}
         return ids | {one.id for subjects in self.subjects.values() for one in subjects if one.type == entity_type}
 
     def is_true(self, key: EntityAttribute, facts: Facts) -> bool:
-        """The value of a boolean attribute: the contextual one, else the stored one, else False.
+        """Return the value of a boolean attribute: the contextual one, else the stored one, else False.
 
         Raises InvalidRequest for a value that is not a boolean.
         """
@@ -65,7 +67,7 @@ class Overlay:
         return bool(value.value)
 
     def rule_holds(self, call: RuleLeaf, entity: EntityRef, stored: Mapping[str, AttributeValue]) -> bool:
-        """The result of a rule for the attributes of an entity and the context data.
+        """Evaluate a rule for the attributes of an entity and the context data.
 
         A missing attribute has the zero value of its kind. Raises InvalidRequest for a value of another kind than
         declared, and what ``RuleRuns.holds`` raises.
@@ -90,8 +92,11 @@ class Overlay:
 class RuleRuns:
     """Runs the rules of one request: equal calls once, and all of them together no longer than ``MAX_S``.
 
-    An evaluation cannot be interrupted and may take a tenth of a second at worst (``rules/rule_cost.py``). So a caller
-    with many of them gives way to other tasks whenever ``is_turn_over``. data: the context data of the request.
+    An evaluation cannot be interrupted and may take a tenth of a second at worst (``schema/rules/rule_cost.py``). So a
+    caller with many of them yields to other tasks whenever ``is_turn_over``.
+
+    Args:
+        data: The context data of the request.
     """
 
     __slots__ = ("_data", "_results", "_taken_s", "_turn_ends_s")
@@ -111,9 +116,14 @@ class RuleRuns:
         return True
 
     def holds(self, rule: Rule, values: Mapping[str, PlainValue]) -> bool:
-        """The result of a rule. Raises what ``Rule.evaluate`` raises, and LimitExceeded if all took too long."""
+        """Return the result of a rule.
+
+        Raises what ``Rule.evaluate`` raises, and LimitExceeded if the request's rules have taken too long together.
+        """
+        # Don't cache calls without context data, which are rarely repeated, or calls with doubles: as keys, 0.0 equals
+        # -0.0, although a rule can distinguish them.
         if not self._data or AttributeKind.DOUBLE in {kind.element for kind in rule.parameters.values()}:
-            return self._run(rule, values)  # rarely repeated; and 0.0 equals -0.0, though a rule may tell them apart
+            return self._run(rule, values)
         call = (rule.name, tuple(values.values()))
         result = self._results.get(call)
         if result is None:
@@ -137,7 +147,8 @@ class RuleRuns:
 
 
 def overlay_of(context: Context, schema: CompiledSchema) -> Overlay:
-    """The overlay of a request."""
+    """Return the overlay of a request."""
+    # Rules keep their time and results in the overlay, so a schema with rules needs a new one for each request.
     return NO_OVERLAY if context is NO_CONTEXT and not schema.rules else Overlay(context, schema)
 
 

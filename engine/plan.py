@@ -1,4 +1,4 @@
-"""Plans: compiled schemas prepared for evaluation, made once per version and kept while they are in use.
+"""Defines the plan: a compiled schema prepared for evaluation, made once per version and cached while in use.
 
 A plan has the rewrites of a schema for each type of subject, such as ``user`` or ``group#member``. Operands that can
 never allow such a subject are left out.
@@ -29,11 +29,11 @@ from ringward.schema.compiled import (
     leaves_of,
 )
 
-_MAX_PREDICATES_AT_ONCE = 200  # of a schema that is planned on the event loop, in some 20 ms
+_MAX_PREDICATES_AT_ONCE = 200  # a schema up to this size is planned on the event loop, in some 20 ms
 
 _CORE_PARTS = 16  # few applications ask about more types of subject
 
-_PART_BYTES = 300  # its key, and its place in a dict
+_PART_BYTES = 300  # the overhead of a part: its key, and its entry in a dict
 
 _UNDECLARED = RelationTarget("")  # stands for all subjects that no relation mentions; no entity has an empty name
 
@@ -55,7 +55,9 @@ class _SubjectPlan(NamedTuple):
 class Plan:
     """One schema version, with the parts that requests have derived from it.
 
-    size_bytes: an estimate. on_growth: is called with the size of each new part.
+    Attributes:
+        size_bytes: An estimate of the memory that the plan takes.
+        on_growth: Called with the size of each new part.
     """
 
     def __init__(self, schema: CompiledSchema) -> None:
@@ -83,12 +85,18 @@ class Plan:
 
     @property
     def core_bytes(self) -> int:
-        """The size, up to what ordinary use needs. Parts for all types of subject would take quadratic memory."""
+        """The size of the plan, capped at what ordinary use needs.
+
+        Parts for all types of subject would take quadratic memory.
+        """
         return min(self.size_bytes, self._schema_bytes + _CORE_PARTS * self._largest_part_bytes)
 
     @cached_property
     def arrow_relations(self) -> frozenset[str]:
-        """The names of all relations left of a dot. Their subjects matter to checks about other subjects too."""
+        """The names of all relations left of a dot.
+
+        Their subjects matter to checks about other subjects too.
+        """
         rewrites = (rewrite for entity in self.schema.entities.values() for rewrite in entity.permissions.values())
         return frozenset(leaf.relation for one in rewrites for leaf in leaves_of(one) if isinstance(leaf, Arrow))
 
@@ -107,27 +115,32 @@ class Plan:
     def predicates_for(
         self, target: RelationTarget, *, fits_schema: bool = True
     ) -> Mapping[tuple[str, str], PredicatePlan]:
-        """Predicate plans by (entity type, name) for one type of subject; predicates that can never allow it have none.
+        """Return the predicate plans for one type of subject, by entity type and name.
 
-        fits_schema: False for a request whose contextual tuples go beyond the schema. Then nothing is left out.
+        Predicates that can never allow such a subject have no plan.
+
+        Args:
+            fits_schema: False for a request whose contextual tuples go beyond the schema. Then nothing is left out.
         """
         return self._subject_plan((self._declared_or_not(target), fits_schema)).predicates
 
     def unions_for(self, subject: SubjectRef) -> Mapping[tuple[str, str], Union]:
-        """The compiled predicates for the type of a subject; none for a long schema until ``prepare`` has made them.
+        """Return the compiled unions for the type of a subject, by entity type and name.
 
-        They are valid only as long as the caller holds the plan.
+        For a long schema the result is empty until ``prepare`` has made them. They are valid only as long as the caller
+        holds the plan.
         """
         unions = self._unions.get((subject[0], subject[2]))
         if unions is None:
             target = self._declared_or_not(RelationTarget(subject.type, subject.relation))
+            # Compiling a long schema here would block the event loop.
             if (target, True) not in self._predicates and len(self.schema.reach) > _MAX_PREDICATES_AT_ONCE:
                 return {}
             unions = self._unions[target] = self._subject_plan((target, True)).unions
         return unions
 
     def whole_for(self, target: RelationTarget, entity_type: str, *, fits_schema: bool = True) -> WholePlan:
-        """What to read of an entity for all of its predicates."""
+        """Return what to read of an entity for all of its predicates."""
         key = (self._declared_or_not(target), fits_schema, entity_type)
         whole = self._whole.get(key)
         if whole is None:
@@ -139,7 +152,10 @@ class Plan:
         return whole
 
     def derived(self, make: Callable[..., T], *arguments: Hashable) -> T:
-        """``make(plan, *arguments)``, cached as a part of this plan. It must be plain data without the plan."""
+        """Return ``make(plan, *arguments)``, cached as a part of this plan.
+
+        The value must be plain data that does not refer to the plan.
+        """
         key = (make, *arguments)
         if key not in self._derived:
             self._derived[key] = make(self, *arguments)
@@ -147,7 +163,7 @@ class Plan:
         return cast("T", self._derived[key])
 
     def variant(self, change: Callable[..., CompiledSchema], *arguments: Hashable) -> Plan:
-        """The plan of ``change(schema, *arguments)``, cached as a part of this plan."""
+        """Return the plan of ``change(schema, *arguments)``, cached as a part of this plan."""
         key = (change, *arguments)
         if key not in self._derived:
             variant = self._derived[key] = Plan(change(self.schema, *arguments))
@@ -162,7 +178,7 @@ class Plan:
         return cast("Plan", self._derived[key])
 
     def context_digest(self, request: CheckRequest) -> str:
-        """The digest of a request's context, without the data that its permissions can't read."""
+        """Return the digest of a request's context, without the data that its permissions can't read."""
         context = request.context
         if not context.data:
             return context.digest
@@ -175,6 +191,7 @@ class Plan:
                 keys = [self.schema.rules[name].context_keys for name in self._rules_below(predicate)]
                 self._context_keys[predicate] = None if None in keys else frozenset().union(*filter(None, keys))
                 self._grow(derived_bytes(self._context_keys[predicate]))
+            # None means that some rule may read any key, so all of the data counts.
             if (found := self._context_keys[predicate]) is None:
                 return context.digest
             readable |= found
@@ -182,7 +199,7 @@ class Plan:
         return (context if len(data) == len(context.data) else Context(context.tuples, context.attributes, data)).digest
 
     def _rules_below(self, predicate: tuple[str, str]) -> Iterator[str]:
-        """The names of the rules that a predicate may call, directly or through other predicates."""
+        """Yield the names of the rules that a predicate may call, directly or through other predicates."""
         if predicate == _ANY_PREDICATE:
             yield from self.schema.rules
         seen: set[tuple[str, str]] = set()
@@ -208,6 +225,7 @@ class Plan:
         return self._predicates.get(key) or self._keep(key, self._compile(key))
 
     def _keep(self, key: _PlanKey, made: _SubjectPlan) -> _SubjectPlan:
+        # Recursive unions refer to each other. Unlink them when the plan is freed, so they need no garbage collection.
         finalize(self, unlink_unions, made.unions).atexit = False
         self._grow(made.size_bytes)
         return self._predicates.setdefault(key, made)

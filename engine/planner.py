@@ -43,21 +43,24 @@ from ringward.schema.compiled import (
 )
 from ringward.storage.reads import Wanted
 
-_MAX_LEAVES = 200  # of one permission that are listed; hardly any schema has as many
+_MAX_LEAVES = 200  # the most leaves that are collected for one permission; hardly any schema has as many
 
 
 def plan_predicates(
     schema: CompiledSchema, target: RelationTarget, *, leave_out: bool
 ) -> dict[tuple[str, str], PredicatePlan]:
-    """The plan of each predicate by (entity type, name); predicates that can never allow the subject have none.
+    """Return the plan of each predicate, by entity type and name.
 
-    leave_out: False to keep every operand, for contextual tuples that go beyond the schema.
+    Predicates that can never allow the subject have no plan.
+
+    Args:
+        leave_out: False to keep every operand, for contextual tuples that go beyond the schema.
     """
     return _Planner(schema, target, leave_out).predicates()
 
 
 def joined_wanted(plans: Iterable[PredicatePlan]) -> Wanted:
-    """What several predicates of an entity want together."""
+    """Return one selection with all that several predicates of an entity need to read."""
     parts = list({id(plan.wanted): plan.wanted for plan in plans}.values())
     wanted = Wanted(
         memberships=_sorted(part.memberships for part in parts),
@@ -120,7 +123,7 @@ class _Planner:
                 return _gate_of(ALLOWED, [self._operand(entity, rewrite)])
 
     def _operand(self, entity: EntityDefinition, rewrite: Rewrite) -> GatePlan | Leaf | None:
-        """The operand; None for one that can never allow."""
+        """Return the plan of an operand; None if it can never allow the subject."""
         match rewrite:
             case SetOperation():
                 gate = self._gate(entity, rewrite)
@@ -164,6 +167,8 @@ class _Planner:
 def _gate_of(
     decisive: Outcome, operands: Sequence[GatePlan | Leaf | None], excluded: Sequence[GatePlan | Leaf | None] = ()
 ) -> GatePlan:
+    # An intersection with an operand that never allows never allows either. Anywhere else such an operand can be
+    # dropped.
     if decisive == DENIED and None in operands:
         return NEVER
     kept, kept_out = ([operand for operand in side if operand is not None] for side in (operands, excluded))
@@ -178,13 +183,13 @@ class _Need(NamedTuple):
 
     @classmethod
     def of(cls, names: Iterable[str], leaves: Sequence[Leaf]) -> _Need:
-        """What permissions with these names and leaves need."""
+        """Return what the permissions with these names and leaves need to read."""
         own = (leaf.name for leaf in leaves if not isinstance(leaf, ArrowLeaf | SubjectLeaf))
         return cls(_wanted(leaves), frozenset((*names, *own)))
 
 
 class _Needs:
-    """What each permission needs of its entity, with the permissions of the same entity that it refers to.
+    """Computes what each permission needs to read of its entity, including for the permissions that it refers to.
 
     A permission that refers to very many is taken to need what all permissions of its type do. Listing them for each
     would take quadratic time, and they are read together anyway.
@@ -195,7 +200,7 @@ class _Needs:
         self._of_types: dict[str, _Need] = {}
 
     def of(self, kind: str, name: str) -> _Need:
-        """What a permission of a type needs."""
+        """Return what a permission of an entity type needs to read."""
         leaves: list[Leaf] = []
         visited = {name}
         stack = [name]

@@ -1,4 +1,4 @@
-"""Entity records: the form in which compiled permissions read the relationships and attributes of one entity.
+"""Defines entity records, the form in which compiled permissions read the relationships and attributes of one entity.
 
 A record maps attribute names to values, and *slots* to the keys of subjects. A slot is a relation together with one
 type of subject, so a compiled permission never sees tuples that its schema version does not admit:
@@ -40,26 +40,32 @@ _STORED_ORDER = itemgetter(2, 0, 1)
 
 @lru_cache(_CACHED_SLOTS)
 def slot_of(relation: str, subject_type: str, subject_relation: str) -> str:
-    """The slot for one type of subject in a relation. Cached, so that records share the strings."""
+    """Return the slot for one type of subject in a relation.
+
+    The result is cached, so that records share the strings.
+    """
     return f"{relation}@{subject_type}#{subject_relation}" if subject_relation else f"{relation}@{subject_type}"
 
 
 @lru_cache(_CACHED_SLOTS)
 def parse_slot(slot: str) -> tuple[str, str, str]:
-    """The inverse of ``slot_of``. The subject type is empty for the name of an attribute."""
+    """Split a slot into its relation, subject type and subject relation.
+
+    The subject type is empty for the name of an attribute.
+    """
     relation, _, target = slot.partition("@")
     subject_type, _, subject_relation = target.partition("#")
     return relation, subject_type, subject_relation
 
 
 def tuple_text(entity: EntityKey, slot: str, subject: EntityKey) -> str:
-    """The text form of a relationship."""
+    """Return the text form of a relationship."""
     relation, _, subject_relation = parse_slot(slot)
     return f"{entity}#{relation}@{subject}#{subject_relation}" if subject_relation else f"{entity}#{relation}@{subject}"
 
 
 def record_from_facts(facts: Facts, subject: SubjectRef) -> Record:
-    """The part of a record that was read from the store for one subject."""
+    """Convert the facts that were read from the store for one subject to a record."""
     record: dict[str, Any] = dict(facts.attributes)
     memberships = ((relation, (subject,)) for relation in facts.memberships)
     for relation, subjects in chain(memberships, facts.usersets.items(), facts.subjects.items()):
@@ -69,7 +75,7 @@ def record_from_facts(facts: Facts, subject: SubjectRef) -> Record:
 
 
 def facts_from_record(record: Record, subject: SubjectRef, wanted: Wanted) -> Facts:
-    """What the store returns for a read of the entity."""
+    """Return the facts that the store would return for a read of the record's entity."""
     memberships: set[str] = set()
     usersets: dict[str, Sequence[SubjectRef]] = {}
     subjects: dict[str, Sequence[SubjectRef]] = {}
@@ -77,6 +83,7 @@ def facts_from_record(record: Record, subject: SubjectRef, wanted: Wanted) -> Fa
     for slot, held in record.items():
         relation, kind, subject_relation = parse_slot(slot)
         if not kind:
+            # An attribute, not a slot.
             continue
         is_same_type = kind == subject.type and subject_relation == subject.relation
         if is_same_type and relation in wanted.memberships and f"{kind}:{subject.id}" in held:
@@ -89,7 +96,7 @@ def facts_from_record(record: Record, subject: SubjectRef, wanted: Wanted) -> Fa
 
 
 def contextual_records(context: Context) -> Mapping[EntityKey, Record]:
-    """The tuples and attributes of a request, by entity."""
+    """Return the contextual tuples and attributes of a request as records, by entity."""
     records: dict[EntityKey, dict[str, Any]] = {}
     for row in context.tuples:
         _add(records.setdefault(f"{row.entity_type}:{row.entity_id}", {}), row.relation, row.subject)
@@ -100,7 +107,7 @@ def contextual_records(context: Context) -> Mapping[EntityKey, Record]:
 
 
 def merge_records(stored: Record, contextual: Record) -> Record:
-    """A record with the subjects of both; contextual attributes replace stored ones."""
+    """Return a record with the subjects of both; contextual attributes replace stored ones."""
     both = {slot: _Joined(held, stored[slot]) for slot, held in contextual.items() if "@" in slot and slot in stored}
     return {**stored, **contextual, **both}
 
@@ -113,6 +120,7 @@ def _list(by_relation: dict[str, Sequence[SubjectRef]], slot: str, held: Iterabl
     relation, kind, subject_relation = parse_slot(slot)
     if found := [SubjectRef(kind, key[len(kind) + 1 :], subject_relation) for key in held]:
         found += by_relation.get(relation, ())
+        # A relation can have several slots, and ``Facts`` lists all their subjects in the store's order.
         found.sort(key=_STORED_ORDER)
         by_relation[relation] = found
 

@@ -1,4 +1,4 @@
-"""Userset rewrites prepared for evaluation: what to read and what to combine for each relation and permission.
+"""Defines userset rewrites prepared for evaluation: what to read and to combine for each relation and permission.
 
 A rewrite is a tree of gates over leaves. There are two kinds of gate, told apart by the outcome that decides them: one
 ALLOWED operand decides a union, one DENIED operand an intersection. An exclusion ``a not b`` is the intersection of
@@ -18,7 +18,11 @@ from ringward.storage.reads import Wanted
 
 @dataclass(frozen=True, slots=True)
 class RelationLeaf:
-    """A computed userset: a relation of the same entity. wanted: what to read for it."""
+    """A computed userset: a relation of the same entity.
+
+    Attributes:
+        wanted: What to read for the relation.
+    """
 
     name: str
     wanted: Wanted
@@ -59,7 +63,11 @@ class SubjectLeaf:
 
 @dataclass(frozen=True, slots=True)
 class RuleLeaf:
-    """A rule call. name is its text, which no predicate can have."""
+    """A rule call.
+
+    Attributes:
+        name: The text of the call, which cannot be the name of a predicate.
+    """
 
     name: str
     rule: Rule
@@ -70,7 +78,7 @@ class RuleLeaf:
 
     @classmethod
     def of(cls, rule: Rule, arguments: tuple[str, ...]) -> RuleLeaf:
-        """The call of a rule with attributes of an entity."""
+        """Return the leaf that calls a rule with attributes of an entity."""
         name = f"{rule.name}({','.join(arguments)})"
         return cls(name, rule, arguments, Wanted(attributes=arguments), frozenset((name,)))
 
@@ -80,9 +88,13 @@ Leaf = RelationLeaf | PermissionLeaf | AttributeLeaf | ArrowLeaf | SubjectLeaf |
 
 @dataclass(frozen=True, slots=True)
 class GatePlan:
-    """A union or intersection. decisive: the outcome of an operand that decides it. excluded: operands to complement.
+    """A union or intersection.
 
     A union without operands is DENIED.
+
+    Attributes:
+        decisive: The outcome of an operand that decides the gate.
+        excluded: The operands that count as their complement.
     """
 
     decisive: Outcome
@@ -96,9 +108,13 @@ NEVER = GatePlan(ALLOWED, (), ())
 
 @dataclass(frozen=True, slots=True)
 class RelationPlan:
-    """How to check a relation. Stored tuples count if they point at one of the targets. Else as PermissionPlan.
+    """How to check a relation.
 
-    wildcard: ``type:*``, if the relation declares it for the type of the subject.
+    The other fields are as in ``PermissionPlan``.
+
+    Attributes:
+        targets: The types of subject that the relation admits. Stored tuples with other subjects are ignored.
+        wildcard: ``type:*``, if the relation declares it for the type of the subject.
     """
 
     targets: frozenset[RelationTarget]
@@ -112,8 +128,10 @@ class RelationPlan:
 class PermissionPlan:
     """How to check a permission.
 
-    wanted: what to read of its entity, for itself and for all predicates of the same entity that it refers to, so
-    that one read is enough. covers: the names of these predicates.
+    Attributes:
+        wanted: What to read of its entity, for itself and for all predicates of the same entity that it refers to, so
+            that one read is enough.
+        covers: The names of these predicates.
     """
 
     gate: GatePlan

@@ -42,10 +42,15 @@ class _CachedPlan:
 
 
 class SchemaCatalog:
-    """Plans by tenant and schema version. A version never changes; it disappears only when its tenant is deleted.
+    """An LRU cache of plans, by tenant and schema version.
 
-    Beyond ``entries`` versions or ``max_bytes``, the least recently used are evicted. Equal texts share one plan.
-    ``max_text_bytes`` limits the texts that requests bring. Stored versions are exempt: another node may allow more.
+    A version never changes; it disappears only when its tenant is deleted. Equal texts share one plan.
+
+    Args:
+        entries: The most versions to keep.
+        max_bytes: The memory budget of the plans.
+        max_text_bytes: The size limit for schema texts in requests. Stored versions are exempt, since another node may
+            allow more.
     """
 
     def __init__(
@@ -76,10 +81,14 @@ class SchemaCatalog:
         return self._compiling.started
 
     async def plan(self, tenant: str, version: str, incarnation: object = None) -> Plan:
-        """The plan of a stored version. Raises NotFound (SCHEMA_NOT_FOUND) if the tenant has none with that id.
+        """Return the plan of a stored version.
 
-        incarnation: a new object whenever the tenant may have been deleted; then the store is asked whether it still
-        has the version. None if the caller does not know.
+        Args:
+            incarnation: An object that the caller replaces whenever the tenant may have been deleted. After that, the
+                store is asked whether it still has the version. None if the caller does not know.
+
+        Raises:
+            NotFound: With SCHEMA_NOT_FOUND, if the tenant has no version with that id.
         """
         if plan := self.peek(tenant, version, incarnation):
             return plan
@@ -90,17 +99,23 @@ class SchemaCatalog:
         return await self._compile((tenant, version), record.text, incarnation)
 
     async def draft(self, text: str) -> Plan:
-        """The plan of a schema that is not stored. Raises as ``compile_new``."""
+        """Return the plan of a schema that is not stored.
+
+        Raises the same errors as ``compile_new``.
+        """
         require_size(text, self._max_text_bytes)
         return await self._compile((None, text_digest(text)), text, None)
 
     async def compile_new(self, text: str, *, all_errors: bool = False) -> CompiledSchema:
-        """Compile the text of a request without caching it. Raises InvalidSchema, or LimitExceeded if too large."""
+        """Compile the schema text of a request without caching it.
+
+        Raises InvalidSchema, or LimitExceeded if the text is too large.
+        """
         require_size(text, self._max_text_bytes)
         return await asyncio.to_thread(compile_schema, text, all_errors=all_errors)
 
     def peek(self, tenant: str, version: str, incarnation: object) -> Plan | None:
-        """The result of ``plan`` if it needs no read."""
+        """Return the plan of a stored version if it is cached and needs no read, else None."""
         key = (tenant, version)
         cached = self._plans.get(key)
         if cached is None or (incarnation is not None and incarnation is not cached.incarnation):
@@ -120,6 +135,8 @@ class SchemaCatalog:
         if plan is None:
             self._warn_if_evicted(key)
             plan = await self._compiling.join(digest, lambda: Plan(compile_schema(text)), keep)
+        # The job caches the plan only under the key of the caller that started it, and other versions may have the same
+        # text.
         keep(digest, plan)
         return plan
 
@@ -138,7 +155,8 @@ class SchemaCatalog:
     def _grow(self, size_bytes: int) -> None:
         self.size_bytes += size_bytes
         while (excess := self.size_bytes - self.max_bytes) > 0:
-            if any(plan.core_bytes >= excess for plan in self._versions):  # the rest fits without that one
+            # The largest plan is exempt from the budget, so stop once the others fit without it.
+            if any(plan.core_bytes >= excess for plan in self._versions):
                 return
             key = next(iter(self._plans))
             self._evicted[key] = None
@@ -164,5 +182,5 @@ class SchemaCatalog:
 
 
 def text_digest(text: str) -> str:
-    """Identifies a schema text."""
+    """Return the digest that identifies a schema text."""
     return sha256(text.encode(errors="surrogatepass")).hexdigest()

@@ -20,14 +20,14 @@ _SHARED = (str, int, type, FunctionType, Enum, Rule, CompiledSchema)
 
 
 def schema_bytes(schema: CompiledSchema) -> int:
-    """About how much resident memory a compiled schema takes."""
+    """Estimate the resident memory of a compiled schema."""
     rules = sum(_RULE_BYTES + _RULE_BYTES_PER_BYTE * len(rule.checked_expr) for rule in schema.rules.values())
     text = _TEXT_BYTES_PER_BYTE * getsizeof(schema.text)
     return _SCHEMA_BYTES + rules + text + derived_bytes((schema.entities, schema.reach, schema.lines))
 
 
 def derived_bytes(value: object) -> int:
-    """About how much memory plain data takes, without the schemas, rules and names that it refers to."""
+    """Estimate the memory of plain data, without the schemas, rules and names that it refers to."""
     total = 0
     seen = set[int]()
     level = [value]

@@ -12,10 +12,13 @@ V = TypeVar("V")
 
 
 class ThreadJobs(Generic[K, V]):
-    """Jobs in progress, by key. Used from one event loop.
+    """The jobs in progress, by key, for use from one event loop.
 
     A thread cannot be cancelled, so a job outlives its callers and its result is kept all the same. Otherwise callers
-    whose deadline is shorter than the job would start it again and again. started: how many jobs there were.
+    whose deadline is shorter than the job would start it again and again.
+
+    Attributes:
+        started: The number of jobs started so far.
     """
 
     def __init__(self) -> None:
@@ -23,16 +26,21 @@ class ThreadJobs(Generic[K, V]):
         self._jobs: dict[K, asyncio.Future[V]] = {}
 
     async def join(self, key: K, work: Callable[[], V], keep: Callable[[K, V], object]) -> V:
-        """The result of ``work``, or of the job in progress for an equal key. Raises what that raises.
+        """Return the result of ``work``, or of the job in progress for an equal key.
 
-        keep: if this call starts the job, gets the key and the result on the event loop, before any caller does.
+        Raises what that job raises.
+
+        Args:
+            keep: If this call starts the job, called with the key and the result on the event loop, before any caller
+                resumes.
         """
         job = self._jobs.get(key)
         if job is None:
             self.started += 1
             job = self._jobs[key] = asyncio.create_task(asyncio.to_thread(work))
             job.add_done_callback(partial(self._finish, key, keep))
-        await asyncio.wait([job])  # which leaves the job running if the caller is cancelled
+        # Unlike awaiting the job itself, this leaves it running if the caller is cancelled.
+        await asyncio.wait([job])
         return job.result()
 
     def _finish(self, key: K, keep: Callable[[K, V], object], job: asyncio.Future[V]) -> None:

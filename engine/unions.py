@@ -27,20 +27,25 @@ from ringward.engine.rewrites import (
 )
 from ringward.schema.compiled import RelationTarget
 
-_MAX_INLINED = (
-    32  # predicates in one union after which permissions are not inlined, or chains would take quadratic time
-)
+# A union with this many predicates inlines no more permissions, or long chains would take quadratic time.
+_MAX_INLINED = 32
 
 
 @dataclass(slots=True, eq=False, repr=False)
 class Union:
     """A predicate of an entity type, or an operand of an intersection in it.
 
-    direct: slots that may hold the subject. wildcards: slots that may hold the wildcard of its type, each with the key
-    of that. hops: slots that lead to other entities, each with the union to evaluate there and the levels of depth that
-    this takes. conditions: all other operands. contains_subject: includes the predicate that a userset subject names,
-    so the subject's own entity allows it. levels: of depth within the entity. predicates: how many are inlined.
-    needs_any: it denies a record that has none of these keys; None if it may not.
+    Attributes:
+        direct: The slots that may hold the subject.
+        wildcards: The slots that may hold the wildcard of the subject's type, each with that wildcard's key.
+        hops: The slots that lead to other entities, each with the union to evaluate there and the levels of depth that
+            this takes.
+        conditions: All other operands.
+        contains_subject: Whether the union includes the predicate that a userset subject names, and so holds at the
+            subject's own entity.
+        levels: The levels of depth that the union takes within its entity.
+        predicates: The number of inlined predicates.
+        needs_any: A record with none of these keys is denied. None if the union can hold without any.
     """
 
     entity_type: str
@@ -58,7 +63,12 @@ class Union:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Intersection:
-    """An ``and`` or ``not``. operands: each with True if it is excluded. level: below the union that contains it."""
+    """An ``and`` or ``not``.
+
+    Attributes:
+        operands: Each operand, and whether it is excluded.
+        level: How many levels it lies below the union that contains it.
+    """
 
     operands: tuple[tuple[Union, bool], ...]
     level: int
@@ -78,7 +88,7 @@ Condition = str | RuleLeaf | Intersection | AtSubject
 def compile_unions(
     predicates: Mapping[tuple[str, str], PredicatePlan], target: RelationTarget
 ) -> Mapping[tuple[str, str], Union]:
-    """The union of each predicate plan, by entity type and name."""
+    """Return the union of each predicate plan, by entity type and name."""
     return _Compiler(predicates, target).compile()
 
 
@@ -109,6 +119,7 @@ class _Compiler:
         self._unions = {predicate: Union(*predicate, plan) for predicate, plan in predicates.items()}
         self._inlined: dict[Union, set[str]] = {}
         self._operands: dict[int, tuple[tuple[Union, bool], ...]] = {}  # of intersections, by the id of their plan
+        # A predicate is inlined one level below the leaf that refers to it, so -1 puts the union's own at level 0.
         self._pending = [(union, _LevelledOperand(PermissionLeaf(union.name), -1)) for union in self._unions.values()]
 
     def compile(self) -> Mapping[tuple[str, str], Union]:
@@ -130,6 +141,7 @@ class _Compiler:
         while queue:
             part, level = queue.popleft()
             if isinstance(part, GatePlan) and part.decisive == ALLOWED:
+                # A nested union stays on the same level, so its operands go to the front of the queue.
                 queue.extendleft(_LevelledOperand(operand, level) for operand in reversed(part.operands))
             elif isinstance(part, GatePlan):
                 union.conditions.append(Intersection(self._operands_of(part, union), level))
@@ -146,13 +158,14 @@ class _Compiler:
                 queue.append(_LevelledOperand(gate, level + 1))
 
     def _inline(self, union: Union, name: str, level: int) -> GatePlan | None:
-        """Add a predicate of the same entity; returns the rewrite of a permission, which is still to be added."""
+        """Inline a predicate of the same entity; for a permission, return its rewrite, which the caller must add."""
         predicate = (union.entity_type, name)
         inlined = self._inlined[union]
         plan = self._predicates.get(predicate)
         if plan is None or name in inlined:
             return None
         if isinstance(plan, PermissionPlan) and len(inlined) >= _MAX_INLINED:
+            # An intersection with one operand evaluates the permission in a nested search.
             union.conditions.append(Intersection(((self._unions[predicate], False),), level))
             return None
         inlined.add(name)

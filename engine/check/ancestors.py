@@ -21,11 +21,13 @@ Edge = tuple[Union, str]
 
 
 class ReverseGraph(NamedTuple):
-    """The ways up from a subject to one predicate.
+    """The paths that lead up from a subject to one predicate.
 
-    starts: edges that may hold the subject, or the wildcard given with them. own: predicates that a userset holds at
-    its own entity. edges: for each predicate on the way, those that lead to it. readers: predicates by entity type
-    and slot.
+    Attributes:
+        starts: The edges that may hold the subject. An edge that is paired with a wildcard may hold that instead.
+        own: The predicates that a userset subject holds at its own entity.
+        edges: For each predicate on a path, the edges that hop to it.
+        readers: The predicates that read each slot, by entity type and slot.
     """
 
     starts: Sequence[tuple[Edge, EntityKey | None]]
@@ -35,7 +37,10 @@ class ReverseGraph(NamedTuple):
 
 
 def reverse_graph(_: Plan, root: Union) -> ReverseGraph | None:
-    """The graph of a predicate, for ``Plan.derived``; None if it can hold without a path of tuples to the subject."""
+    """Return the reverse graph of a predicate; None if it can hold without a path of tuples to the subject.
+
+    The unused first argument is the plan, which ``Plan.derived`` passes.
+    """
     unbounded = _unbounded(root)
     if root in unbounded:
         return None
@@ -60,10 +65,15 @@ def reverse_graph(_: Plan, root: Union) -> ReverseGraph | None:
 
 
 class Ancestors:
-    """A search that can be resumed. Its caller makes the ``lookups`` from ``done`` on, and adds what they find.
+    """A resumable search for the ancestors of a subject.
 
-    found: the entities of each predicate. lookups: each asks which entities hold a key in the slot of an edge.
-    steps: the work so far. exceeded: the highest limit of steps that was too low.
+    The caller runs the ``lookups`` from index ``done`` on, and passes their results to ``add``.
+
+    Attributes:
+        found: The entities found so far, by predicate.
+        lookups: The queue of lookups. Each asks which entities hold a key in the slot of an edge.
+        steps: The work done so far.
+        exceeded: The highest limit of steps that proved too low.
     """
 
     def __init__(self, graph: ReverseGraph, subject: EntityKey, contextual: Mapping[EntityKey, Record]) -> None:
@@ -74,6 +84,7 @@ class Ancestors:
         self._edges = graph.edges
         for predicate in graph.own:
             self.add(predicate, (subject,))
+        # No lookup finds contextual tuples. A superset is enough, so add their entities whatever subject they hold.
         for entity, record in contextual.items():
             for slot in record:
                 for predicate in graph.readers.get((entity.partition(":")[0], slot), ()):
@@ -92,7 +103,10 @@ class Ancestors:
         return [holders_key(predicate.entity_type, slot, key) for (predicate, slot), key in self.lookups]
 
     def can_grow(self, limit: int) -> bool:
-        """True if it is worth going on up to a limit. Limits must double, so that failed lookups are few."""
+        """Return whether it is worth continuing up to a limit of steps.
+
+        After a limit was exceeded, the next one must be twice as high, so that few lookups are wasted.
+        """
         return not self.is_complete and limit >= 2 * self.exceeded and limit > self.steps
 
     def add(self, predicate: Union, entities: Collection[EntityKey]) -> None:
@@ -110,12 +124,13 @@ class Ancestors:
 
 
 def _required_parts(predicate: Union, unbounded: Set[Union]) -> Iterator[Union]:
-    """A predicate, and one operand of each intersection in it. Operands that name subjects tend to be the smallest."""
+    """Yield a predicate, and one required operand of each intersection in it."""
     seen = {predicate}
     stack = [predicate]
     while stack:
         yield (part := stack.pop())
         for operands in _required_operands(part):
+            # Prefer an operand that holds subjects directly: it tends to have the fewest entities.
             chosen = max((one for one in operands if one not in unbounded), key=lambda one: bool(one.direct))
             if chosen not in seen:
                 seen.add(chosen)
@@ -123,8 +138,13 @@ def _required_parts(predicate: Union, unbounded: Set[Union]) -> Iterator[Union]:
 
 
 def _unbounded(root: Union) -> Set[Union]:
-    """The unions below a predicate that an attribute, a rule or an arrow to the subject can allow by itself."""
-    users: dict[Union, list[tuple[Union, Sequence[Union]]]] = {root: []}  # each with the unions that it needs together
+    """Return the unions below a predicate that can hold without a path of tuples to the subject.
+
+    An attribute, a rule or an arrow to the subject can allow such a union by itself.
+    """
+    # First collect the users of each union. Each comes with a group of unions that it needs together: the target of
+    # one hop, or the required operands of one intersection.
+    users: dict[Union, list[tuple[Union, Sequence[Union]]]] = {root: []}
     unions = [root]
     for union in unions:
         for needed in (*([hop[1]] for hop in union.hops), *_required_operands(union)):
@@ -132,6 +152,7 @@ def _unbounded(root: Union) -> Set[Union]:
                 if one not in users:
                     unions.append(one)
                 users.setdefault(one, []).append((union, needed))
+    # Then propagate upwards. A user is unbounded only if a whole group is: one bounded operand bounds an intersection.
     stack = [one for one in unions if not all(isinstance(condition, Intersection) for condition in one.conditions)]
     unbounded = set(stack)
     while stack:

@@ -36,11 +36,11 @@ STEPS_PER_TURN = 2_000
 """Unions that the search of one question may visit, in two or three milliseconds. The walk takes larger checks."""
 
 MIN_CACHED_COST = 4
-"""Entities from which on a sub-check costs more to evaluate than to cache."""
+"""A sub-check that reads at least this many entities costs more to evaluate than to cache."""
 
-_STEPS_PER_SLICE = 200  # after which the further questions of a request give way
-_MAX_ROUNDS = 24  # of reads for searches, each of which starts again
-_MAX_WALKED_SUB_CHECKS = 4  # of one question; for more, one walk of the question reads in larger batches
+_STEPS_PER_SLICE = 200  # after this many steps, other tasks run before the next question
+_MAX_ROUNDS = 24  # rounds of reads; the undecided searches start over after each
+_MAX_WALKED_SUB_CHECKS = 4  # per question; with more, one walk of the whole question reads in larger batches
 _NO_RECORDS: Mapping[EntityKey, Record] = {}
 
 _SubCheck = tuple[SubjectRef, Union, EntityKey]
@@ -54,13 +54,16 @@ async def check(
     *,
     memory: CheckMemory | None = None,
 ) -> tuple[CheckAnswer, ...]:
-    """One answer per question, in order, all at the given snapshot and schema. Raises as ``CheckRun.finish``."""
+    """Return one answer per question, in order, all at the given snapshot and schema.
+
+    Raises the same errors as ``CheckRun.finish``.
+    """
     run = CheckRun(reader, plan, snapshot, request, memory)
     return tuple(map(answer_of, await run.finish()))
 
 
 def answer_of(result: Decision | AuthzError) -> CheckAnswer:
-    """The result of a question as callers get it."""
+    """Convert the decision or error of a question to its answer."""
     return CheckAnswer(result, 1) if isinstance(result, AuthzError) else _answer(result.outcome, result.count)
 
 
@@ -70,7 +73,10 @@ def _answer(outcome: Outcome, count: int) -> CheckAnswer:
 
 
 class CheckRun:
-    """The evaluation of one request: ``finish``, unless ``start`` decides it at once. Implements ``SearchScope``."""
+    """The evaluation of one request.
+
+    Call ``start`` to try it without awaiting, and ``finish`` if that does not decide it. Implements ``SearchScope``.
+    """
 
     def __init__(
         self,
@@ -98,17 +104,21 @@ class CheckRun:
         self._batcher: FactBatcher | None = None
         self._pruning: Pruner | None = None
         self._results: list[Decision | AuthzError | None] = [None] * len(request.questions)
-        self._searched = 0  # questions in this round
+        self._searched = 0  # the index of the next question to search in this round
         self._sub_checks: dict[_SubCheck, Decision] = {}
         self._undecided: dict[_SubCheck, int] = {}  # sub-checks of the last search, with their depth
 
     def start(self, max_steps: int | None = None) -> Sequence[Decision | AuthzError] | None:
-        """The result of each question, if memory decides all within one turn of the event loop, or within max_steps."""
+        """Return the result of each question if all can be decided from memory, else None.
+
+        Args:
+            max_steps: The most steps to take. The default fits into one turn of the event loop.
+        """
         self._search_some(max_steps or STEPS_PER_TURN, max_steps or STEPS_PER_TURN)
         return None if None in self._results else cast("Sequence[Decision]", self._results)
 
     async def finish(self) -> Sequence[Decision | AuthzError]:
-        """The result of each question; its error for an unknown name, too little depth or a failing rule.
+        """Return the decision of each question, or its error for an unknown name, too little depth or a failing rule.
 
         Errors of the whole request are raised: SnapshotExpired, StorageFailed, Unavailable, LimitExceeded.
         """
@@ -119,6 +129,7 @@ class CheckRun:
             while self._searched < len(questions):
                 await give_way()
                 self._search_some(_STEPS_PER_SLICE, STEPS_PER_TURN)
+            # If a question is undecided although there is nothing to read, only the walk can decide it.
             if None not in self._results or not await self._read_pending():
                 break
             self._searched = 0
@@ -149,6 +160,7 @@ class CheckRun:
         decision = self._sub_checks.get(node)
         if decision is None and self._memory is not None:
             decision = self._memory.find(subject, entity, union.name)
+        # Reuse a decision only if it fits into the remaining depth, or the result would depend on what is cached.
         if decision is not None and decision.levels <= depth:
             self.steps_left -= 1
             return decision
@@ -161,15 +173,20 @@ class CheckRun:
 
     def _keep(self, node: _SubCheck, decision: Decision) -> None:
         self._sub_checks[node] = decision
+        # A sub-check over a few entities in memory is cheaper to repeat than to cache. That no longer holds once the
+        # request has had to read the store.
         if self._memory is not None and (len(decision.entities) >= MIN_CACHED_COST or self.tally.reads):
             subject, union, entity = node
             self._memory.keep(subject, entity, union.name, decision)
 
     async def _read_pending(self) -> bool:
-        """Read what the last searches lacked; False if that is nothing."""
-        if self._facts().pending:  # first, since a narrow branch may decide
-            await self._facts().read_pending(in_part=self._memory is not None)  # other readers may edit the lists
+        """Read what the last searches were missing, and return whether there was anything to read."""
+        # Read facts before ancestors, since a narrow branch may decide the check.
+        if self._facts().pending:
+            # Read in part only with a memory: other readers may edit the lists, whose length shows if they are cut off.
+            await self._facts().read_pending(in_part=self._memory is not None)
             if self._pruning is not None:
+                # The next round asks again for the ancestors that it still needs.
                 self._pruning.pending.clear()
         elif self._pruner().pending:
             await self._pruner().read_pending()
@@ -178,7 +195,12 @@ class CheckRun:
         return True
 
     def _search_some(self, turn_steps: int, max_steps: int) -> None:
-        """Search the next undecided questions until turn_steps are taken. max_steps: for one question."""
+        """Search the next undecided questions, in a span if the call is traced.
+
+        Args:
+            turn_steps: Start no further question after this many steps.
+            max_steps: The most steps for one question.
+        """
         if current_span() is None:
             self._search_turn(turn_steps, max_steps)
             return
@@ -205,18 +227,26 @@ class CheckRun:
         entity_type, entity_id = question.entity
         subject = question.subject
         union = self._plan.unions_for(subject).get((entity_type, question.permission))
+        # The walk handles names without a union, such as unknown ones and rules. It also handles contextual tuples that
+        # the schema does not admit, since unions have no slots for them.
         if union is None or not self.overlay.fits_schema:
             return None
         if self._memory is not None:
+            # Ask for each search: a peek function is valid only until the next await.
             self.peek = self._memory.records()
         return UnionSearch(self, subject, self._request.depth, delegates=True).decide(
             union, f"{entity_type}:{entity_id}"
         )
 
     async def _walk(self, question: Question) -> Decision | AuthzError:
-        """Walk the undecided sub-checks of a question, which other questions may share; else the question itself."""
+        """Walk the undecided sub-checks of a question, and then the question itself if it is still undecided.
+
+        Sub-checks come first because other questions may share their decisions.
+        """
         await give_way()
         walk = partial(walk_question, self._facts(), pruner=self._pruner(), wants_reason=self.wants_reasons)
+        # Search again to collect this question's undecided sub-checks. The walks of earlier questions may have decided
+        # some.
         decision = self._search(question, STEPS_PER_TURN)
         undecided = list(self._undecided.items()) if len(self._undecided) <= _MAX_WALKED_SUB_CHECKS else []
         for (subject, union, entity), depth in undecided:

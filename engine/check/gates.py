@@ -1,4 +1,4 @@
-"""Gates: unions and intersections under evaluation, and how outcomes propagate through them.
+"""Implements gates, the unions and intersections of a walk, and propagates outcomes through them.
 
 A gate is decided as soon as its settled operands force its outcome. Then its parents count it as settled, and its open
 operands are no longer needed by it; operands that nothing needs are not evaluated. Both directions use an explicit
@@ -18,19 +18,25 @@ from collections.abc import Iterator, Sequence
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
 from ringward.model.errors import AuthzError
 
-_RELEASED_AT_ONCE = 2_000  # in about a millisecond
+_RELEASED_AT_ONCE = 2_000  # takes about a millisecond
 
-_NO_GATES: list[Gate] = []  # of gates that are released; nothing is added to these
+_NO_GATES: list[Gate] = []  # shared by all released gates, so nothing may be added to it
 
 
 class Gate:
     """One union or intersection.
 
-    decisive: the outcome of an operand that decides the gate. pending: operands that are not settled, plus one until
-    the gate is closed. outcome: None until decided. decider: the operand that decided it alone, or the gate itself if
-    the facts of its entity did; None if all operands together did. needed: how many undecided parents, themselves
-    needed, wait for it. failed: whether a settled operand FAILED; error: set where the failure arose in this gate.
-    excluded: operands that count as their complement, and complement_parents the same from below.
+    Attributes:
+        decisive: The outcome of an operand that decides the gate: ALLOWED for a union, DENIED for an intersection.
+        pending: The number of unsettled operands, plus one until the gate is closed.
+        outcome: None until the gate is decided.
+        decider: The operand that decided the gate alone, or the gate itself if the facts of its entity did. None if all
+            operands together did.
+        needed: How many parents wait for the gate that are undecided and needed themselves.
+        failed: Whether a settled operand FAILED.
+        error: Set only if the failure arose in this gate.
+        excluded: The operands that count as their complement.
+        complement_parents: The gates that exclude this one.
     """
 
     __slots__ = (
@@ -61,7 +67,7 @@ class Gate:
         self.complement_parents: tuple[Gate, ...] = ()
 
     def operands(self) -> Iterator[Gate]:
-        """All operands that are gates, decided or not, in schema order."""
+        """Yield all operands that are gates, decided or not, in schema order."""
         yield from self.children
         yield from self.excluded
 
@@ -105,7 +111,10 @@ class Gate:
             self.settle(FAILED)
 
     def settle(self, outcome: Outcome, decider: Gate | None = None) -> None:
-        """Decide the gate and all gates above it that this decides. A decided gate keeps its outcome."""
+        """Decide the gate, and propagate its outcome to the gates above it.
+
+        A gate that is already decided keeps its outcome.
+        """
         if self.outcome is not None:
             return
         self.outcome = outcome
@@ -113,7 +122,8 @@ class Gate:
         decided = [self]
         while decided:
             gate = decided.pop()
-            if gate.pending and gate.needed:  # else no operand is open, or none was ever needed by it
+            # Otherwise no operand is open, or the gate does not count as a needed parent of any.
+            if gate.pending and gate.needed:
                 _release_operands(gate)
             settled = gate.outcome
             assert settled is not None
@@ -124,7 +134,7 @@ class Gate:
                 decided += [parent for parent in gate.complement_parents if parent.count_pending(complement, gate)]
 
     def release(self) -> None:
-        """Let go of all other gates.
+        """Drop the references to all other gates.
 
         Gates refer to each other, so without this their memory would wait for Python's garbage collector, which stops
         everything for milliseconds.
@@ -144,7 +154,10 @@ class Gate:
             self.failed = True
 
     def count_pending(self, outcome: Outcome, operand: Gate) -> bool:
-        """Count a pending operand as settled. True if that decides this gate; False if it was decided before."""
+        """Count a pending operand as settled, and return whether that decides this gate.
+
+        Returns False if the gate was already decided.
+        """
         if self.outcome is not None:
             return False
         if outcome == self.decisive:
@@ -161,7 +174,10 @@ class Gate:
 
 
 def release(gates: list[Gate]) -> None:
-    """Release gates at the end of a walk; the rest of very many in later turns of the event loop. Empties the list."""
+    """Release the gates of a finished walk, and empty the list.
+
+    A long list is released over several turns of the event loop.
+    """
     for gate in gates[-_RELEASED_AT_ONCE:]:
         gate.release()
     del gates[-_RELEASED_AT_ONCE:]
@@ -170,7 +186,10 @@ def release(gates: list[Gate]) -> None:
 
 
 def _need(gate: Gate) -> None:
-    """Count one more needed parent. With the first one, the gate needs its operands, initially or again."""
+    """Count one more needed parent of a gate.
+
+    With the first such parent, the gate's undecided operands become needed too, for the first time or again.
+    """
     gate.needed += 1
     if gate.needed > 1 or not (gate.children or gate.excluded):
         return
@@ -184,7 +203,7 @@ def _need(gate: Gate) -> None:
 
 
 def _release_operands(gate: Gate) -> None:
-    """Count a decided gate as a parent less; operands without a needed parent release their own."""
+    """Stop counting a decided gate as a needed parent of its operands, and so on below those that lose their last one."""
     released = [gate]
     while released:
         for child in released.pop().operands():
@@ -195,10 +214,15 @@ def _release_operands(gate: Gate) -> None:
 
 
 def settle_cycles(roots: Sequence[Gate]) -> None:
-    """Decide all roots that are still undecided. Call it only when no gate waits for a read."""
+    """Decide all roots that are still undecided because of cycles.
+
+    Call it only when no gate waits for a read.
+    """
     while undecided := _undecided_below(roots):
         bounds = _upper_bounds(undecided)
         unfounded = [gate for gate in undecided if bounds[gate] == DENIED]
+        # Denying the unfounded gates may decide others, so the loop starts over. If there are none, what remains
+        # depends on its own exclusion and fails.
         for gate in unfounded or undecided:
             gate.settle(DENIED if unfounded else FAILED)
 
@@ -216,7 +240,7 @@ def _undecided_below(roots: Sequence[Gate]) -> list[Gate]:
 
 
 def _upper_bounds(undecided: Sequence[Gate]) -> dict[Gate, Outcome]:
-    """The highest outcome of each gate if every undecided exclusion were denied."""
+    """Return the highest outcome that each gate could have if every undecided excluded operand were denied."""
     bounds: dict[Gate, Outcome] = dict.fromkeys(undecided, DENIED)
     raised = list(undecided)
     while raised:
@@ -236,7 +260,7 @@ def _upper_bound(gate: Gate, bounds: dict[Gate, Outcome]) -> Outcome:
 
 
 def deciding_operands(gate: Gate) -> list[Gate]:
-    """The operands that decided a gate: one alone or all together; none if the facts of its entity did."""
+    """Return the operands that decided a gate: one alone or all together; none if the facts of its entity did."""
     if gate.decider is gate:
         return []
     if gate.decider is not None:

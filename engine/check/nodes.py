@@ -1,4 +1,4 @@
-"""The nodes of a check: a relation, permission, attribute or rule call of one entity, for one subject.
+"""Defines the nodes of a walk: a relation, permission, attribute or rule call of one entity, for one subject.
 
 Evaluating a node applies its userset rewrite to the facts of its entity. What the facts settle becomes an operand at
 once; other predicates, of this entity or of others, become nodes of the next level. Each node exists once per
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 
 class WalkState(Protocol):
-    """The part of ``Walk`` that nodes use; it describes the fields."""
+    """The part of ``Walk`` that nodes use; see there for the fields."""
 
     subject: SubjectRef
     overlay: Overlay
@@ -53,19 +53,21 @@ class WalkState(Protocol):
         """True if a permission may settle its relations and attributes without nodes for them."""
 
     def node(self, entity_type: str, entity_id: str, name: str, call: RuleLeaf | None = None) -> SubCheck | None:
-        """The node of a predicate or rule call; None if it can never allow the subject."""
+        """Return the node of a predicate or rule call; None if it can never allow the subject."""
 
 
 class SubCheck(Gate):
     """A predicate or rule call of one entity.
 
-    known: the facts it was evaluated with; None for a node that needed none.
+    Attributes:
+        known: The facts that the node was evaluated with; None if it needed none.
     """
 
     __slots__ = ("entity_id", "entity_type", "known", "name", "plan", "walk")
 
     def __init__(self, walk: WalkState, entity_type: str, entity_id: str, name: str, plan: NodePlan) -> None:
-        Gate.__init__(self, plan.decisive)  # a call less than super(), for every node (bench/engine_cost.py)
+        # Every node runs this, and super() would cost one more call (bench/engine_cost.py).
+        Gate.__init__(self, plan.decisive)
         self.walk = walk
         self.entity_type = entity_type
         self.entity_id = entity_id
@@ -85,14 +87,14 @@ class SubCheck(Gate):
     def subjects_of(
         self, relation: str, stored: Sequence[SubjectRef], targets: Set[RelationTarget]
     ) -> Sequence[SubjectRef]:
-        """The subjects of a relation of this entity: contextual ones, then stored ones that the schema still admits."""
+        """Return the subjects of a relation of this entity: contextual ones, then stored ones that the schema admits."""
         found = [subject for subject in stored if (subject.type, subject.relation) in targets]
         if overlaid := self.walk.overlay.subjects:
             return [*overlaid.get(EntityRelation(self.entity_type, self.entity_id, relation), ()), *found]
         return found
 
     def __str__(self) -> str:
-        """The text form ``type:id#name``."""
+        """Return the text form ``type:id#name``."""
         return f"{self.entity_type}:{self.entity_id}#{self.name}"
 
 
@@ -146,7 +148,7 @@ class RuleSubCheck(SubCheck):
     __slots__ = ()
 
     def evaluate(self, facts: Facts) -> None:
-        """Run the rule; values that it cannot take make it fail."""
+        """Run the rule; the node fails if the rule does, or if a value has the wrong kind."""
         call = self.plan
         entity = EntityRef(self.entity_type, self.entity_id)
         assert isinstance(call, RuleLeaf)
@@ -187,7 +189,7 @@ def _combine(plan: GatePlan, gate: Gate, node: SubCheck, facts: Facts) -> None:
 
 
 def _evaluated(operand: GatePlan | Leaf, node: SubCheck, facts: Facts) -> Gate | Outcome:
-    """The outcome of an operand if the facts settle it, else the gate to wait for."""
+    """Return the outcome of an operand if the facts settle it, else the gate to wait for."""
     match operand:
         case ArrowLeaf():
             return _tuple_to_userset(operand, node, facts)
@@ -203,12 +205,13 @@ def _evaluated(operand: GatePlan | Leaf, node: SubCheck, facts: Facts) -> Gate |
             return _attribute(name, node, facts)
         case SubjectLeaf(name):
             return node.walk.node(node.walk.subject.type, node.walk.subject.id, name) or DENIED
-        case RuleLeaf():  # a node, so that the rule runs only if nothing else decides first
+        case RuleLeaf():
+            # A rule gets a node of its own, so that it runs only if nothing else decides first.
             return node.walk.node(node.entity_type, node.entity_id, operand.name, operand) or DENIED
 
 
 def _tuple_to_userset(arrow: ArrowLeaf, node: SubCheck, facts: Facts) -> Gate | Outcome:
-    """DENIED if the relation points at nothing, the sub-check if at one entity, else their union."""
+    """Evaluate an arrow: DENIED if its relation is empty, the sub-check of a single entity, else a union of sub-checks."""
     ends = node.subjects_of(arrow.relation, facts.subjects.get(arrow.relation, ()), arrow.targets)
     if len(ends) == 1:
         (end,) = ends
@@ -221,7 +224,7 @@ def _tuple_to_userset(arrow: ArrowLeaf, node: SubCheck, facts: Facts) -> Gate | 
 
 
 def _relation(name: str, node: SubCheck, facts: Facts) -> Gate | Outcome:
-    """Settled by the facts, unless usersets or contextual tuples have to be checked."""
+    """Return the outcome of a relation from the facts, or its node if usersets or contextual tuples need a check."""
     walk = node.walk
     if walk.settles_leaves:
         if name in facts.memberships:
@@ -234,7 +237,7 @@ def _relation(name: str, node: SubCheck, facts: Facts) -> Gate | Outcome:
 
 
 def _attribute(name: str, node: SubCheck, facts: Facts) -> Gate | Outcome:
-    """Settled if there is neither a stored nor a contextual value."""
+    """Return DENIED for an attribute with neither a stored nor a contextual value, else its node."""
     walk = node.walk
     if walk.settles_leaves and not walk.overlay.attributes and name not in facts.attributes:
         walk.count += 1

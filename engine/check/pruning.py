@@ -1,6 +1,6 @@
 """Finds the ancestors with which wide checks are pruned, if that costs less than the entities it saves.
 
-The *width* of a predicate is the number of entities at which a check has come to ask for it. The search for ancestors
+The *width* of a predicate is the number of entities at which a check has asked for it so far. The search for ancestors
 gets steps in proportion to that, so both sides grow in turn and the smaller one ends first. A document of one team
 never looks at the 5 000 groups of its reader. See docs/adr/0027-wide-checks-are-pruned.md.
 
@@ -24,29 +24,33 @@ from ringward.model.turns import give_way
 from ringward.storage.reads import EntitiesHolding, IdRange
 
 MAX_NARROW_WIDTH = 8
-"""A predicate that a check asks for at more entities at once is wide."""
+"""A predicate is wide if a check asks for it at more entities than this at once."""
 
 STEPS_PER_ENTITY = 2
-"""Steps up that take as long as one step down."""
+"""How many steps of the search up take as long as one step of the search down."""
 
 _MIN_STEPS = 16
-_MIN_STEPS_IN_STORE = 256  # where rows cost little beside the round trips
+_MIN_STEPS_IN_STORE = 256  # higher than in memory, since rows cost little compared with the round trips
 _STEPS_PER_READ = 16
 _STEPS_PER_TURN = 2_000
-_MAX_STEPS = 50_000  # of one search, at about 100 bytes each
-_MAX_TOTAL_STEPS = 500_000  # of a request
-_MIN_WIDTH_TO_READ = 32  # fewer entities in memory cost less than a read
+_MAX_STEPS = 50_000  # per search, at about 100 bytes each
+_MAX_TOTAL_STEPS = 500_000  # per request
+_MIN_WIDTH_TO_READ = 32  # visiting fewer entities in memory costs less than a read
 _LOOKUPS_PER_READ = 1_000
-_MAX_SINGLE_LOOKUPS = 32  # of a level, which are listed one by one so that they can be cached
+_MAX_SINGLE_LOOKUPS = 32  # up to this many lookups of a level are listed one by one, so that they can be cached
 _MAX_SHORT_LIST = 256  # longer lists of holders are not cached, and other tasks run after each
 _ANY_SUBJECT = SubjectRef("", "")
 
 
 class Pruner:
-    """The ancestors of a request's subjects.
+    """Runs the searches for the ancestors of one request's subjects.
 
-    list_ids: ``GraphReader.list_ids`` for one tenant at one snapshot; it may list too much. steps: the work of all
-    searches. pending: the searches for the next read, with their limits of steps.
+    Args:
+        list_ids: ``GraphReader.list_ids`` for one tenant at one snapshot. It may list too many ids.
+
+    Attributes:
+        steps: The work of all searches together.
+        pending: The searches that wait for the next read, each with its limit of steps.
     """
 
     def __init__(
@@ -69,9 +73,12 @@ class Pruner:
     def ancestors(
         self, subject: SubjectRef, predicate: Union, width: int, *, max_steps: int = _STEPS_PER_TURN
     ) -> Ancestors | None:
-        """The search for a wide predicate, complete or pending; None if it is not to be pruned at this width.
+        """Return the ancestors for a wide predicate; None if it is not worth pruning at this width.
 
-        max_steps: how many may be taken at once.
+        If the result is incomplete, its search has been added to ``pending``.
+
+        Args:
+            max_steps: The most steps to take in this call.
         """
         limit = min(_MIN_STEPS + STEPS_PER_ENTITY * width, _MAX_STEPS) if self.steps < _MAX_TOTAL_STEPS else 0
         ancestors = self._known.get((subject, predicate))
@@ -94,7 +101,7 @@ class Pruner:
         return ancestors
 
     async def prune(self, subject: SubjectRef, places: Sequence[Place]) -> tuple[list[bool], list[EntityKey]]:
-        """For each of many places whether it is denied for lack of a path, and what that depends on.
+        """Return for each place whether no path leads from it to the subject, and the keys that this depends on.
 
         Raises what the reader raises.
         """
@@ -106,12 +113,16 @@ class Pruner:
             if one := self.ancestors(subject, unions[kind], width):
                 wide[kind] = one
         await self.read_pending()
+        # Only a complete search may prune: an incomplete one can lack the entity that allows the subject.
         found = {kind: one.found[unions[kind]] for kind, one in wide.items() if one.is_complete}
         denied = [(kind, name) in found and f"{kind}:{one}" not in found[kind, name] for kind, one, name in places]
         return denied, [key for kind in found for key in wide[kind].dependencies]
 
     async def read_pending(self) -> None:
-        """Continue the pending searches to their ends or limits, a level at a time. Raises what the reader raises."""
+        """Continue the pending searches, a level at a time, until each is complete or reaches its limit.
+
+        Raises what the reader raises.
+        """
         limits = self.pending
         self.pending = {}
         while limits := {one: limit for one, limit in limits.items() if one.can_grow(limit)}:
@@ -120,7 +131,7 @@ class Pruner:
                 self._grow_in_memory(ancestors, limit, _STEPS_PER_TURN // len(limits))
 
     def _grow_in_memory(self, ancestors: Ancestors, limit: int, max_steps: int) -> bool:
-        """Make the lookups that index or cache can answer; False if no records are kept for this request."""
+        """Run the lookups that the index or the cache can answer, and return whether this request has records in memory."""
         if self._memory is None:
             return False
         holders = self._memory.holders()
@@ -155,8 +166,11 @@ class Pruner:
         return holders is not None
 
     async def _read_level(self, limits: Mapping[Ancestors, int]) -> None:
+        """Run the next lookups of several searches in one read of the store."""
         ends = {one: min(len(one.lookups), one.done + _LOOKUPS_PER_READ) for one in limits}
         lists = [(one, *each) for one, end in ends.items() for each in _listings(one.lookups[one.done : end])]
+        # One size applies to all listings. Take the most that any search has left, within an equal share of the
+        # request's limit.
         room = min(max(limit - one.steps for one, limit in limits.items()), _MAX_TOTAL_STEPS // len(lists) + 1)
         self._tally.reads += 1
         found = await self._list_ids([listing for _, _, listing in lists], beyond="", about=room)
@@ -178,6 +192,7 @@ class Pruner:
             ancestors.steps += _STEPS_PER_READ
 
     def _keep(self, listing: EntitiesHolding, entities: tuple[EntityKey, ...]) -> None:
+        # A listing for several subjects does not show which entity holds which, so it has no cache key.
         if self._memory is not None and len(listing.subject_ids) == 1 and len(entities) <= _MAX_SHORT_LIST:
             slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
             key = holders_key(listing.entity_type, slot, f"{listing.subject_type}:{listing.subject_ids[0]}")
@@ -185,6 +200,7 @@ class Pruner:
 
 
 def _listings(lookups: Sequence[tuple[Edge, EntityKey]]) -> Sequence[tuple[Union, EntitiesHolding]]:
+    """Return the listings for some lookups: one per lookup if they are few, else one per edge."""
     groups: dict[tuple[Edge, EntityKey], list[str]] = {}
     for edge, key in lookups:
         groups.setdefault((edge, key if len(lookups) <= _MAX_SINGLE_LOOKUPS else ""), []).append(key.partition(":")[2])

@@ -1,7 +1,7 @@
 """Reads the facts that a request needs in batches, each once, and counts the reads.
 
-The search reads only the first subjects of a relation. If there may be more, it then asks either whether the relation
-has the subject's ancestors, or for all of it.
+The search reads only the first subjects of a relation. If there may be more, it then either tests whether the relation
+holds the subject's ancestors, or reads the whole relation.
 """
 
 from __future__ import annotations
@@ -28,7 +28,12 @@ _PARTIAL_WIDTH = 200  # the size that is assumed for a slot that was read in par
 
 @dataclass(slots=True)
 class Tally:
-    """The cost of one evaluation so far. reads: batches; entities_read: the reads within them."""
+    """The cost of one evaluation so far.
+
+    Attributes:
+        reads: The number of batches.
+        entities_read: The number of entity reads in those batches.
+    """
 
     rounds: int = 0
     reads: int = 0
@@ -36,7 +41,11 @@ class Tally:
 
 
 class _PartialSlot:
-    """A slot that was read in part. tested: the keys that it is known to have or lack."""
+    """A slot that was read in part.
+
+    Attributes:
+        tested: For each key tested so far, whether the slot holds it.
+    """
 
     def __init__(self) -> None:
         self.tested: dict[EntityKey, bool] = {}
@@ -52,10 +61,15 @@ class _PartialSlot:
 
 
 class KnownFacts:
-    """What was read of one entity; facts accumulate, as the snapshot is fixed.
+    """The facts that were read of one entity.
 
-    covered: predicates whose facts are here or being read. partial: the slots read in part, by ``partial_reads``.
-    is_whole: further reads must not be partial.
+    Facts only accumulate, since the snapshot is fixed.
+
+    Attributes:
+        covered: The predicates whose facts are here or being read.
+        partial: The slots that were read in part.
+        partial_reads: The reads that were cut off, kept so that they can be repeated in full.
+        is_whole: Whether further reads must be complete.
     """
 
     __slots__ = ("_record", "covered", "facts", "is_being_read", "is_whole", "partial", "partial_reads")
@@ -90,7 +104,11 @@ class KnownFacts:
         )
 
     def record(self, subject: SubjectRef) -> Record:
-        """The facts as a record. subject: the one they were read for."""
+        """Return the facts as a record.
+
+        Args:
+            subject: The subject that the facts were read for.
+        """
         if self._record is None:
             self._record = record_from_facts(self.facts, subject)
             for slot, part in self.partial.items():
@@ -117,13 +135,20 @@ class FactBatcher:
         return len(self._pending) + len(self._tests)
 
     def trim(self, max_entities: int) -> None:
-        """Forget all facts if there are too many, or those of a bulk check would add up. Call it between walks."""
+        """Drop all facts if they cover too many entities, so that those of a bulk check don't accumulate.
+
+        Call it only between walks.
+        """
         if len(self._known) > max_entities:
             self._known.clear()
             self._pending.clear()
 
     def want(self, subject: SubjectRef, place: Place, plan: NodePlan, *, in_part: bool = False) -> KnownFacts:
-        """The facts of a place's entity. Those that its predicate lacks are added to the next batch."""
+        """Return the known facts of a place's entity, and add any that its predicate lacks to the next batch.
+
+        Args:
+            in_part: Whether the caller can work with slots that were read in part.
+        """
         entity_type, entity_id, name = place
         known = self._known.get((subject, entity_type, entity_id))
         if known is None:
@@ -134,7 +159,9 @@ class FactBatcher:
             return known
         wanted = plan.wanted
         key = (known, name if isinstance(plan, RuleLeaf) else "")
-        if key in self._pending:  # one read for all predicates; a rule that is asked for by name is none of them
+        # A second predicate of the entity in one batch: replace the pending read by one for all predicates. A rule
+        # that is asked for by name is not a predicate, so it has a key and a read of its own.
+        if key in self._pending:
             target = RelationTarget(subject.type, subject.relation)
             whole = self.plan.whole_for(target, entity_type, fits_schema=self.overlay.fits_schema)
             wanted = whole.wanted
@@ -144,7 +171,7 @@ class FactBatcher:
         return known
 
     def want_keys(self, subject: SubjectRef, entity: EntityKey, slot: str, keys: Collection[EntityKey] | None) -> bool:
-        """As ``SearchScope.has_read``. What is missing is added to the next batch."""
+        """Implement ``SearchScope.has_read``, and add what is missing to the next batch."""
         entity_type, _, entity_id = entity.partition(":")
         known = self._known.get((subject, entity_type, entity_id))
         if known is None:
@@ -164,7 +191,13 @@ class FactBatcher:
         return not untested
 
     async def read_pending(self, *, in_part: bool = False) -> None:
-        """Read the next batch. in_part: only the first subjects of each relation. Raises what the reader raises."""
+        """Read the next batch.
+
+        Raises what the reader raises.
+
+        Args:
+            in_part: Read only the first subjects of each relation.
+        """
         self.tally.reads += 1
         self.tally.entities_read += self.pending
         reads = [

@@ -1,7 +1,8 @@
-"""Tells which stored facts decided a check, from the walk that evaluated it.
+"""Extracts from a finished walk the stored facts that decided a check.
 
-Only what the answer depends on is told, so a reason stays true for as long as the answer is kept. For a denial it is
-what stood behind a ``not``; there is none if nothing was found.
+A reason lists only facts that the answer depends on, so it stays true for as long as the answer is cached. The reason
+of
+a denial is what matched behind a ``not``; it is empty if nothing was found.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.tuples import EntityRelation, RelationTuple, SubjectRef
 
 MAX_FACTS = 20
-"""Facts told for one answer; the explanation of a check tells all."""
+"""The most facts in the reason of one answer; the explanation of a check lists all."""
 
 _MAX_NODES = 500
 
 
 def reason_of(node: SubCheck) -> Reason:
-    """The facts that decided a node, those nearest to it first."""
+    """Return the facts that decided a node, the nearest first."""
     facts: dict[str, None] = {}
     seen: set[Gate] = {node}
     nodes = [node]
@@ -50,7 +51,7 @@ def reason_of(node: SubCheck) -> Reason:
 
 
 _Proof = tuple[list[str], list[SubCheck]]
-"""Facts that decided something, and the nodes that did."""
+"""The facts that decided an operand, and the nodes below it that did."""
 
 _NOTHING: _Proof = ([], [])
 
@@ -64,7 +65,7 @@ class _NodeFacts:
         self._deciders = {(one.entity_type, one.entity_id, one.name): one for one in _deciding_nodes(node)}
 
     def decisive(self) -> _Proof:
-        """The facts and nodes that decided the node."""
+        """Return the facts and nodes that decided the node."""
         node = self._node
         plan = node.plan
         if isinstance(plan, PermissionPlan):
@@ -76,12 +77,15 @@ class _NodeFacts:
         return self._attributes(plan.arguments if isinstance(plan, RuleLeaf) else (node.name,))
 
     def _allowed(self, operand: GatePlan | Leaf) -> _Proof | None:
-        """Why an operand is ALLOWED; None if it is not, or did not decide."""
+        """Return the proof that an operand is ALLOWED; None if it is not, or did not decide."""
         node = self._node
         match operand:
             case GatePlan() if operand.decisive == ALLOWED:
+                # Nested gates don't remember their plans, so the rewrite is matched against the facts and deciding
+                # nodes again. A union needs the proof of one operand.
                 return next((proof for one in operand.operands if (proof := self._allowed(one))), None)
             case GatePlan():
+                # An intersection needs a proof of every operand, and none of an excluded one.
                 proofs = [self._allowed(one) for one in operand.operands]
                 if None in proofs or any(self._allowed(one) for one in operand.excluded):
                     return None
@@ -97,7 +101,7 @@ class _NodeFacts:
                 return self._predicate(operand, ALLOWED)
 
     def _denied(self, operand: GatePlan | Leaf) -> _Proof | None:
-        """What stands behind a ``not`` and made an operand DENIED."""
+        """Return the proof behind a ``not`` that made an operand DENIED."""
         match operand:
             case GatePlan():
                 against = (self._allowed(one) for one in operand.excluded)
@@ -114,7 +118,7 @@ class _NodeFacts:
                 return None
 
     def _predicate(self, leaf: PermissionLeaf | RuleLeaf | SubjectLeaf, outcome: Outcome) -> _Proof | None:
-        """The node of a leaf, if it decided with this outcome."""
+        """Return the node of a leaf as a proof, if it decided with this outcome."""
         node = self._node
         entity = node.walk.subject[:2] if isinstance(leaf, SubjectLeaf) else (node.entity_type, node.entity_id)
         found = self._deciders.get((*entity, leaf.name))
@@ -136,7 +140,7 @@ class _NodeFacts:
         return self._through(name, [(end, end.relation) for end in self._ends(name, self._facts.usersets)])
 
     def _through(self, relation: str, ends: Iterable[tuple[SubjectRef, str]]) -> _Proof | None:
-        """The first entity that a relation leads to and that allows the subject."""
+        """Return the proof through the first entity that a relation leads to and that allows the subject."""
         node = self._node
         for end, name in ends:
             found = self._deciders.get((end.type, end.id, name))
@@ -145,7 +149,7 @@ class _NodeFacts:
         return None
 
     def _ends(self, relation: str, stored: Mapping[str, Sequence[SubjectRef]]) -> Sequence[SubjectRef]:
-        """The subjects of a relation, those that the request brings first."""
+        """Return the subjects of a relation, contextual ones first."""
         node = self._node
         overlaid = node.walk.overlay.subjects
         contextual = overlaid.get(EntityRelation(node.entity_type, node.entity_id, relation), ()) if overlaid else ()
@@ -172,7 +176,7 @@ def _joined(proofs: Iterable[_Proof]) -> _Proof:
 
 
 def _deciding_nodes(node: SubCheck) -> Iterator[SubCheck]:
-    """The nodes that decided a node, directly or through gates that are no nodes."""
+    """Yield the nodes that decided a node, directly or through nested gates."""
     seen: set[Gate] = set()
     gates: list[Gate] = [node]
     while gates:

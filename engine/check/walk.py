@@ -1,4 +1,6 @@
-"""Evaluates checks breadth first, in rounds of batched reads. Defines the meaning of cycles, depth and failures.
+"""Evaluates checks breadth first, in rounds of batched reads.
+
+This evaluator defines the meaning of cycles, depth and failures.
 
 A round takes the nodes of the frontier, reads in one batch what is not known of their entities, and evaluates them.
 Facts settle what they can, and the places they lead to are the next frontier, one level deeper. The walk ends when
@@ -33,11 +35,14 @@ NODES_PER_BATCH = 200
 """Nodes evaluated between two awaits, in two or three milliseconds; also the size of a frontier's first batch."""
 
 MAX_NODES_PER_READ = 2_000
-"""Nodes of one batch. Batches double up to it: a frontier of thousands takes few round trips, and an answer among its
-first nodes ends the walk before much of the rest is read."""
+"""The most nodes in one batch.
+
+Batches double up to this size. So a frontier of thousands takes few round trips, and an answer among its first nodes
+ends the walk before much of the rest is read.
+"""
 
 NODES_PER_TURN = 100
-"""Nodes evaluated over several rounds before other tasks run; a cancelled walk over facts at hand ends there too."""
+"""Nodes evaluated over several rounds before other tasks run; a walk that reads nothing is cancelled there too."""
 
 MAX_NODES = 250_000
 """Nodes one walk may visit, at about 500 bytes each. Beyond that it fails instead of exhausting the memory."""
@@ -52,10 +57,15 @@ async def walk_question(
     wants_reason: bool = False,
     decided: dict[Place, Outcome] | None = None,
 ) -> Decision | AuthzError:
-    """The decision of a question, or its error. pruner, decided: see ``Walk``. Raises as ``Walk.run``."""
+    """Return the decision of a question, or its error.
+
+    See ``Walk`` for ``pruner`` and ``decided``. Raises the same errors as ``Walk.run``.
+    """
     facts.trim(MAX_NODES)
     with closing(Walk(facts, question.subject, depth, pruner=pruner, decided=decided)) as walk:
         result = await walk.decide(question, wants_reason=wants_reason)
+    # A skipped branch may have held a shorter path to the node that was too deep. If the exhaustive walk is too large,
+    # the first error stands.
     if isinstance(result, AuthzError) and walk.has_exceeded_depth:
         exhaustive = Walk(facts, question.subject, depth, is_exhaustive=True)
         with closing(exhaustive), suppress(LimitExceeded):
@@ -64,12 +74,19 @@ async def walk_question(
 
 
 class Walk:
-    """One evaluation of questions about one subject. Close it afterwards.
+    """One evaluation of questions about one subject.
 
-    pruner: denies the nodes of a wide frontier that are no ancestors of the subject, without reading them.
-    decided: outcomes of earlier walks, which are used at any level; this walk adds its own when it is closed.
-    is_plain: the subject is not a userset and there are no contextual tuples, so that the stored tuples of a relation
-    tell all about it. count: predicates and rule calls visited so far.
+    Close it afterwards.
+
+    Args:
+        is_exhaustive: Also evaluate operands that no gate needs, so that each node is reached by its shortest path.
+        pruner: Denies the nodes of a wide frontier that are not ancestors of the subject, without reading them.
+        decided: Outcomes of earlier walks, which are used at any level. This walk adds its own when it is closed.
+
+    Attributes:
+        is_plain: Whether the subject is not a userset and there are no contextual tuples, so that the stored tuples of
+            a relation are enough to decide it.
+        count: The number of predicates and rule calls visited so far.
     """
 
     def __init__(
@@ -94,12 +111,12 @@ class Walk:
         self._depth = depth
         self._decided = decided
         self._pruner = pruner if self.overlay.fits_schema else None
-        self._pruned_by: set[str] = set()  # dependencies
+        self._pruned_by: set[str] = set()  # the keys that the pruning depends on
         self._level = 0
         self._nodes: dict[Place, SubCheck] = {}
         self._frontier: list[SubCheck] = []
-        self._waiting: list[SubCheck] = []  # for the next batch of reads
-        self._abandoned: list[SubCheck] = []
+        self._waiting: list[SubCheck] = []  # nodes that wait for the next batch of reads
+        self._abandoned: list[SubCheck] = []  # nodes that were skipped because no gate needed them
         self._revives = False  # whether an abandoned node may be needed again
 
     @property
@@ -108,9 +125,10 @@ class Walk:
         return self._level < self._depth and not self.is_exhaustive
 
     def node(self, entity_type: str, entity_id: str, name: str, call: RuleLeaf | None = None) -> SubCheck | None:
-        """The node of a predicate or rule call; None if there is none, or it can never allow the subject."""
+        """Return the node of a predicate or rule call; None if there is none, or it can never allow the subject."""
         key = (entity_type, entity_id, name)
         if (node := self._nodes.get(key)) is not None:
+            # An undecided node that was not needed may have been skipped. Its new parent needs it back in the frontier.
             self._revives |= not node.needed and node.outcome is None
             return node
         plan = call or self.predicates.get((entity_type, name))
@@ -125,12 +143,16 @@ class Walk:
         return node
 
     async def decide(self, question: Question, *, wants_reason: bool) -> Decision | AuthzError:
-        """The decision of one question, or its error. Raises as ``run``."""
+        """Return the decision of one question, or its error.
+
+        Raises the same errors as ``run``.
+        """
         try:
             root = self._root(question)
         except NotFound as error:
             return error.with_traceback(None)
-        if root is None:  # a userset contains itself, and a subject out of reach is denied
+        if root is None:
+            # The predicate cannot allow this type of subject, except that a userset contains itself.
             return Decision(
                 ALLOWED if self.subject == (*question.entity, question.permission) else DENIED, 0, (), 1, ()
             )
@@ -141,7 +163,10 @@ class Walk:
         return Decision(root.outcome, min(self._level, self._depth), self._entities(), self.count, reason)
 
     async def run(self, roots: Sequence[Gate]) -> None:
-        """Decide every root. Raises what the reader raises, and LimitExceeded for too many nodes."""
+        """Decide every root.
+
+        Raises what the reader raises, and LimitExceeded for too many nodes.
+        """
         visited = 0
         next_turn = NODES_PER_TURN
         tally = self._facts.tally
@@ -172,6 +197,7 @@ class Walk:
             if self._revives:
                 self._revive()
             self._level += 1
+        # A root that is still undecided has nothing left to read, so it waits for a cycle.
         settle_cycles(roots)
 
     def close(self) -> None:
@@ -184,7 +210,7 @@ class Walk:
             nodes.clear()
 
     def _entities(self) -> tuple[str, ...]:
-        """The entities whose facts were used, as ``Decision`` has them."""
+        """Return the entities whose facts were used, for ``Decision.entities``."""
         entities = set(self._pruned_by)
         for (kind, entity_id, _), node in self._nodes.items():
             if node.known:
@@ -194,7 +220,10 @@ class Walk:
         return tuple(entities)
 
     def _root(self, question: Question) -> SubCheck | None:
-        """The node of a question: a predicate of the entity, or a rule over its attributes. Raises NotFound."""
+        """Return the node of a question: a predicate of the entity, or a rule over its attributes.
+
+        Raises NotFound for an unknown type or name.
+        """
         entity = question.entity
         name = question.permission
         schema = self._facts.plan.schema
@@ -252,7 +281,10 @@ class Walk:
             node.evaluate(node.known.facts)
 
     def _is_open(self, node: SubCheck) -> bool:
-        """True if the node is undecided and needed; one that needs no facts is settled here."""
+        """Return whether a node still has to be evaluated with the facts of its entity.
+
+        As a side effect, a node that needs no facts is settled, and one that no gate needs is set aside.
+        """
         if node.outcome is not None:
             return False
         if not node.needed and not self.is_exhaustive:
@@ -274,9 +306,9 @@ class Walk:
 
 
 def _failure_of(root: SubCheck) -> AuthzError:
-    """The error of a node that FAILED: the first in schema order, whichever arrived first.
+    """Return the error of a node that FAILED: the first in schema order, regardless of which occurred first.
 
-    A node without any failed because it depends on its own exclusion, which no depth is enough to decide.
+    If no gate has an error, the node depends on its own exclusion, which no depth is enough to decide.
     """
     visited: set[Gate] = {root}
     stack: list[Gate] = [root]
