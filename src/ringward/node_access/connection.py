@@ -84,7 +84,10 @@ class _WaitingConnection(Connection):
                 if error.retry_after_s is None:
                     raise
                 pause_s = error.retry_after_s + _BACKOFF.pause_s(retries)
-                if time.monotonic() + pause_s >= deadline or sleep(pause_s):
+                if time.monotonic() + pause_s >= deadline:
+                    raise
+                was_interrupted = sleep(pause_s)
+                if was_interrupted:
                     raise
             retries += 1
             if isinstance(step, Receive):
@@ -161,7 +164,8 @@ class NodeClient(_WaitingConnection):
                 f"{self.address} did not use the snap token, and answered at the newest state: the token's state is"
                 " gone or of another database, or a temporary relationship has started or ended since"
             )
-        if (age_s := headers.get("ringward-staleness")) and not self.deviations.is_stale:
+        age_s = headers.get("ringward-staleness")
+        if age_s and not self.deviations.is_stale:
             self.deviations.is_stale = True
             _log.warning(
                 f"{self.address} gave a stale answer, which may miss the writes of the last {age_s} s;"

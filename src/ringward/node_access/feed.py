@@ -47,7 +47,9 @@ def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None
                         yield FeedResponse(changes=commit, schema_version=new_version)
                     commit = FeedCommit()
                     version = new_version or version
-                    failures = failures if response.HasField("start") else 0
+                    # A start message shows no progress: a stream may break right after it, every time.
+                    if not response.HasField("start"):
+                        failures = 0
                 snap_token = response.changes.snap_token
         except CallFailed as error:
             failures += 1
@@ -79,7 +81,9 @@ def _confirmed(node: NodeClient, request: FeedRequest) -> Iterator[FeedResponse]
     """Read one stream. Raises CallFailed if the node ignores an option."""
     is_confirmed = not (request.entity_types or request.relations or request.with_schemas)
     for response in _stream(node, request):
-        if not (is_confirmed := is_confirmed or response.HasField("start")):
+        # A node that does not know the options ignores them, and sends no start message.
+        is_confirmed = is_confirmed or response.HasField("start")
+        if not is_confirmed:
             raise too_old(node.address, "filter a watch or report schema versions")
         yield response
 

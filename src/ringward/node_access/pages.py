@@ -58,7 +58,9 @@ def pages(node: NodeClient, method: str, request: PagedRequest, response: type[_
     """Every page, each asked for when it is needed. Raises CallFailed, also for a list that does not advance."""
     if isinstance(request, pb.TenantListRequest | pb.SchemaListRequest) and not request.page_size:
         request.page_size = PAGE_SIZE  # without one, Permify returns an empty page and a token
-    call, has_more = Call(method, deepcopy(request), response), True  # callers may send their request again
+    # Paging changes the request, and callers may send theirs again.
+    call = Call(method, deepcopy(request), response)
+    has_more = True
     while has_more:
         page = node.perform(call)
         has_more = turn_page(call, page, address=node.address)
@@ -109,7 +111,8 @@ def readable_snap_token(node: NodeClient) -> str:
     """The token of the present state, for a key that may read. Raises CallFailed."""
     nothing = base_pb2.TupleFilter(entity=base_pb2.EntityFilter(type="_", ids=["_"]))
     request = ReadRelationshipsRequest(tenant_id=node.tenant, filter=nothing, page_size=1)
-    if not (token := node.call("/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse).snap_token):
+    token = node.call("/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse).snap_token
+    if not token:
         raise too_old(node.address, "tell the snap token of a read")
     return token
 

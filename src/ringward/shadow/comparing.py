@@ -117,7 +117,9 @@ class CallComparer:
         if isinstance(call.answer, FoundIds) and not (call.answer.is_last or call.answer.is_sorted):
             raise _NotCompared("pages in the order of the database")
         answer = await self._ask(self._second, call)
-        if needs_filter := await self._fails_on_token(self._second, call, answer):
+        needs_filter = await self._fails_on_token(self._second, call, answer)
+        if needs_filter:
+            # Compare the answer that Permify would give behind token_filter.py.
             call = at_head(call)
             answer = await self._ask(self._second, call)
         if is_alike(call, call.answer, answer):

@@ -106,10 +106,13 @@ class DifferenceExplainer:
                 read_around(self._second.client_for(call), list(disputed), version=version),
             )
             cause = what_differs(*stored, name=self._second.name)
-            if not cause and (known := self._known_by_data(call, stored, disputed)):
-                return known
-            if not cause and self._permify() and (unfit := stored[0].unfit | stored[1].unfit):
-                cause = f"{NO_LONGER_FITS}, such as {min(map(str, unfit))}"
+            # Only equal schemas and data leave the systems' own behaviour as the cause.
+            if not cause:
+                if known := self._known_by_data(call, stored, disputed):
+                    return known
+                unfit = stored[0].unfit | stored[1].unfit
+                if self._permify() and unfit:
+                    cause = f"{NO_LONGER_FITS}, such as {min(map(str, unfit))}"
             found = replace(found, cause=cause or "schema and data are the same")
             return replace(found, file=self._save(call, found, stored[0], disputed))
         except (AuthzError, CallFailed, NotPrintable) as error:

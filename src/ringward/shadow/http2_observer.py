@@ -56,11 +56,13 @@ class Http2Observer:
             if (headers := self._client.headers_in(frame)) is not None:
                 if frame.stream not in self._open:
                     self._begin(frame.stream, headers)
-            elif frame.kind == _DATA and (stream := self._open.get(frame.stream)):
-                self._add(frame.stream, stream.request, frame.content)
+            elif frame.kind == _DATA:
+                if stream := self._open.get(frame.stream):
+                    self._add(frame.stream, stream.request, frame.content)
             elif frame.kind == _RST_STREAM:
                 self._open.pop(frame.stream, None)
-            if (stream := self._open.get(frame.stream)) and self._client.ends_stream(frame):
+            stream = self._open.get(frame.stream)
+            if stream and self._client.ends_stream(frame):
                 stream.is_sent = True
                 if stream.is_answered:
                     self._end(frame.stream)

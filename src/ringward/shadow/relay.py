@@ -283,7 +283,10 @@ class _RelayedConnection:
 
 
 def _pass_to(observer: _ConnectionObserver, data: bytes, is_from_client: bool) -> None:
-    (observer.client_sent if is_from_client else observer.server_sent)(data)
+    if is_from_client:
+        observer.client_sent(data)
+    else:
+        observer.server_sent(data)
 
 
 class _End(asyncio.Protocol):

@@ -101,7 +101,8 @@ def validation_file(
     lines = ["schema: |", *(f"  {line}".rstrip() for line in print_definition(stored.schema).splitlines())]
     data = sorted(stored.fit, key=str)
     for heading, kind in (("relationships", RelationTuple), ("attributes", Attribute)):
-        if items := [text for item in data if isinstance(item, kind) and (text := _text_of(item))]:
+        texts = (_text_of(item) for item in data if isinstance(item, kind))
+        if items := [text for text in texts if text]:
             lines += ["", f"{heading}:", *(f"  - {_quoted(text)}" for text in items)]
     lines += ["", "scenarios:", f"  - name: {_quoted(str(next(iter(expected))))}"]
     lines += [f"    description: {_quoted(description)}", "    checks:"]

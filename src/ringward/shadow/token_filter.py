@@ -34,9 +34,9 @@ _REQUEST_TYPES: dict[str, Any] = {  # Watch is not among them: without its token
     f"/{service.full_name}/{method.name}": message_factory.GetMessageClass(method.input_type)
     for service in service_pb2.DESCRIPTOR.services_by_name.values()
     for method in service.methods
-    if (field := method.input_type.fields_by_name.get("metadata"))
-    and field.message_type
-    and "snap_token" in field.message_type.fields_by_name
+    if "metadata" in method.input_type.fields_by_name
+    if (metadata_type := method.input_type.fields_by_name["metadata"].message_type)
+    if "snap_token" in metadata_type.fields_by_name
 }
 
 
