@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from ringward.proto.google.api.expr.v1alpha1.syntax_pb2 import Constant, Expr
 
-_BINARY = {  # the operator and how tightly it binds; cel-spec, "Syntax"
+_BINARY = {  # the operator's text and precedence; cel-spec, "Syntax"
     "_||_": ("||", 2),
     "_&&_": ("&&", 3),
     **{f"_{sign}_": (sign, 4) for sign in ("==", "!=", "<", "<=", ">", ">=")},
@@ -20,6 +20,7 @@ _BINARY = {  # the operator and how tightly it binds; cel-spec, "Syntax"
 }
 _UNARY = {"!_": "!", "-_": "-"}
 
+# Precedences of everything else, on the scale of _BINARY. A higher one binds more tightly.
 _TERNARY = 1
 _OPERAND = 2
 _PREFIX = 7
@@ -28,25 +29,31 @@ _ASSOCIATIVE = ("_||_", "_&&_")
 
 
 class NotPrintable(ValueError):
-    """An expression that no text of ours compiles to."""
+    """The expression cannot be printed as CEL source."""
 
 
 def print_cel(expression: Expr) -> str:
-    """The text of an expression, with no more parentheses than needed. Raises NotPrintable."""
+    """Return the text of an expression, with no more parentheses than needed.
+
+    Raises:
+        NotPrintable: The expression has a construct that has no source form here.
+    """
     return _print(expression, 0)
 
 
 def _print(node: Expr, binding: int) -> str:
-    """The text of a node, in parentheses if what is around it binds more tightly."""
+    """Return the text of a node, in parentheses if its precedence is lower than ``binding``."""
     match node.WhichOneof("expr_kind"):
         case "const_expr":
             text = _constant(node.const_expr)
+            # A negative literal has the precedence of a prefix operator: -1.f() is not (-1).f().
             return f"({text})" if text.startswith("-") and binding > _PREFIX else text
         case "ident_expr":
             return str(node.ident_expr.name)
         case "select_expr":
             select = node.select_expr
             text = f"{_print(select.operand, _MEMBER)}.{select.field}"
+            # The macro has(a.b) compiles to a selection that only tests for presence.
             return f"has({text})" if select.test_only else text
         case "call_expr":
             text, own = _call(node.call_expr)
@@ -63,13 +70,14 @@ def _print(node: Expr, binding: int) -> str:
 
 
 def _call(call: Expr.Call) -> tuple[str, int]:
-    """The text of a call, and how tightly it binds."""
+    """Return the text of a call and its precedence."""
     name = call.function
     arguments = call.args
     if call.HasField("target"):
         return f"{_print(call.target, _MEMBER)}.{name}({_listed(arguments)})", _MEMBER
     if name in _BINARY:
         operator, binding = _BINARY[name]
+        # Operators group from the left, so a right operand of the same precedence needs parentheses: a - (b - c).
         right = binding if name in _ASSOCIATIVE else binding + 1
         return f"{_print(arguments[0], binding)} {operator} {_print(arguments[1], right)}", binding
     if name in _UNARY:
@@ -83,9 +91,11 @@ def _call(call: Expr.Call) -> tuple[str, int]:
 
 
 def _macro(fold: Expr.Comprehension) -> str:
-    """The macro that compiles to a fold, such as ``tags.exists(t, t == 'a')``."""
+    """Return the macro call that compiles to this comprehension, such as ``tags.exists(t, t == 'a')``."""
     step = fold.loop_step.call_expr
     start = fold.accu_init
+    # The macro's name is lost in compilation. The operator of the loop step and the kind of the start value identify
+    # it.
     match step.function, start.WhichOneof("expr_kind"):
         case "_&&_", "const_expr":
             macro = "all"
@@ -100,6 +110,7 @@ def _macro(fold: Expr.Comprehension) -> str:
             macro = "map"
             arguments = [_only_element(step.args[1])]
         case "_?_:_", "list_expr":
+            # Both filter(x, p) and map(x, p, e) append under a condition; filter appends the loop variable itself.
             kept = _only_element(step.args[1].call_expr.args[1])
             is_filter = kept.ident_expr.name == fold.iter_var
             macro, arguments = ("filter", [step.args[0]]) if is_filter else ("map", [step.args[0], kept])
@@ -127,7 +138,7 @@ def _constant(constant: Constant) -> str:
 
 
 def _quoted(text: str) -> str:
-    """A literal in single quotes: Permify's schema language knows no other."""
+    """Return a string literal in single quotes, the only kind that Permify's schema language accepts."""
     return "'" + json.dumps(text, ensure_ascii=False)[1:-1].replace(r"\"", '"').replace("'", r"\'") + "'"
 
 

@@ -31,17 +31,21 @@ class PatternChange:
 
     @property
     def is_empty(self) -> bool:
-        """True if it neither tests nor changes anything."""
+        """Whether the change has no preconditions, deletes or writes."""
         return not (self.require or self.forbid or self.delete or self.write)
 
     def __str__(self) -> str:
-        """One line, such as ``delete doc:1#parent; write doc:1#parent@folder:a``."""
+        """Return the change as one line, such as ``delete doc:1#parent; write doc:1#parent@folder:a``."""
         parts = {"require": self.require, "forbid": self.forbid, "delete": self.delete, "write": self.write}
         return "; ".join(f"{verb} {', '.join(map(str, items))}" for verb, items in parts.items() if items)
 
 
 def apply_request(tenant: str, change: PatternChange) -> pb.ApplyRequest:
-    """Return the request for a change. Raises InvalidRequest for a pattern that is a malformed relationship."""
+    """Return the request that applies a change.
+
+    Raises:
+        InvalidRequest: A pattern is a malformed relationship.
+    """
     required = [pb.Precondition(must_exist=_filters(pattern)[0]) for pattern in change.require]
     forbidden = [pb.Precondition(must_not_exist=where) for pattern in change.forbid for where in _filters(pattern)]
     return pb.ApplyRequest(
@@ -54,7 +58,7 @@ def apply_request(tenant: str, change: PatternChange) -> pb.ApplyRequest:
 
 
 def add_request(tenant: str, items: Sequence[DataItem]) -> pb.AddRequest:
-    """Return the request that writes items, and shortens no stored relationship."""
+    """Return the request that writes items without shortening the period of a stored relationship."""
     written = apply_request(tenant, PatternChange(write=items))
     return pb.AddRequest(tenant_id=tenant, relationships=written.relationships, attributes=written.attributes)
 
@@ -70,7 +74,10 @@ def _write_of(item: Relationship) -> pb.RelationshipWrite:
 
 
 def _filters(pattern: DataPattern) -> list[pb.DataFilter]:
-    """Return the filters of a pattern, that for relationships first. A whole relationship selects only itself."""
+    """Return the filters of a pattern, with the relationship filter first.
+
+    A pattern that is a complete relationship selects exactly that relationship.
+    """
     if pattern.is_relationship:
         return [pb.DataFilter(tuple=tuple_to_proto(RelationTuple.parse(str(pattern))))]
     return _wide_filters(pattern)

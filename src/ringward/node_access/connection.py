@@ -57,21 +57,30 @@ _M = TypeVar("_M", bound=Message)
 
 @dataclass(slots=True)
 class Deviations:
-    """How a node's answers so far differ from what was asked, as their headers say."""
+    """Records whether any answer so far had a replaced snap token or was stale, according to its headers."""
 
     is_token_replaced: bool = False
     is_stale: bool = False
 
 
 class _WaitingConnection(Connection):
-    """Repeats a call that a busy node refused, for up to busy_wait_s. A refusal has no effect, so changes are safe."""
+    """Retries a call that a busy node refused.
+
+    A refused call has no effect, so writes are safe to retry too.
+
+    Args:
+        busy_wait_s: How long to keep retrying a call that has no timeout of its own.
+    """
 
     def __init__(self, channels: Channels, access: NodeAccess, *, busy_wait_s: float) -> None:
         super().__init__(channels, access)
         self._busy_wait_s = busy_wait_s
 
     def perform(self, step: Call | Pause | Receive, sleep: Callable[[float], object] = time.sleep) -> Any:
-        """See ``Connection``. A stream is opened again only before its first message."""
+        """Perform a step as ``Connection`` does, and retry it while the node is busy.
+
+        A stream is reopened only before its first message.
+        """
         if isinstance(step, Receive) and step.stream is not None:
             return super().perform(step)
         timeout_s = step.timeout_s if isinstance(step, Call) else None
@@ -95,7 +104,12 @@ class _WaitingConnection(Connection):
 
 
 class NodeClient(_WaitingConnection):
-    """Calls any method of one node. tenant: the one that requests are for. It logs each deviation once."""
+    """Calls any method of one node.
+
+    Attributes:
+        tenant: The tenant that requests are for.
+        deviations: How answers have differed from what was asked. Each kind is logged once.
+    """
 
     def __init__(self, channels: Channels, access: NodeAccess, *, busy_wait_s: float) -> None:
         super().__init__(channels, access, busy_wait_s=busy_wait_s)
@@ -105,7 +119,7 @@ class NodeClient(_WaitingConnection):
         self._pinged = _WaitingConnection(Channels(access, keepalive_options()), access, busy_wait_s=busy_wait_s)
 
     def acting_for(self, token: str, tenant: str) -> NodeClient:
-        """A client over the same connection, with another token and tenant."""
+        """Return a client that shares this connection, with another token and tenant."""
         access = replace(self.access, token=token, tenant=tenant)
         client = NodeClient(self.channels, access, busy_wait_s=self._busy_wait_s)
         client._pinged.channels = self._pinged.channels
@@ -113,7 +127,10 @@ class NodeClient(_WaitingConnection):
         return client
 
     def without_timeout(self) -> NodeClient:
-        """A client whose calls wait as long as the node answers pings. It has its own connection, so close it."""
+        """Return a client whose calls wait as long as the node answers pings.
+
+        It has its own connection, which the caller must close.
+        """
         channels = Channels(self.access, list(_PATIENT_PINGS.items()))
         access = replace(self.access, tenant=self.tenant, timeout_s=math.inf)
         client = NodeClient(channels, access, busy_wait_s=self._busy_wait_s)
@@ -121,14 +138,17 @@ class NodeClient(_WaitingConnection):
         return client
 
     def call(self, method: str, request: Message, response: type[_M]) -> _M:
-        """The answer of a method such as ``/base.v1.Permission/Check``. Raises CallFailed."""
+        """Call a method such as ``/base.v1.Permission/Check``, and return its response or raise CallFailed."""
         return cast("_M", self.perform(Call(method, request, response)))
 
     def stream(self, method: str, request: Message, response: type[_M]) -> Iterator[_M]:
-        """The answers of a method that streams them; there is no time limit. Raises CallFailed, also between two.
+        """Yield the responses of a streaming method, without a time limit.
 
         A stream of Ringward's own services fails when its connection goes silent. Any other may be served by Permify,
         which disconnects clients that ping.
+
+        Raises:
+            CallFailed: The stream failed, possibly after some responses.
         """
         connection = self._pinged if method.startswith("/ringward.") else self
         step = Receive(Call(method, request, response))
@@ -144,7 +164,8 @@ class NodeClient(_WaitingConnection):
         super().close()
 
     def is_ringward(self) -> bool:
-        """True for Ringward, False for Permify, which reports any service as healthy. Raises CallFailed."""
+        """Return whether the node is Ringward rather than Permify, or raise CallFailed."""
+        # Ask for a service that does not exist: Permify reports any service as healthy.
         request = health_pb2.HealthCheckRequest(service="ringward.none")
         try:
             self.call("/grpc.health.v1.Health/Check", request, health_pb2.HealthCheckResponse)
@@ -175,7 +196,13 @@ class NodeClient(_WaitingConnection):
 
 @contextmanager
 def connected(access: NodeAccess, *, waits_if_busy: bool = True) -> Iterator[NodeClient]:
-    """A client while the context lasts. Nothing is sent before its first call."""
+    """Yield a client, and close it at the end of the context.
+
+    Nothing is sent before its first call.
+
+    Args:
+        waits_if_busy: Whether to retry, for up to the access's timeout, a call that a busy node refuses.
+    """
     node = NodeClient(Channels(access), access, busy_wait_s=access.timeout_s if waits_if_busy else 0)
     try:
         yield node

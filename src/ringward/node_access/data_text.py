@@ -12,7 +12,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.proto.base.v1 import base_pb2 as pb
 
 DataItem = Relationship | Attribute
-"""What commands and files write and read."""
+"""A relationship with its times, or an attribute."""
 
 Stored = RelationTuple | Attribute
 """An item without its times, which is enough to validate or delete it."""
@@ -30,17 +30,17 @@ def parse_item(text: str) -> DataItem:
 
 
 def parse_stored(text: str) -> Stored:
-    """As ``parse_item``, where times have no place: in a context, or in a deletion."""
+    """Parse an item as ``parse_item`` does, but without times, as in a context or a deletion."""
     return Attribute.parse(text) if "$" in text.partition("#")[0] else RelationTuple.parse(text)
 
 
 def without_times(item: DataItem) -> Stored:
-    """The relationship or attribute of an item."""
+    """Return an item without its times."""
     return item.key if isinstance(item, Relationship) else item
 
 
 def wildcard_note(text: str) -> str:
-    """Why a filter with a wildcard of SQL or of the shell does not match other ids; empty if the text has none."""
+    """Return a hint that filters have no wildcards if the text contains ``%`` or ``*``, else an empty string."""
     if signs := [sign for sign in "%*" if sign in text]:
         return (
             f"In a filter, {signs[0]} matches only itself: leave a part out to match all, or give the start of an"
@@ -66,7 +66,11 @@ class DataPattern:
 
     @classmethod
     def parse(cls, text: str) -> DataPattern:
-        """Read a pattern. Raises InvalidRequest, quoting the text, for another shape or invalid names and ids."""
+        """Parse a pattern.
+
+        Raises:
+            InvalidRequest: The text has another shape, or an invalid name or id. The message quotes it.
+        """
         pattern = cls._split(text)
         entity_type, entity_id, relation, subject_type, subject_id, *others = astuple(pattern)
         names = (entity_type, relation, subject_type, *others)
@@ -98,17 +102,17 @@ class DataPattern:
 
     @property
     def is_relationship(self) -> bool:
-        """True if every part of a relationship is there."""
+        """Whether the pattern names every part of a relationship."""
         return all((self.entity_type, self.entity_id, self.relation, self.subject_type, self.subject_id))
 
     @property
     def is_attribute(self) -> bool:
-        """True if it stands for one attribute of one entity."""
+        """Whether the pattern names one attribute of one entity."""
         return bool(self.entity_id and self.attribute)
 
     @property
     def tuple_filter(self) -> pb.TupleFilter | None:
-        """The filter for relationships; None if none is meant."""
+        """The filter for relationships, or None if the pattern selects only attributes."""
         if self.attribute:
             return None
         return pb.TupleFilter(
@@ -121,14 +125,14 @@ class DataPattern:
 
     @property
     def attribute_filter(self) -> pb.AttributeFilter | None:
-        """The filter for attributes; None if none is meant."""
+        """The filter for attributes, or None if the pattern selects only relationships."""
         if self.relation or self.subject_type:
             return None
         entity = pb.EntityFilter(type=self.entity_type, ids=_listed(self.entity_id))
         return pb.AttributeFilter(entity=entity, attributes=_listed(self.attribute))
 
     def __str__(self) -> str:
-        """The text form."""
+        """Return the text form."""
         text = _text(self.entity_type, self.entity_id)
         if self.attribute:
             return f"{text}${self.attribute}"

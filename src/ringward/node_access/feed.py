@@ -24,14 +24,21 @@ _RETRIED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED)
 
 
 def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None) -> Iterator[FeedResponse]:
-    """Yield each whole transaction after a token, or from now on. Raises CallFailed after 60 failures in a row.
+    """Yield each complete transaction after a snap token, and reconnect when the stream breaks.
 
-    options: the filter, and whether to report schema versions; each is reported once.
+    Args:
+        snap_token: Where to start. If it is empty, start now; the first response then has only the starting token.
+        options: The filter, and whether to report schema versions. Each version is reported once.
+
+    Raises:
+        CallFailed: The error is not retried, or persists after 60 retries in a row.
     """
     failures = 0
     version = ""
     warned = set[str]()
     while True:
+        # Drop any partial transaction. The token of an incomplete message names the snapshot before it, so the new
+        # stream sends it again from its start.
         commit = FeedCommit()
         request = FeedRequest(tenant_id=node.tenant, snap_token=snap_token, send_start=True)
         request.MergeFrom(options or FeedRequest())
@@ -43,6 +50,8 @@ def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None
                 commit.MergeFrom(response.changes)
                 if not response.changes.incomplete:
                     new_version = "" if response.schema_version == version else response.schema_version
+                    # Each reconnection sends a start message. It is of use only to a caller that has no token yet, or
+                    # if the schema version has changed.
                     if new_version or not (snap_token and response.HasField("start")):
                         yield FeedResponse(changes=commit, schema_version=new_version)
                     commit = FeedCommit()
@@ -53,6 +62,7 @@ def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None
                 snap_token = response.changes.snap_token
         except CallFailed as error:
             failures += 1
+            # Without a token there is no position to resume from.
             if not snap_token or error.code not in _RETRIED or failures > _MAX_ATTEMPTS:
                 raise
             if failures == 1:
@@ -66,7 +76,11 @@ def item_of(change: FeedChange) -> DataItem:
 
 
 def stores_times(node: NodeClient) -> bool:
-    """Return whether the node's release knows times. Raises CallFailed if it does not answer."""
+    """Return whether the node's release supports start and end times.
+
+    Raises:
+        CallFailed: The call failed with a transient error.
+    """
     request = ReadRelationshipsRequest(tenant_id=node.tenant, page_size=1)
     try:
         node.call("/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse)
@@ -78,7 +92,7 @@ def stores_times(node: NodeClient) -> bool:
 
 
 def _confirmed(node: NodeClient, request: FeedRequest) -> Iterator[FeedResponse]:
-    """Read one stream. Raises CallFailed if the node ignores an option."""
+    """Yield the responses of one stream, and raise CallFailed if the node ignores the request's options."""
     is_confirmed = not (request.entity_types or request.relations or request.with_schemas)
     for response in _stream(node, request):
         # A node that does not know the options ignores them, and sends no start message.
@@ -89,11 +103,12 @@ def _confirmed(node: NodeClient, request: FeedRequest) -> Iterator[FeedResponse]
 
 
 def _stream(node: NodeClient, request: FeedRequest) -> Iterator[FeedResponse]:
-    """Read the Feed service, or else Watch, whose messages it extends."""
+    """Yield the responses of the Feed service, or fall back to Watch, whose messages it extends."""
     try:
         yield from node.stream("/ringward.v1.Feed/Watch", request, FeedResponse)
     except CallFailed as error:
-        if error.code is not grpc.StatusCode.UNIMPLEMENTED or error.reason:  # with a reason, watching is off
+        # UNIMPLEMENTED with a reason means that watching is switched off, not that the service is missing.
+        if error.code is not grpc.StatusCode.UNIMPLEMENTED or error.reason:
             raise
         if stores_times(node):
             _log.warning(f"{node.address} reports no times, so relationships that end look permanent; upgrade it")

@@ -55,7 +55,11 @@ _Page = TypeVar(
 
 
 def pages(node: NodeClient, method: str, request: PagedRequest, response: type[_Page]) -> Iterator[_Page]:
-    """Every page, each asked for when it is needed. Raises CallFailed, also for a list that does not advance."""
+    """Yield every page of a list, requesting each only when it is needed.
+
+    Raises:
+        CallFailed: A call failed, or the list does not advance.
+    """
     if isinstance(request, pb.TenantListRequest | pb.SchemaListRequest) and not request.page_size:
         request.page_size = PAGE_SIZE  # without one, Permify returns an empty page and a token
     # Paging changes the request, and callers may send theirs again.
@@ -68,7 +72,7 @@ def pages(node: NodeClient, method: str, request: PagedRequest, response: type[_
 
 
 def schema_versions(node: NodeClient) -> list[str]:
-    """The ids of the tenant's schema versions, newest first; empty if it has no schema. Raises CallFailed."""
+    """Return the ids of the tenant's schema versions, newest first, or an empty list if it has no schema."""
     listed = pages(node, "/base.v1.Schema/List", pb.SchemaListRequest(tenant_id=node.tenant), pb.SchemaListResponse)
     try:
         return [each.version for page in listed for each in page.schemas]
@@ -81,9 +85,10 @@ def schema_versions(node: NodeClient) -> list[str]:
 def read_items(
     node: NodeClient, pattern: DataPattern, *, snap_token: str = "", page_size: int = PAGE_SIZE
 ) -> Iterator[DataItem]:
-    """Relationships that hold, pending ones, then attributes, each in the order they were written. Raises CallFailed.
+    """Yield the items that match a pattern: relationships in effect, then pending ones, then attributes.
 
-    Without a snap token, pages may show the data of different moments.
+    Each group is in the order in which it was written. Without a snap token, pages may show the data of different
+    moments.
     """
     if tuples := pattern.tuple_filter:
         asked = ReadRelationshipsRequest(
@@ -93,6 +98,8 @@ def read_items(
             for page in pages(node, "/ringward.v1.Relationships/Read", asked, ReadRelationshipsResponse):
                 yield from map(relationship_from_proto, page.relationships)
         except CallFailed as error:
+            # Permify and older nodes lack this service. Fall back only on the first page, or items would be yielded
+            # twice.
             if error.code is not grpc.StatusCode.UNIMPLEMENTED or asked.continuous_token:
                 raise
             yield from _read_tuples(node, tuples, snap_token, page_size)
@@ -100,7 +107,11 @@ def read_items(
 
 
 def read_narrowed(node: NodeClient, request: ReadRelationshipsRequest) -> Iterator[Relationship]:
-    """The relationships of a request with a prefix or several relations. Raises CallFailed, also on an old node."""
+    """Yield the relationships of a request that has an id prefix or several relations.
+
+    Raises:
+        CallFailed: A call failed, or the node is too old to apply these filters.
+    """
     with narrowed_read(node.address):
         for page in pages(node, "/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse):
             ensure_narrowed(page, node.address)
@@ -108,7 +119,7 @@ def read_narrowed(node: NodeClient, request: ReadRelationshipsRequest) -> Iterat
 
 
 def readable_snap_token(node: NodeClient) -> str:
-    """The token of the present state, for a key that may read. Raises CallFailed."""
+    """Return the snap token of the current state, using only a read."""
     nothing = base_pb2.TupleFilter(entity=base_pb2.EntityFilter(type="_", ids=["_"]))
     request = ReadRelationshipsRequest(tenant_id=node.tenant, filter=nothing, page_size=1)
     token = node.call("/ringward.v1.Relationships/Read", request, ReadRelationshipsResponse).snap_token
@@ -118,7 +129,7 @@ def readable_snap_token(node: NodeClient) -> str:
 
 
 def _read_tuples(node: NodeClient, where: base_pb2.TupleFilter, snap_token: str, page_size: int) -> Iterator[DataItem]:
-    """Read from a node that knows no times."""
+    """Yield relationships from a node that does not support start and end times."""
     asked = pb.RelationshipReadRequest(
         tenant_id=node.tenant,
         metadata=pb.RelationshipReadRequestMetadata(snap_token=snap_token),
@@ -142,7 +153,7 @@ def _read_attributes(node: NodeClient, pattern: DataPattern, snap_token: str, pa
 
 
 def current_snap_token(node: NodeClient) -> str:
-    """The token of the present state, which a write without content tells; empty if the node refuses such a write."""
+    """Return the snap token of the current state by sending an empty write, or "" if the node refuses that write."""
     request = pb.DataWriteRequest(tenant_id=node.tenant, metadata=pb.DataWriteRequestMetadata())
     try:
         return node.call("/base.v1.Data/Write", request, pb.DataWriteResponse).snap_token
@@ -153,7 +164,10 @@ def current_snap_token(node: NodeClient) -> str:
 
 
 def read_schema(node: NodeClient, version: str = "") -> base_pb2.SchemaDefinition:
-    """A version of the tenant's schema, the latest if none is given; an empty one if it has none. Raises CallFailed."""
+    """Return a version of the tenant's schema, by default the latest.
+
+    If no version is given and the tenant has no schema, the result is an empty schema.
+    """
     try:
         return read_version(node, version)
     except CallFailed as error:
@@ -163,6 +177,10 @@ def read_schema(node: NodeClient, version: str = "") -> base_pb2.SchemaDefinitio
 
 
 def read_version(node: NodeClient, version: str) -> base_pb2.SchemaDefinition:
-    """A version of the tenant's schema, the latest if ``version`` is empty. Raises CallFailed if there is none."""
+    """Return a version of the tenant's schema, or the latest if ``version`` is empty.
+
+    Raises:
+        CallFailed: There is no such schema, or the call failed.
+    """
     request = pb.SchemaReadRequest(tenant_id=node.tenant, metadata=pb.SchemaReadRequestMetadata(schema_version=version))
     return node.call("/base.v1.Schema/Read", request, pb.SchemaReadResponse).schema

@@ -15,7 +15,7 @@ from ringward.sdk.steps import Call, retried
 __all__ = ["PAUSES_S", "TRANSIENT", "RetryingCaller"]
 
 PAUSES_S = (0.2, 1, 2, 5, 10, 10, 10, 10)
-"""Between attempts."""
+"""The pauses between attempts."""
 
 _LARGE_BYTES = 1 << 20
 
@@ -23,9 +23,12 @@ _M = TypeVar("_M", bound=Message)
 
 
 class RetryingCaller:
-    """Calls methods of a node that may be called twice. Its methods may be called from several threads.
+    """Calls idempotent methods of a node, and retries them.
 
-    waits_for: the codes of failures after which a call is made again.
+    It is thread-safe.
+
+    Args:
+        waits_for: The status codes that are retried.
     """
 
     def __init__(self, node: NodeClient, *, waits_for: frozenset[grpc.StatusCode] = TRANSIENT) -> None:
@@ -34,9 +37,15 @@ class RetryingCaller:
         self._stopped = Event()
 
     def call(self, method: str, request: Message, response: type[_M]) -> _M:
-        """The answer. Raises CallFailed if no attempt is answered; its code is OUT_OF_RANGE for too large a request."""
+        """Call a method with retries, and return its response.
+
+        Raises:
+            CallFailed: No attempt succeeded. The code is OUT_OF_RANGE if the request is too large.
+        """
 
         def policy(error: CallFailed, retries: int) -> float | None:
+            # gRPC reports an oversized message as RESOURCE_EXHAUSTED, as a busy node reports a refusal. Only the
+            # refusal has a retry hint.
             is_large = error.code is grpc.StatusCode.RESOURCE_EXHAUSTED and request.ByteSize() > _LARGE_BYTES
             if (is_large and error.retry_after_s is None) or isinstance(error, TooLarge):
                 raise CallFailed(str(error), grpc.StatusCode.OUT_OF_RANGE, error.reason) from error
@@ -45,5 +54,5 @@ class RetryingCaller:
         return cast("_M", self._node.run(retried(Call(method, request, response), policy), self._stopped.wait))
 
     def stop(self) -> None:
-        """Make no more attempts at what fails."""
+        """Stop retrying, also in calls that are waiting for their next attempt."""
         self._stopped.set()

@@ -11,9 +11,13 @@ from ringward.proto.base.v1 import base_pb2 as pb
 
 @dataclass(frozen=True, slots=True)
 class SchemaChange:
-    """A statement that one of two versions has, or both in other words. Absent texts are empty.
+    """A statement that was added, removed or changed between two versions.
 
-    part: such as ``permission document.view``. entity: whose member it is, if it is one.
+    Attributes:
+        part: The statement's title, such as ``permission document.view``.
+        entity: The entity that the statement is a member of; empty for entities and rules.
+        before: The old text; empty if the statement was added.
+        after: The new text; empty if the statement was removed.
     """
 
     part: str
@@ -23,7 +27,11 @@ class SchemaChange:
 
 
 def changes_between(before: pb.SchemaDefinition, after: pb.SchemaDefinition) -> Sequence[SchemaChange]:
-    """What was removed, changed and added, in this order. Raises NotPrintable as ``parts_of``."""
+    """Return the removed, changed and added statements, in this order.
+
+    Raises:
+        NotPrintable: A rule cannot be printed.
+    """
     old, new = ({part.title: part for part in parts_of(schema)} for schema in (before, after))
     removed = [SchemaChange(title, part.entity, part.text, "") for title, part in old.items() if title not in new]
     changed = [
@@ -36,12 +44,18 @@ def changes_between(before: pb.SchemaDefinition, after: pb.SchemaDefinition) -> 
 
 
 def statements_of(schema: pb.SchemaDefinition) -> list[tuple[str, str]]:
-    """Titles and texts, equal for two schemas that have no changes between them. Raises as ``parts_of``."""
+    """Return the title and normalized text of each statement.
+
+    The result is equal for two schemas that have no changes between them.
+
+    Raises:
+        NotPrintable: A rule cannot be printed.
+    """
     return [(part.title, _in_any_order(part)) for part in parts_of(schema)]
 
 
 def _in_any_order(part: SchemaPart) -> str:
-    """The text; targets of a relation are sorted, as their order says nothing."""
+    """Return a statement's text with the targets of a relation sorted, since their order has no meaning."""
     if part.kind != "relation":
         return part.text
     word, name, *targets = part.text.split()

@@ -18,7 +18,12 @@ _OPERATORS = {
 
 
 class SchemaPart(NamedTuple):
-    """One statement of a schema. kind: entity, relation, attribute, permission or rule; entity: whose member it is."""
+    """One statement of a schema.
+
+    Attributes:
+        kind: One of entity, relation, attribute, permission and rule.
+        entity: The entity that the statement is a member of; empty for entities and rules.
+    """
 
     kind: str
     entity: str
@@ -27,14 +32,17 @@ class SchemaPart(NamedTuple):
 
     @property
     def title(self) -> str:
-        """How a person finds it, such as ``permission document.view``."""
+        """The kind and qualified name, such as ``permission document.view``."""
         return f"{self.kind} {self.entity}.{self.name}" if self.entity else f"{self.kind} {self.name}"
 
 
 def parts_of(schema: pb.SchemaDefinition) -> Iterator[SchemaPart]:
-    """Every statement: each entity before its members, rules last. In order of name, as messages keep no other.
+    """Yield every statement: each entity before its members, and the rules last.
 
-    Raises NotPrintable for a rule that no text of ours compiles to.
+    They are sorted by name, since the message does not keep the order of the source.
+
+    Raises:
+        NotPrintable: A rule cannot be printed as CEL source.
     """
     for name, entity in sorted(schema.entity_definitions.items()):
         yield SchemaPart("entity", "", name, f"entity {name}")
@@ -56,7 +64,11 @@ def parts_of(schema: pb.SchemaDefinition) -> Iterator[SchemaPart]:
 
 
 def print_definition(schema: pb.SchemaDefinition) -> str:
-    """The schema as text, which compiles to an equal schema. Raises NotPrintable as ``parts_of``."""
+    """Return the schema as text that compiles to an equal schema.
+
+    Raises:
+        NotPrintable: A rule cannot be printed as CEL source.
+    """
     entities: dict[str, list[SchemaPart]] = {}
     rules = []
     for part in parts_of(schema):
@@ -71,12 +83,12 @@ def print_definition(schema: pb.SchemaDefinition) -> str:
 
 
 def print_target(target: pb.RelationReference) -> str:
-    """What a relation points at, ``@user``, ``@user:*`` or ``@group#member``."""
+    """Return the text of a relation's target: ``@user``, ``@user:*`` or ``@group#member``."""
     return f"@{target.type}#{target.relation}" if target.relation else f"@{target.type}"
 
 
 def declares_wildcard(schema: pb.SchemaDefinition, row: RelationTuple) -> bool:
-    """True if the relation of a tuple has the wildcard of its subject's type among its targets."""
+    """Return whether a tuple's relation has the wildcard of the subject's type among its targets."""
     entity = schema.entity_definitions.get(row.entity_type)
     relation = entity.relations.get(row.relation) if entity else None
     targets = relation.relation_references if relation else ()
@@ -93,7 +105,10 @@ def _entity(name: str, members: list[SchemaPart]) -> str:
 
 
 def _rewrite(child: pb.Child) -> str:
-    """An expression. Operations inside others stand in parentheses, except at the start of a chain: ``a or b or c``."""
+    """Return the text of a permission's expression.
+
+    Nested operations are put in parentheses, except at the start of a chain: ``a or b or c``.
+    """
     if child.WhichOneof("type") == "leaf":
         return _leaf(child.leaf)
     own = child.rewrite.rewrite_operation

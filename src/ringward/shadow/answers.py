@@ -24,8 +24,8 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.shadow.observed import MAX_CALL_BYTES, ObservedCall
 
 _FRAME_HEAD_BYTES = 5
-_COMPRESSED = (b"\x1f\x8b", b"\x78")  # gzip, and the usual beginning of deflate; neither is one of JSON
-_ANY_COMPRESSION = 47  # for zlib: whichever of the two
+_COMPRESSED = (b"\x1f\x8b", b"\x78")  # how gzip and, usually, deflate begin; JSON begins with neither
+_ANY_COMPRESSION = 47  # zlib's wbits for detecting either format
 _OK = 200
 _PERMISSION = service_pb2.DESCRIPTOR.services_by_name["Permission"]
 STREAM = "/base.v1.Permission/LookupEntityStream"
@@ -39,23 +39,27 @@ _NOT_ANSWERING = {
     grpc.StatusCode.UNAUTHENTICATED,
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.UNIMPLEMENTED,
-    grpc.StatusCode.UNKNOWN,  # with which Permify refuses tokens
+    grpc.StatusCode.UNKNOWN,  # Permify refuses tokens with this code
 }
 
 
 class NotReadable(Exception):
-    """A call whose bytes are no question or no answer that is known."""
+    """The bytes of a call are not a known request or response."""
 
 
 class CallFailure(NamedTuple):
-    """The error a call ended with. text: such as ``ERROR_CODE_DEPTH_NOT_ENOUGH``."""
+    """The error that a call ended with.
+
+    Attributes:
+        text: The reason or message, such as ``ERROR_CODE_DEPTH_NOT_ENOUGH``.
+    """
 
     code: grpc.StatusCode
     text: str
 
     @property
     def is_answer(self) -> bool:
-        """True if the error is about the question; else the system was busy, away, or did not accept the caller."""
+        """Whether the error is about the request, rather than overload, an outage or a rejected caller."""
         return self.code not in _NOT_ANSWERING
 
 
@@ -66,19 +70,26 @@ class Decisions(NamedTuple):
 
 
 class FoundIds(NamedTuple):
-    """Ids from the beginning of a list, or a page of one. is_last: nothing follows."""
+    """The ids of one page of a lookup, or of its first pages.
+
+    Attributes:
+        is_last: Whether the list ends here.
+    """
 
     ids: Sequence[str]
     is_last: bool
 
     @property
     def is_sorted(self) -> bool:
-        """True if the last id is the greatest. Permify lists everybody in the order of its database's language."""
+        """Whether the ids are in ascending order.
+
+        When Permify lists every subject, it uses its database's collation instead.
+        """
         return all(before < after for before, after in pairwise(self.ids))
 
 
 class ExpandedTree(NamedTuple):
-    """A tree of Expand as text, in which nothing depends on the order of subjects and operands."""
+    """The tree of an Expand as text, normalized so that the order of subjects and operands does not matter."""
 
     text: str
 
@@ -88,7 +99,13 @@ SystemAnswer = CallFailure | Decisions | FoundIds | ExpandedTree
 
 @dataclass(frozen=True, slots=True)
 class ComparableCall:
-    """A question with the answer it got. rpc: such as ``/base.v1.Permission/Check``. request: its message."""
+    """A decoded request with the primary's answer.
+
+    Attributes:
+        rpc: The method, such as ``/base.v1.Permission/Check``.
+        request: The request message.
+        authorization: The caller's ``authorization`` header.
+    """
 
     rpc: str
     request: Any
@@ -97,7 +114,7 @@ class ComparableCall:
 
 
 def read_call(observed: ObservedCall) -> ComparableCall:
-    """The question and the answer. Raises NotReadable."""
+    """Decode an observed call, or raise NotReadable."""
     try:
         rpc, request, answer = _read_grpc(observed) if observed.is_grpc else _read_rest(observed)
     except (InvalidRequest, json_format.Error, message.Error, KeyError, TypeError, ValueError, zlib.error) as error:
@@ -106,7 +123,7 @@ def read_call(observed: ObservedCall) -> ComparableCall:
 
 
 def answer_of(request: Any, messages: Sequence[Any]) -> SystemAnswer:
-    """What the messages say that were sent for a request: one, or any number from a stream."""
+    """Return the comparable answer in a request's responses: one message, or any number from a stream."""
     match request, *messages:
         case pb.PermissionCheckRequest(), response:
             return Decisions({question_of(request): response.can == base_pb2.CHECK_RESULT_ALLOWED})
@@ -134,14 +151,19 @@ def answer_of(request: Any, messages: Sequence[Any]) -> SystemAnswer:
 
 
 def question_of(asked: pb.PermissionCheckRequest | pb.PermissionBulkCheckRequestItem) -> RelationTuple:
-    """The question as a relationship with the permission in the place of the relation."""
+    """Return a check as a tuple, with the permission in place of the relation."""
     entity = asked.entity
     subject = asked.subject
     return RelationTuple(entity.type, entity.id, asked.permission, subject.type, subject.id, subject.relation)
 
 
 def messages_in(body: bytes, kind: type[Message]) -> Iterator[Message]:
-    """The messages in the body of a gRPC call. Raises ValueError or zlib.error."""
+    """Yield the messages in the body of a gRPC call.
+
+    Raises:
+        ValueError: A message is truncated, or too large when decompressed.
+        zlib.error: A compressed message is corrupt.
+    """
     at = 0
     while at < len(body):
         is_compressed = body[at]
@@ -154,7 +176,7 @@ def messages_in(body: bytes, kind: type[Message]) -> Iterator[Message]:
 
 
 def response_type(rpc: str) -> type[Message]:
-    """The class of the messages that a method of the contract answers with. Raises KeyError for other methods."""
+    """Return the response class of a Permission method, or raise KeyError for any other method."""
     return _types(rpc)[1]
 
 
@@ -174,6 +196,7 @@ def _read_rest(observed: ObservedCall) -> tuple[str, Message, SystemAnswer]:
     request.tenant_id = tenant  # type: ignore[attr-defined]  # every request of this service has one
     body = _decompressed(observed.response)
     if rpc == STREAM:
+        # A stream's body has one JSON object per line, and may end with an error after some results.
         lines = [json.loads(line) for line in body.splitlines()]
         errors = [line["error"] for line in lines if "error" in line]
         found = [line["result"] for line in lines if "result" in line]
@@ -187,7 +210,11 @@ def _read_rest(observed: ObservedCall) -> tuple[str, Message, SystemAnswer]:
 
 
 def _decompressed(data: bytes) -> bytes:
-    """The data as it was before gzip or deflate, if it is compressed at all. Raises ValueError if it is very large."""
+    """Return the data, decompressed if it is gzip or deflate.
+
+    Raises:
+        ValueError: It decompresses to more than MAX_CALL_BYTES.
+    """
     if not data.startswith(_COMPRESSED):
         return data
     inflate = zlib.decompressobj(_ANY_COMPRESSION)
@@ -199,20 +226,20 @@ def _decompressed(data: bytes) -> bytes:
 
 @cache
 def _types(rpc: str) -> tuple[type[Message], type[Message]]:
-    """The classes of request and response. Raises KeyError for a method that is not compared."""
+    """Return a method's request and response classes, or raise KeyError if the method is not compared."""
     method = _PERMISSION.methods_by_name[rpc.removeprefix(f"/{_PERMISSION.full_name}/")]
     return message_factory.GetMessageClass(method.input_type), message_factory.GetMessageClass(method.output_type)
 
 
 def _rpc_and_tenant(path: str) -> tuple[str, str]:
-    """What a path of REST stands for. Raises KeyError if it is none of the service."""
+    """Return the RPC and the tenant of a REST path, or raise KeyError if it names no Permission method."""
     _, _, _, tenant, _, name = path.split("/")
     return _rest_names()[name], unquote(tenant)
 
 
 @cache
 def _rest_names() -> Mapping[str, str]:
-    """The RPCs by the last part of their paths, such as ``bulk-check``."""
+    """Return the RPCs by the last segment of their REST paths, such as ``bulk-check``."""
     return {
         Binding.of(method).path.rpartition("/")[2]: f"/{_PERMISSION.full_name}/{method.name}"
         for method in _PERMISSION.methods
@@ -220,7 +247,7 @@ def _rest_names() -> Mapping[str, str]:
 
 
 def _in_order(tree: Any) -> Any:
-    """The tree with subjects and operands sorted, except those of an exclusion."""
+    """Return the tree with subjects and operands sorted, except for the operands of an exclusion."""
     if isinstance(tree, list):
         return sorted(map(_in_order, tree), key=json.dumps)
     if not isinstance(tree, dict):

@@ -1,8 +1,8 @@
-"""Asks the second system what the first was asked, and compares the answers.
+"""Repeats each observed call on the second system, and compares the answers.
 
-Where the answers differ, the second system is asked again after a while, as it may have been behind. Then both are
-asked, as the data may have changed since the call, or the call have asked for an older state. What still differs is
-explained by ``difference.py``.
+If the answers differ, the second system is asked again after a while, since it may have been behind. Then both are
+asked, since the data may have changed after the call, or the call may have asked for an older state. ``difference.py``
+explains what still differs.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from ringward.shadow.system import ComparedSystem, at_head, from_first_page
 from ringward.shadow.token_filter import is_ringward_token
 
 _T = TypeVar("_T")
-_MAX_AT_ONCE = 500  # comparisons; most of them wait for a second system that is behind
+_MAX_AT_ONCE = 500  # concurrent comparisons; most of them wait for a second system that is behind
 _THREADS = 16
-_PAUSES = (0.05, 0.25, 0.7)  # before the second system is asked again, in parts of the time it may be behind
+_PAUSES = (0.05, 0.25, 0.7)  # before the second system is asked again, as fractions of lag_s
 _MAX_UNEXPLAINED = 50
 _MAX_REMEMBERED = 10_000
 _ENDING_S = 2.0
@@ -36,7 +36,14 @@ _ENDING_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class ComparisonSettings:
-    """What the comparing process has to know. token: see ComparedSystem. lag_s: how far the second may be behind."""
+    """The settings of the comparing process.
+
+    Attributes:
+        second: How to reach the second system. Its token, if it has one, replaces those of the callers.
+        folder: Where scenarios are saved.
+        lag_s: How far the second system may be behind.
+        summary_every_s: The interval between summaries; 0 for none.
+    """
 
     primary: NodeAccess
     second: NodeAccess
@@ -47,12 +54,17 @@ class ComparisonSettings:
 
     @classmethod
     def of(cls, values: dict[str, Any]) -> ComparisonSettings:
-        """The settings that ``asdict`` made the values of."""
+        """Rebuild the settings from the result of ``asdict``."""
         return cls(**{**values, "primary": NodeAccess(**values["primary"]), "second": NodeAccess(**values["second"])})
 
 
 class CallComparer:
-    """Compares calls, many at once. on_difference: called for each unexplained one. on_summary: called periodically."""
+    """Compares many calls concurrently.
+
+    Args:
+        on_difference: Called once for each question whose difference is not a known one.
+        on_summary: Called periodically with the counts.
+    """
 
     def __init__(
         self,
@@ -70,14 +82,17 @@ class CallComparer:
         self._first = first
         self._second = second
         self._explainer = DifferenceExplainer(first, second, Path(settings.folder))
-        self._explained: dict[str, str] = {}  # by question: the known difference that it is, or nothing
+        self._explained: dict[str, str] = {}  # question -> its known difference, or "" for any other
         self._explaining = asyncio.Lock()
         self._unexplained = 0
         self._threads = ThreadPoolExecutor(_THREADS)
         self._places = asyncio.Semaphore(_MAX_AT_ONCE)
 
     async def run(self, items: AsyncIterator[Any]) -> None:
-        """Compare observed calls, and take over counts. Once they end, finish what has begun, within a time."""
+        """Compare the observed calls in ``items``, and add the relay's counts in it to the report.
+
+        When the items end, comparisons in progress get a bounded time to finish.
+        """
         running: set[asyncio.Task[None]] = set()
         async with asyncio.TaskGroup() as group:
             summaries = group.create_task(self._send_summaries())
@@ -93,7 +108,8 @@ class CallComparer:
                 task.add_done_callback(running.discard)
             if running:
                 await asyncio.wait(running, timeout=self._settings.lag_s + _ENDING_S)
-            if running:  # still
+            # Tasks remove themselves when they finish, so these outlasted the wait.
+            if running:
                 self.report.skip("not finished at the end", len(running))
             for task in (summaries, *running):
                 task.cancel()
@@ -112,8 +128,9 @@ class CallComparer:
             self._places.release()
 
     async def _settle(self, call: ComparableCall) -> None:
-        """Count how a comparison ends. Raises _NotCompared."""
+        """Compare one call and count the outcome, or raise _NotCompared."""
         _ensure_answered(self._first, call.answer)
+        # A page is compared by the range of ids that it covers, and an unsorted page has no such range.
         if isinstance(call.answer, FoundIds) and not (call.answer.is_last or call.answer.is_sorted):
             raise _NotCompared("pages in the order of the database")
         answer = await self._ask(self._second, call)
@@ -136,9 +153,12 @@ class CallComparer:
         await self._explain(call)
 
     async def _explain(self, call: ComparableCall) -> None:
-        """Find out why the answers differ, once for each question, and count it. Raises _NotCompared.
+        """Find out why the answers differ, once for each question, and count the outcome.
 
-        One after the other: however much differs, the first system has no more than one call at a time from here.
+        Explanations run one at a time, so they never have more than one call in flight on the first system.
+
+        Raises:
+            _NotCompared: Too many differences are waiting, or a system gave no answer.
         """
         question = f"{call.rpc} {bool(call.request.metadata.snap_token)} {from_first_page(at_head(call).request)}"
         if self._unexplained == _MAX_UNEXPLAINED:
@@ -160,21 +180,31 @@ class CallComparer:
             self.report.different += 1
 
     async def _find_cause(self, call: ComparableCall) -> str | AnswerDifference | None:
-        """Ask both again and explain the difference; None if there is none now. Raises _NotCompared."""
+        """Ask both systems again, and explain their difference.
+
+        Returns:
+            The name of a known difference, a description of any other, or None if the systems now agree.
+
+        Raises:
+            _NotCompared: A system gave no answer.
+        """
         newest = at_head(call)
         first = await self._ask(self._first, newest)
         as_sent = await self._ask(self._second, call)
         if is_alike(call, first, as_sent):
+            # The first system was just asked without the snap token. If it failed on that token in the observed call,
+            # this is a real difference and not lag.
             if await self._fails_on_token(self._first, call, call.answer):
                 return difference_of(call, call.answer, as_sent, cause=TOKEN_REFUSED)
             return None
         second = await self._ask(self._second, newest) if call.request.metadata.snap_token else as_sent
+        # If the second system agrees once the token is gone, the token is the cause.
         if is_alike(call, first, second):
             return await self._on_thread(self._explainer.explain_token, call, first, as_sent)
         return await self._on_thread(self._explainer.explain, newest, first, second)
 
     async def _fails_on_token(self, system: ComparedSystem, call: ComparableCall, answer: SystemAnswer) -> bool:
-        """Whether the answer is Permify's failure on a snap token of Ringward."""
+        """Return whether the answer is Permify's failure on a snap token of Ringward."""
         return (
             isinstance(answer, CallFailure)
             and answer.code is grpc.StatusCode.INTERNAL
@@ -208,7 +238,7 @@ class CallComparer:
 
 
 class _NotCompared(Exception):
-    """A call cannot be compared, for the reason in the text."""
+    """A call cannot be compared; the message is the reason."""
 
 
 def _ensure_answered(system: ComparedSystem, answer: SystemAnswer) -> None:

@@ -1,6 +1,6 @@
 """Finds the cause of two different answers: a documented difference, different data, or unknown.
 
-What differs is taken apart into single checks. These are held against the known differences between Permify and
+A difference is split into single checks. These are matched against the known differences between Permify and
 Ringward, then against the stored data that they depend on, which is read from both systems.
 """
 
@@ -56,7 +56,10 @@ _WORDS = {True: "allowed", False: "denied"}
 
 
 def is_alike(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> bool:
-    """True if both say the same, as far as the call can tell."""
+    """Return whether two answers agree.
+
+    Errors are compared by status code, and lookups only over the ids that the call's page covers.
+    """
     match first, second:
         case CallFailure(), CallFailure():
             return first.code is second.code
@@ -79,9 +82,12 @@ def difference_of(call: ComparableCall, first: SystemAnswer, second: SystemAnswe
 
 
 class DifferenceExplainer:
-    """Asks both systems what it needs to know. Its methods wait for answers, so they belong on a thread.
+    """Explains differences by querying both systems.
 
-    folder: where scenarios are saved, of a hundred questions at most.
+    Its methods block, so call them on a thread.
+
+    Args:
+        folder: Where scenarios are saved, 100 at most.
     """
 
     def __init__(self, first: ComparedSystem, second: ComparedSystem, folder: Path) -> None:
@@ -91,7 +97,7 @@ class DifferenceExplainer:
         self._saved = 0
 
     def explain(self, call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> str | AnswerDifference:
-        """The known difference between Permify and Ringward that it is, or the difference with its cause."""
+        """Return the name of a known difference between Permify and Ringward, or else the difference with its cause."""
         disputed = _disputed(call, first, second)
         found = difference_of(call, first, second, cause="")
         version = call.request.metadata.schema_version
@@ -121,7 +127,11 @@ class DifferenceExplainer:
             return replace(found, cause=f"{found.cause}; no scenario was saved: {error}")
 
     def explain_token(self, call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> str | AnswerDifference:
-        """As ``explain``, where the second system agrees only without the call's snap token. Raises CallFailed."""
+        """Explain, as ``explain`` does, why the second system agrees only without the call's snap token.
+
+        Raises:
+            CallFailed: A system could not be identified.
+        """
         token = call.request.metadata.snap_token
         is_issuer = self._permify() is not None and self._second.is_ringward() is is_ringward_token(token)
         if is_issuer and not isinstance(second, CallFailure):
@@ -131,7 +141,13 @@ class DifferenceExplainer:
     def _known(
         self, call: ComparableCall, first: SystemAnswer, second: SystemAnswer, disputed: Mapping[RelationTuple, bool]
     ) -> str:
-        """The known difference that the answers show, if single checks of Permify confirm it. Raises CallFailed."""
+        """Return the known difference that explains the answers, or "" if there is none.
+
+        For calls with several questions, single checks on Permify must confirm it.
+
+        Raises:
+            CallFailed: A system could not be queried.
+        """
         permify = self._permify()
         if permify is None:
             return ""
@@ -139,6 +155,8 @@ class DifferenceExplainer:
         theirs, ours = (first, second) if is_first else (second, first)
         if isinstance(theirs, CallFailure) or isinstance(ours, CallFailure):
             is_unknown = any(isinstance(answer, CallFailure) and NOT_FOUND in answer.text for answer in (theirs, ours))
+            # "Not found" is a known difference only if Permify's schema has the names although Permify failed, or lacks
+            # them although it answered.
             if is_unknown and _has_names(permify, call) is not isinstance(theirs, CallFailure):
                 return ""  # the schemas differ
             return known_refusal(theirs, ours)
@@ -148,8 +166,10 @@ class DifferenceExplainer:
             return ""
         reasons = set()
         for question, answer in permify.check(disputed, call).items():
+            # ``disputed`` holds the first system's verdicts, so Ringward's is the opposite one if Permify is first.
             ringwards = Decisions({question: disputed[question] is not is_first})
-            if isinstance(answer, CallFailure):  # which BulkCheck calls a denial
+            # Permify's BulkCheck reports a failed item as denied.
+            if isinstance(answer, CallFailure):
                 reasons.add(known_refusal(answer, ringwards))
             elif isinstance(theirs, FoundIds) and answer == ringwards:
                 reasons.add(LIST_AND_CHECK)
@@ -157,23 +177,25 @@ class DifferenceExplainer:
                 reasons.add(USERSETS_LISTED)
             else:
                 reasons.add("")
+        # The empty string sorts first: one unexplained question leaves the whole call unexplained.
         return min(reasons, default="")
 
     def _known_by_data(
         self, call: ComparableCall, stored: tuple[StoredAround, StoredAround], disputed: Mapping[RelationTuple, bool]
     ) -> str:
-        """The known difference that the stored data shows, where both systems have the same."""
+        """Return the known difference that the stored data explains, given that both systems have the same data."""
         permify = self._permify()
         if permify is None:
             return ""
         theirs = stored[permify is self._second]
+        # Permify has relationships that no longer fit the schema, and is the one that allows in every disputed check.
         if theirs.unfit and all(is_allowed is (permify is self._first) for is_allowed in disputed.values()):
             return NO_LONGER_FITS
         contextual = map(attribute_from_proto, call.request.context.attributes)
         return STORED_BEFORE_CONTEXT if is_overruled(contextual, theirs.fit) else ""
 
     def _permify(self) -> ComparedSystem | None:
-        """The one that is Permify, if the other is Ringward. Raises CallFailed."""
+        """Return the system that is Permify if the other is Ringward, else None."""
         if self._first.is_ringward() is self._second.is_ringward():
             return None
         return self._second if self._first.is_ringward() else self._first
@@ -185,7 +207,10 @@ class DifferenceExplainer:
         stored: StoredAround,
         disputed: Mapping[RelationTuple, bool],
     ) -> str:
-        """Write the scenario, unless there are enough or it would assert nothing; its path. Raises OSError."""
+        """Write the scenario and return its path, or raise OSError.
+
+        Nothing is written, and the path is empty, if enough files are saved or the scenario would assert nothing.
+        """
         if not disputed or isinstance(call.answer, CallFailure) or self._saved == _MAX_FILES:
             return ""
         name = re.sub(r"[^\w.-]+", "-", found.question, flags=re.ASCII)[:60].strip("-")
@@ -202,14 +227,14 @@ class DifferenceExplainer:
 
 
 def _covered(call: ComparableCall, first: FoundIds, second: FoundIds) -> CoveredIds:
-    """The ids that the call's page covers, as far as both have listed them."""
+    """Return the range of ids that the call's page covers, as far as both answers reach."""
     covered = CoveredIds.of(call.request, call.answer if isinstance(call.answer, FoundIds) else first)
     ends = [covered.last, *(found.ids[-1] for found in (first, second) if found.ids and not found.is_last)]
     return replace(covered, last=min((end for end in ends if end is not None), default=None))
 
 
 def _disputed(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> dict[RelationTuple, bool]:
-    """Checks on which the answers do not agree, with the first one's verdict; some, if there are many."""
+    """Return up to _MAX_QUESTIONS checks on which the answers disagree, each with the first answer's verdict."""
     match first, second:
         case Decisions(allowed), _:
             others = second.allowed if isinstance(second, Decisions) else {}
@@ -232,7 +257,7 @@ def _disputed(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -
 
 
 def _question_about(request: Any, found_id: str) -> RelationTuple:
-    """The check that an id in the answer to a lookup stands for."""
+    """Return the check that corresponds to one id in a lookup's answer."""
     if isinstance(request, pb.PermissionLookupEntityRequest):
         subject = request.subject
         return RelationTuple(
@@ -243,7 +268,7 @@ def _question_about(request: Any, found_id: str) -> RelationTuple:
 
 
 def _subjects_in(tree: Any) -> Iterator[tuple[str, str, str]]:
-    """All subjects in the leaves of an expanded tree."""
+    """Yield all subjects in the leaves of an expanded tree."""
     if isinstance(tree, list):
         for item in tree:
             yield from _subjects_in(item)
@@ -254,7 +279,7 @@ def _subjects_in(tree: Any) -> Iterator[tuple[str, str, str]]:
 
 
 def _is_listed_userset(permify: ComparedSystem, call: ComparableCall, question: RelationTuple) -> bool:
-    """True if a lookup of plain subjects found one that is stored with relations alone, such as ``team:a#member``."""
+    """Return whether a lookup of plain subjects found one that is stored only as a userset, like ``team:a#member``."""
     if not isinstance(call.request, pb.PermissionLookupSubjectRequest) or question.subject_relation:
         return False
     node = permify.client_for(call)
@@ -272,7 +297,7 @@ def _is_listed_userset(permify: ComparedSystem, call: ComparableCall, question: 
 
 
 def _has_names(system: ComparedSystem, call: ComparableCall) -> bool:
-    """True if its schema has the type and the permission that a call is about, or the call names none."""
+    """Return whether the system's schema has the call's entity type, and its permission if it names one."""
     request = call.request
     schema = read_schema(system.client_for(call), request.metadata.schema_version)
     definition = schema.entity_definitions.get(getattr(request, "entity_type", "") or request.entity.type)
@@ -281,7 +306,7 @@ def _has_names(system: ComparedSystem, call: ComparableCall) -> bool:
 
 
 def _title(call: ComparableCall, disputed: Mapping[RelationTuple, bool]) -> str:
-    """The first question, and how many more there are; else the call's name and what it asked about."""
+    """Return the title of a difference: its first question and how many follow, or else the RPC and entity type."""
     if disputed:
         more = f" and {len(disputed) - 1} more" if len(disputed) > 1 else ""
         return f"{next(iter(disputed))}{more}"

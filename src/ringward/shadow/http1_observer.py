@@ -10,11 +10,11 @@ import httptools
 
 from ringward.shadow.observed import MAX_CALL_BYTES, ComparisonQueue, ObservedCall, is_compared
 
-_FIRST_FINAL = 200  # lower statuses are announcements, and the response follows
+_FIRST_FINAL = 200  # lower statuses are informational, and the real response follows
 
 
 class Http1Observer:
-    """Reads what client and server send, each in its order."""
+    """Parses both directions of an HTTP/1.1 connection, and queues its complete calls."""
 
     def __init__(self, queue: ComparisonQueue) -> None:
         self._queue = queue
@@ -28,19 +28,20 @@ class Http1Observer:
         return not self._open
 
     def client_sent(self, data: bytes) -> None:
-        """Read on. Raises what httptools raises."""
+        """Parse the client's next bytes, letting the errors of httptools through."""
         self._requests.parser.feed_data(data)
 
     def server_sent(self, data: bytes) -> None:
-        """Read on. Raises what httptools raises."""
+        """Parse the server's next bytes, letting the errors of httptools through."""
         self._responses.read(data)
 
     def farewell(self) -> bytes:
-        """Nothing: HTTP/1.1 has no such message."""
+        """Return no bytes, since HTTP/1.1 has nothing like GOAWAY."""
         return b""
 
     def _end(self) -> None:
-        """Pass on the oldest call if it is whole. A server may answer before it has received the whole request."""
+        """Queue the oldest call if it is complete."""
+        # A server may answer before it has received the whole request.
         if not (self._open[0].is_sent and self._open[0].status):
             return
         call = self._open.popleft()
@@ -58,7 +59,13 @@ class Http1Observer:
 
 @dataclass(slots=True)
 class _CallInProgress:
-    """is_sent: the whole request. status: of a whole response, else 0."""
+    """A call whose request or response is incomplete.
+
+    Attributes:
+        is_sent: Whether the request is complete.
+        status: The status of the complete response; 0 until then.
+        is_head: Whether the method is HEAD.
+    """
 
     is_sent: bool = False
     status: int = 0
@@ -108,10 +115,11 @@ class _ResponseReader:
         self._head = b""
 
     def read(self, data: bytes) -> None:
-        """Read on. The response to HEAD has a length and no body, which httptools would wait for."""
+        """Parse the next bytes."""
         if not (self._calls and self._calls[0].is_head):
             self.parser.feed_data(data)
             return
+        # The response to HEAD has a length but no body, which httptools would wait for. Skip it without the parser.
         self._head += data
         _, blank_line, rest = self._head.partition(b"\r\n\r\n")
         if blank_line:
@@ -131,6 +139,9 @@ class _ResponseReader:
 
 
 def _add(call: _CallInProgress, body: bytearray, data: bytes) -> None:
-    """Keep what will be compared, and one piece more than can be, so that it shows."""
+    """Append data to the body of a call that will be compared.
+
+    One chunk beyond MAX_CALL_BYTES is kept, so that the excess is noticed at the end of the call.
+    """
     if is_compared(call.path) and len(call.request) + len(call.response) <= MAX_CALL_BYTES:
         body += data

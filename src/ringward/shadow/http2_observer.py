@@ -1,4 +1,7 @@
-"""Finds gRPC calls in copies of the bytes of an HTTP/2 connection. Source: RFC 9113, RFC 7541, gRPC over HTTP/2."""
+"""Finds gRPC calls in copies of the bytes of an HTTP/2 connection.
+
+Source: RFC 9113, RFC 7541, gRPC over HTTP/2.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +18,8 @@ PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 _HEAD_BYTES = 9
 _MAX_HEADER_BYTES = 2**20
-_MAX_KNOWN = 100  # header blocks of a connection
-_MAX_TABLE_BYTES = 2**24  # who may use how much is between client and server
+_MAX_KNOWN = 100  # cached header blocks in each direction of a connection
+_MAX_TABLE_BYTES = 2**24  # generous, since client and server negotiate the real limit
 
 _DATA = 0
 _HEADERS = 1
@@ -29,15 +32,15 @@ _PADDED = 0x8
 _PRIORITY = 0x20
 
 _GO_AWAY = b"\x00\x00\x08\x07\x00\x00\x00\x00\x00" + b"\x7f\xff\xff\xff" + b"\x00\x00\x00\x00"
-"""No error, and every stream that has begun may end."""
+"""A GOAWAY frame with no error, which lets every open stream finish."""
 
 
 class CannotFollow(Exception):
-    """A connection has something in it that is not understood, so its calls are no longer compared."""
+    """A connection cannot be parsed, so its calls are no longer compared."""
 
 
 class Http2Observer:
-    """Reads what client and server send, each in its order."""
+    """Parses both directions of an HTTP/2 connection, and queues its complete calls."""
 
     def __init__(self, queue: ComparisonQueue) -> None:
         self._queue = queue
@@ -51,7 +54,7 @@ class Http2Observer:
         return not self._open
 
     def client_sent(self, data: bytes) -> None:
-        """Read on. Raises CannotFollow, or what hpack raises."""
+        """Parse the client's next bytes, raising CannotFollow or an error of hpack if that fails."""
         for frame in self._client.frames(data):
             if (headers := self._client.headers_in(frame)) is not None:
                 if frame.stream not in self._open:
@@ -68,8 +71,9 @@ class Http2Observer:
                     self._end(frame.stream)
 
     def server_sent(self, data: bytes) -> None:
-        """Read on. Raises CannotFollow, or what hpack raises."""
+        """Parse the server's next bytes, raising CannotFollow or an error of hpack if that fails."""
         for frame in self._server.frames(data):
+            # Decode the headers of every stream, compared or not: they all update one HPACK table.
             headers = self._server.headers_in(frame)
             if stream := self._open.get(frame.stream):
                 if headers is not None:
@@ -85,7 +89,7 @@ class Http2Observer:
                     self._end(frame.stream)
 
     def farewell(self) -> bytes | None:
-        """What makes the client begin no more calls on this connection; None if it cannot be sent now."""
+        """Return the frame that stops the client from starting new calls, or None if it cannot be sent now."""
         return _GO_AWAY if self._server.is_between_frames else None
 
     def _begin(self, number: int, headers: dict[bytes, bytes]) -> None:
@@ -144,25 +148,28 @@ class _Frame(NamedTuple):
 
 
 class _HalfConnection:
-    """What one side sends: frames, and the header blocks in them, which share a table and must all be decoded."""
+    """Parses one direction of a connection into frames and header blocks.
+
+    The header blocks share one HPACK table, so all of them must be decoded.
+    """
 
     def __init__(self, preface_bytes: int) -> None:
         self._preface_bytes = preface_bytes
         self._waiting = bytearray()
         self._decoder = Decoder(_MAX_HEADER_BYTES)
         self._decoder.max_allowed_table_size = _MAX_TABLE_BYTES
-        self._block: bytearray | None = None  # of headers that go on in the next frame
+        self._block: bytearray | None = None  # a header block that continues in the next frame
         self._block_ends_stream = False
         self._has_sent = False
-        self._known: dict[bytes, dict[bytes, bytes]] = {}  # decoding takes most of the time
+        self._known: dict[bytes, dict[bytes, bytes]] = {}  # a cache, since decoding takes most of the time
 
     @property
     def is_between_frames(self) -> bool:
-        """True if a frame of somebody else could follow."""
+        """Whether a frame of our own could be inserted here."""
         return self._has_sent and not self._waiting and self._block is None
 
     def frames(self, data: bytes) -> Iterator[_Frame]:
-        """The frames that are complete now."""
+        """Add received bytes, and yield the frames that are now complete."""
         waiting = self._waiting
         waiting += data
         if self._preface_bytes:
@@ -182,7 +189,7 @@ class _HalfConnection:
         del waiting[:at]
 
     def headers_in(self, frame: _Frame) -> dict[bytes, bytes] | None:
-        """The headers that are complete with this frame, else None."""
+        """Return the headers that this frame completes, or None."""
         if frame.kind == _HEADERS:
             self._block = bytearray(frame.content)
             self._block_ends_stream = bool(frame.flags & _END_STREAM)
@@ -201,12 +208,13 @@ class _HalfConnection:
         return self._known.get(block) or self._decoded(block)
 
     def _decoded(self, block: bytes) -> dict[bytes, bytes]:
-        """The headers of a block. One that leaves the table as it is means the same until another changes the table."""
+        """Decode a header block, and cache the result if that is safe."""
         table = self._decoder.header_table
         before = table.maxsize, len(table.dynamic_entries)
         newest = table.dynamic_entries[0] if before[1] else None
         headers = dict(self._decoder.decode(block, raw=True))
         entries = table.dynamic_entries
+        # A block that leaves the HPACK table unchanged means the same until another block changes the table.
         if (table.maxsize, len(entries)) != before or (entries and entries[0] is not newest):
             self._known.clear()
         elif len(self._known) < _MAX_KNOWN:
@@ -214,7 +222,7 @@ class _HalfConnection:
         return headers
 
     def ends_stream(self, frame: _Frame) -> bool:
-        """True if nothing follows the frame in its stream."""
+        """Return whether the frame is the last of its stream."""
         if frame.kind == _DATA:
             return bool(frame.flags & _END_STREAM)
         return frame.kind in {_HEADERS, _CONTINUATION} and self._block is None and self._block_ends_stream

@@ -24,7 +24,7 @@ _RULE_FAILED = "failed to evaluate expression"
 
 
 def known_refusal(permify: SystemAnswer, ringward: SystemAnswer) -> str:
-    """Why one of the two refuses what the other answers, or refuses it in another way; empty if it is not known."""
+    """Return the known reason why only one system fails or the two fail differently, or "" if there is none."""
     match permify, ringward:
         case CallFailure(_, text), CallFailure():
             if text.startswith(_RULE_FAILED):
@@ -46,6 +46,6 @@ def known_refusal(permify: SystemAnswer, ringward: SystemAnswer) -> str:
 
 
 def is_overruled(contextual: Iterable[Attribute], stored: Iterable[Stored]) -> bool:
-    """True if the context brings another value for an attribute that is stored."""
+    """Return whether the context gives a stored attribute another value."""
     values = {item.key: item.value for item in stored if isinstance(item, Attribute)}
     return any(values.get(attribute.key, attribute.value) != attribute.value for attribute in contextual)

@@ -9,17 +9,23 @@ from typing import NamedTuple
 import msgpack
 
 MAX_CALL_BYTES = 8 * 2**20
-"""Requests and responses larger than this together are passed on, and not compared."""
+"""A call whose request and response together exceed this is relayed, but not compared."""
 
 _MAX_WAITING_BYTES = 2 * 2**20
-"""Some thousand checks: what would wait longer is better skipped than compared with data of another time."""
+"""A few thousand checks. A call that would wait longer is skipped, since the data may change in the meantime."""
 
 _GRPC_PREFIX = "/base.v1.Permission/"
 _REST_PART = "/permissions/"
 
 
 class ObservedCall(NamedTuple):
-    """The bytes of one call. path: as the client sent it. status, message: gRPC's, or the status of HTTP alone."""
+    """The bytes of one call.
+
+    Attributes:
+        path: The path that the client sent.
+        status: The gRPC status code, or the HTTP status of a REST call.
+        message: The gRPC status message; empty for REST.
+    """
 
     is_grpc: bool
     path: str
@@ -31,9 +37,11 @@ class ObservedCall(NamedTuple):
 
 
 class ComparisonQueue:
-    """Hands calls to the comparing process without ever waiting for it, and counts what it has no room for.
+    """Sends calls to the comparing process without ever waiting for it, and counts those that don't fit.
 
-    passed_on: calls of every kind that went by. skipped: calls that will not be compared, by the reason.
+    Attributes:
+        passed_on: The number of relayed calls of every kind.
+        skipped: The number of calls that will not be compared, by reason.
     """
 
     def __init__(self, pipe: asyncio.StreamWriter) -> None:
@@ -51,12 +59,12 @@ class ComparisonQueue:
             self._pipe.write(msgpack.packb(call))
 
     def put_counts(self) -> None:
-        """Tell the comparing process how many calls went by, and what was skipped since the last time."""
+        """Send the total of relayed calls, and the calls skipped since the last time, to the comparing process."""
         if not self._pipe.transport.is_closing():
             self._pipe.write(msgpack.packb({"passed_on": self.passed_on, "skipped": self.skipped}))
             self.skipped.clear()
 
 
 def is_compared(path: str) -> bool:
-    """True for the calls that ask who may do what, over gRPC or REST."""
+    """Return whether the path belongs to the Permission service, over gRPC or REST."""
     return path.startswith(_GRPC_PREFIX) or (path.startswith("/v1/tenants/") and _REST_PART in path)

@@ -21,21 +21,24 @@ _log = logging.getLogger(__name__)
 
 _CAN_SHARE = hasattr(socket, "SO_REUSEPORT") or None
 _TLS_HANDSHAKE = 0x16
-_TELLING_BYTES = 4  # from the client, which tell the protocol; no request of any is shorter
+_TELLING_BYTES = 4  # the client's first bytes, which identify the protocol; every request is at least this long
 
 _GRACE_S = 10.0
 _LOOK_AGAIN_S = 0.05
 _PORTS_KEPT = 250
 _MAX_RETURNED = 5
-_ON_THE_WAY_S = 0.5  # for calls that a client has begun before it hears that it should not
+_ON_THE_WAY_S = 0.5  # allows for calls that a client started before it received GOAWAY
 
 
 @dataclass(frozen=True, slots=True)
 class RelayRoute:
-    """From where to where.
+    """The address that a relay listens on, and the target that it connects to.
 
-    listen_tls, target_tls: None if bytes pass as they are, encrypted or not. target_name: whom the target's certificate
-    is made out to, if not to its host. shares_port: another relay of this machine may listen there, too.
+    Attributes:
+        listen_tls: The TLS context for clients. None if bytes pass unchanged, encrypted or not.
+        target_tls: The same for the target.
+        target_name: The name in the target's certificate, if it is not the host.
+        shares_port: Whether another relay on this machine may listen on the same port.
     """
 
     host: str
@@ -54,7 +57,10 @@ class RelayRoute:
 
 
 class _ConnectionObserver(Protocol):
-    """Reads both directions of a connection; whatever it raises, the connection goes on without it."""
+    """Reads both directions of a connection.
+
+    If it raises, the connection continues unobserved.
+    """
 
     @property
     def is_idle(self) -> bool:
@@ -66,7 +72,7 @@ class _ConnectionObserver(Protocol):
     def server_sent(self, data: bytes) -> None: ...
 
     def farewell(self) -> bytes | None:
-        """What to send to the client so that it begins no more calls, if anything; None if it is not the time."""
+        """Return the bytes, possibly none, that stop the client from starting calls; None if they must wait."""
         ...
 
 
@@ -80,12 +86,18 @@ class Relay:
         self._is_ending = False
         self._is_reachable = True
         self._has_told_of_tls = False
-        self._own_ports: deque[int] = deque(maxlen=_PORTS_KEPT)  # from which the target was called
+        self._own_ports: deque[int] = deque(maxlen=_PORTS_KEPT)  # local ports of recent connections to the target
         self._returned = 0
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[int]:
-        """Relay while the context lasts, and tell the port. At its end calls in progress get 10 s. Raises OSError."""
+        """Relay while the context lasts, and yield the port.
+
+        At the end, calls in progress get 10 s to finish.
+
+        Raises:
+            OSError: The port cannot be bound.
+        """
         route = self._route
         loop = asyncio.get_running_loop()
         async with asyncio.TaskGroup() as group:
@@ -115,7 +127,9 @@ class Relay:
     async def _open(self, connection: _RelayedConnection) -> None:
         route = self._route
         if self._returned >= _MAX_RETURNED:
-            await asyncio.sleep(_LOOK_AGAIN_S)  # for the port that the client may have here to be known
+            # The relay seems to be its own target. If this client is one of its own connections, give that time
+            # to record its port.
+            await asyncio.sleep(_LOOK_AGAIN_S)
             if self._leads_back(connection.client.port):
                 connection.client.close()
                 return
@@ -127,7 +141,7 @@ class Relay:
                 ssl=route.target_tls,
                 server_hostname=route.target_name,
             )
-        except OSError as error:  # those of TLS among them
+        except OSError as error:  # includes TLS errors
             connection.client.close()
             if self._is_reachable:
                 _log.error(f"{route.target} cannot be reached: {error}")
@@ -139,9 +153,10 @@ class Relay:
                 connection.client.close()
 
     def _leads_back(self, client_port: int) -> bool:
-        """True if connections keep coming from here: each would open another one, without end.
+        """Return whether the relay keeps connecting to itself, which would open connections without end.
 
-        Addresses may be translated on the way, so the port tells. Now and then somebody else has the same one.
+        Addresses may be translated on the way, so only the port is compared. Another client may happen to have the same
+        port, so one match is not enough.
         """
         if client_port not in self._own_ports:
             self._returned = max(self._returned - 1, 0)
@@ -152,7 +167,7 @@ class Relay:
         return self._returned >= _MAX_RETURNED
 
     def _observer_for(self, begin: bytes) -> _ConnectionObserver | None:
-        """The one for the protocol of a client, by its first bytes; None if they are encrypted."""
+        """Return the observer for the protocol of a client's first bytes, or None if they are encrypted."""
         if begin[0] != _TLS_HANDSHAKE:
             return Http2Observer(self._queue) if PREFACE.startswith(begin) else Http1Observer(self._queue)
         self._queue.skipped["encrypted connections"] += 1
@@ -165,7 +180,7 @@ class Relay:
         return None
 
     async def _drain(self) -> None:
-        """Make clients move on where that loses no call, and cut off those that are left after a while."""
+        """Close each connection as soon as that loses no call, and abort those left after the grace period."""
         loop = asyncio.get_running_loop()
         end = loop.time() + _GRACE_S
         while any(connection.client.is_open for connection in self._connections) and loop.time() < end:
@@ -181,7 +196,7 @@ class Relay:
 
 
 async def _ensure_free(host: str | None, port: int) -> None:
-    """Raise OSError if somebody listens on a port: another relay would share it without a word."""
+    """Raise OSError if the port is in use, since SO_REUSEPORT would silently share it with another relay."""
     loop = asyncio.get_running_loop()
     try:
         probe = await loop.create_server(asyncio.Protocol, host, port, start_serving=False)
@@ -194,9 +209,11 @@ async def _ensure_free(host: str | None, port: int) -> None:
 
 
 class _RelayedConnection:
-    """A client's connection and the one to the target.
+    """A client's connection, paired with one to the target.
 
-    opening: makes the latter. closed: done once nothing is open, nor will be.
+    Attributes:
+        opening: The task that connects to the target.
+        closed: A future that is done once neither side is open or opening.
     """
 
     opening: asyncio.Task[None] | None = None
@@ -218,25 +235,26 @@ class _RelayedConnection:
         self._queue = queue
         self._observer: _ConnectionObserver | None = None
         self._is_observed = True
-        self._early: list[tuple[bytes, bool]] = []  # until the client's first bytes tell the protocol
+        self._early: list[tuple[bytes, bool]] = []  # (data, is_from_client), kept until the protocol is known
         self._unread = 0
         self._close_from: float | None = None
 
     def abort(self) -> None:
-        """End it at once."""
+        """Abort both sides at once."""
         if self.opening:
             self.opening.cancel()
         self.client.abort()
         self.server.abort()
 
     def end_has_closed(self, _: object = None) -> None:
-        """See whether that was all."""
+        """Complete ``closed`` if neither side is open or opening any more."""
         is_opening = self.opening is not None and not self.opening.done()
         if not (is_opening or self.client.is_open or self.server.is_open or self.closed.done()):
             self.closed.set_result(None)
 
     def end(self) -> None:
-        """Take a step towards the end: tell the client to begin no more calls, or close if none is in progress."""
+        """Advance a graceful shutdown: stop the client from starting calls, and close once none is in progress."""
+        # Whether a call is in progress is known only if an observer has read all the bytes so far.
         if self._observer is None or self._unread:
             return
         now = asyncio.get_running_loop().time()
@@ -250,7 +268,7 @@ class _RelayedConnection:
             self.client.close()
 
     def _read_later(self, data: bytes, *, is_from_client: bool) -> None:
-        """Read in the next turn of the loop: what was written is sent at the end of this one."""
+        """Schedule the observer for the next loop iteration, so that the relayed bytes are sent first."""
         if self._is_observed:
             self._unread += 1
             asyncio.get_running_loop().call_soon(self._read, data, is_from_client)
@@ -262,13 +280,13 @@ class _RelayedConnection:
                 _pass_to(self._observer, data, is_from_client)
             elif self._is_observed:
                 self._choose_observer(data, is_from_client)
-        except Exception:  # whatever cannot be understood, the connection goes on
+        except Exception:  # a parser's failure must not break the relayed connection
             self._is_observed = False
             self._observer = None
             self._queue.skipped["connections that cannot be followed"] += 1
 
     def _choose_observer(self, data: bytes, is_from_client: bool) -> None:
-        """Find out the protocol as soon as the client has sent enough; until then keep what both have sent."""
+        """Buffer both directions until the client's bytes identify the protocol, then replay them to its observer."""
         self._early.append((data, is_from_client))
         begin = b"".join(piece for piece, is_clients in self._early if is_clients)[:_TELLING_BYTES]
         if len(begin) < _TELLING_BYTES:
@@ -290,7 +308,7 @@ def _pass_to(observer: _ConnectionObserver, data: bytes, is_from_client: bool) -
 
 
 class _End(asyncio.Protocol):
-    """One side of a connection. What it receives is written to the other side at once."""
+    """One side of a relayed connection, which writes what it receives to the other side at once."""
 
     other: _End
 
@@ -301,19 +319,19 @@ class _End(asyncio.Protocol):
         self._lost = lost
         self._made = made
         self._transport: asyncio.Transport | None = None
-        self._waiting = b""  # for the connection to stand
+        self._waiting = b""  # written before the connection was made
         self.is_open = False
         self._is_ended = False
         self._is_closed = False
 
     @property
     def port(self) -> int:
-        """From which the other end of this connection calls; 0 without a connection."""
+        """The remote port, or 0 without a connection."""
         address = self._transport.get_extra_info("peername") if self._transport else None
         return address[1] if address else 0
 
     def write(self, data: bytes) -> None:
-        """Send, once there is a connection."""
+        """Send data, or buffer it and pause the other side until the connection is made."""
         if self._transport:
             if not self._is_ended:
                 self._transport.write(data)
@@ -322,12 +340,12 @@ class _End(asyncio.Protocol):
             self.other.pause()
 
     def pause(self) -> None:
-        """Receive nothing for a while."""
+        """Pause reading."""
         if self._transport:
             self._transport.pause_reading()
 
     def resume(self) -> None:
-        """Receive again."""
+        """Resume reading."""
         if self._transport:
             self._transport.resume_reading()
 
@@ -344,7 +362,7 @@ class _End(asyncio.Protocol):
             self._transport.abort()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Send what has been waiting."""
+        """Send the buffered data, and apply an earlier end of file or close."""
         self.is_open = True
         self._transport = cast("asyncio.Transport", transport)
         if self._waiting:
@@ -358,16 +376,19 @@ class _End(asyncio.Protocol):
         self._made()
 
     def data_received(self, data: bytes) -> None:
-        """Pass it on, then let it be read."""
+        """Relay the data first, then hand it to the observer."""
         self.other.write(data)
         self._received(data)
 
     def eof_received(self) -> bool:
-        """Tell the other side that nothing more will come. It may still answer, unless the connection is encrypted."""
+        """Pass the end of file on, and return whether to stay open for an answer.
+
+        An encrypted connection cannot be half-closed, so it gets no answer.
+        """
         return self.other.end_writing() and not self._is_ended
 
     def end_writing(self) -> bool:
-        """Send an end of file; False if this kind of connection has none."""
+        """Send an end of file, and return False if the transport does not support one."""
         self._is_ended = True
         if self._transport is None:
             return True
@@ -377,11 +398,11 @@ class _End(asyncio.Protocol):
         return False
 
     def pause_writing(self) -> None:
-        """Take no more than the slower side does."""
+        """Pause the other side's reading while this side's write buffer is full."""
         self.other.pause()
 
     def resume_writing(self) -> None:
-        """The slower side has caught up."""
+        """Resume the other side's reading."""
         self.other.resume()
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's name

@@ -10,7 +10,13 @@ _MAX_REASONS = 20
 
 @dataclass(frozen=True, slots=True)
 class AnswerDifference:
-    """Another answer to a question. file: where it is saved as a scenario, if it is."""
+    """A question that the two systems answered differently.
+
+    Attributes:
+        primary: The primary's answer, in words.
+        second: The second system's answer, in words.
+        file: The path of the saved scenario; empty if none was saved.
+    """
 
     question: str
     primary: str
@@ -21,9 +27,14 @@ class AnswerDifference:
 
 @dataclass(slots=True)
 class ComparisonReport:
-    """What became of the calls.
+    """The number of calls with each outcome.
 
-    passed_on: calls of every kind. known: by the difference between Permify and Ringward. not_compared: by the reason.
+    Attributes:
+        passed_on: Relayed calls of every kind.
+        known: Calls that show a known difference between Permify and Ringward, by that difference.
+        behind: Calls on which the systems agreed only when asked again.
+        different: Calls with any other difference.
+        not_compared: Skipped calls, by reason.
     """
 
     passed_on: int = 0
@@ -40,5 +51,6 @@ class ComparisonReport:
 
     def skip(self, reason: str, count: int = 1) -> None:
         """Count calls that were not compared."""
+        # A reason may quote a server's error message, so the number of distinct reasons needs a bound.
         is_known = reason in self.not_compared or len(self.not_compared) < _MAX_REASONS
         self.not_compared[reason if is_known else "other reasons"] += count

@@ -27,7 +27,7 @@ from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiler import compile_schema
 
 MAX_STORED = 5000
-"""Relationships and attributes that are read around a question."""
+"""Reading around a question stops at this many relationships and attributes."""
 
 _PAGE_SIZE = 1000
 _MAX_TOLD = 3
@@ -35,9 +35,12 @@ _MAX_TOLD = 3
 
 @dataclass(frozen=True, slots=True)
 class StoredAround:
-    """What a system has stored of the entities that its answer to some questions can depend on.
+    """The schema and data that a system's answers to some questions can depend on.
 
-    unfit: what the schema does not admit any more. is_whole: False if there is more than MAX_STORED.
+    Attributes:
+        fit: The items that the schema admits.
+        unfit: The items that it no longer admits.
+        is_whole: False if reading stopped at MAX_STORED.
     """
 
     schema: base_pb2.SchemaDefinition
@@ -47,10 +50,13 @@ class StoredAround:
 
 
 def read_around(node: NodeClient, questions: Sequence[RelationTuple], *, version: str) -> StoredAround:
-    """Follow relationships from the questions' entities to the entities they lead to.
+    """Read the data that the questions depend on, by following relationships from their entities.
 
-    Of subjects without relations, permissions and attributes, such as users, only those asked about are read. Raises
-    CallFailed, and NotPrintable for a schema with a rule that has no text of ours.
+    Of subjects without relations, permissions and attributes, such as users, only those asked about are read.
+
+    Raises:
+        CallFailed: A read failed.
+        NotPrintable: The schema has a rule that cannot be printed.
     """
     schema = read_schema(node, version)
     asked: dict[str, set[str]] = defaultdict(set)
@@ -86,7 +92,7 @@ def _admitted(definition: base_pb2.SchemaDefinition, stored: Collection[Stored])
 
 
 def what_differs(first: StoredAround, second: StoredAround, *, name: str) -> str:
-    """How the second system's schema or data differs from the first's; empty if it does not."""
+    """Describe how the second system's schema or data differs from the first's, or return "" if it does not."""
     changes = changes_between(first.schema, second.schema)
     if changes:
         return f"{name} has another schema: {_some([change.part for change in changes])}"
@@ -97,7 +103,11 @@ def what_differs(first: StoredAround, second: StoredAround, *, name: str) -> str
 def validation_file(
     stored: StoredAround, expected: Mapping[RelationTuple, bool], request: Any, *, description: str
 ) -> str:
-    """The questions with the expected answers. request: the one that brought them up, with its context and depth."""
+    """Return the text of a validation file that asserts the expected answers.
+
+    Args:
+        request: The request that raised the questions. Its context and depth are kept.
+    """
     lines = ["schema: |", *(f"  {line}".rstrip() for line in print_definition(stored.schema).splitlines())]
     data = sorted(stored.fit, key=str)
     for heading, kind in (("relationships", RelationTuple), ("attributes", Attribute)):
@@ -120,7 +130,7 @@ def validation_file(
 
 
 def _by_type(entities: Iterable[EntityRef]) -> Iterator[base_pb2.EntityFilter]:
-    """A filter for the entities of each type."""
+    """Return one filter for the entities of each type."""
     ids: dict[str, list[str]] = defaultdict(list)
     for entity in sorted(entities):
         ids[entity.type].append(entity.id)
@@ -133,7 +143,10 @@ def _stored_of(
     entities: base_pb2.EntityFilter,
     asked: Mapping[str, set[str]],
 ) -> Iterator[Stored]:
-    """Relationships to the subjects asked about and to all that lead on, fit for the schema or not, and attributes."""
+    """Yield the entities' relationships and attributes, whether or not they fit the schema.
+
+    Relationships are limited to the subjects asked about, and to types of subject that have members of their own.
+    """
     definition = schema.entity_definitions.get(entities.type)
     if definition is None:
         return
@@ -174,7 +187,7 @@ def _context(context: base_pb2.Context) -> dict[str, Any]:
 
 
 def _text_of(item: Stored) -> str:
-    """The text form; empty if that does not mean the same when it is read."""
+    """Return an item's text form, or "" if that does not parse back to the same item."""
     text = str(item)
     try:
         return text if type(item).parse(text) == item else ""

@@ -30,27 +30,36 @@ _MAX_PAGES = 20
 
 @dataclass(frozen=True, slots=True)
 class CoveredIds:
-    """Which ids a page of a lookup says something about: those from first to last, or all from first on."""
+    """The range of ids that a page of a lookup covers.
+
+    Attributes:
+        first: The lowest id; empty from the start of the list.
+        last: The highest id; None up to the end of the list.
+    """
 
     first: str
     last: str | None
 
     @classmethod
     def of(cls, request: Any, page: FoundIds) -> CoveredIds:
-        """Those of a page that the request asked for."""
+        """Return the range that a page covers, given its request."""
         if not page.ids:
+            # An empty page covers nothing, unless it is the whole list: then it says that no id at all matches.
             return cls("", "") if request.continuous_token or not page.is_last else cls("", None)
         return cls(page.ids[0] if request.continuous_token else "", None if page.is_last else page.ids[-1])
 
     def among(self, ids: Iterable[str]) -> set[str]:
-        """Those of the ids that are covered."""
+        """Return the ids that lie in the range."""
         return {id_ for id_ in ids if id_ >= self.first and (self.last is None or id_ <= self.last)}
 
 
 class ComparedSystem:
-    """One of the two systems. Its methods wait for answers, so they belong on a thread.
+    """One of the two compared systems.
 
-    token: what to show in place of the callers' tokens; empty to show theirs.
+    Its methods block, so call them on a thread.
+
+    Args:
+        token: The bearer token to send in place of the callers' tokens; empty to send theirs.
     """
 
     def __init__(self, node: NodeClient, token: str) -> None:
@@ -60,10 +69,10 @@ class ComparedSystem:
         self._is_ringward: bool | None = None
 
     def ask(self, call: ComparableCall) -> SystemAnswer:
-        """Its present answer to the question of a call.
+        """Repeat a call, and return the system's current answer.
 
-        It gets the snap token and the schema version that the application sent. A lookup begins at its first page,
-        and lists as much as the page in the call covers.
+        The system gets the snap token and the schema version that the application sent. A lookup begins at its first
+        page, and lists as much as the page in the call covers.
         """
         request = from_first_page(call.request)
         node = self.client_for(call)
@@ -75,7 +84,7 @@ class ComparedSystem:
             return CallFailure(error.code, error.reason or str(error))
 
     def check(self, questions: Iterable[RelationTuple], call: ComparableCall) -> Mapping[RelationTuple, SystemAnswer]:
-        """Its answers to single checks, with the schema version, depth and context of a call."""
+        """Return the answers to single checks that have the schema version, depth and context of a call."""
         metadata = pb.PermissionCheckRequestMetadata(depth=getattr(call.request.metadata, "depth", 0) or DEPTH)
         metadata.schema_version = call.request.metadata.schema_version
         answers = {}
@@ -93,19 +102,19 @@ class ComparedSystem:
         return answers
 
     def client_for(self, call: ComparableCall) -> NodeClient:
-        """A client for the tenant of a call, with the token of its caller."""
+        """Return a client for the call's tenant, with the configured token or else the caller's."""
         theirs = call.authorization[len(_BEARER) :] if call.authorization.lower().startswith(_BEARER) else ""
         return self._node.acting_for(self._token or theirs, call.request.tenant_id)
 
     def is_ringward(self) -> bool:
-        """True for Ringward, False for Permify, which says of any service that it serves. Raises CallFailed."""
+        """Return whether the system is Ringward rather than Permify, or raise CallFailed."""
         if self._is_ringward is None:
             self._is_ringward = self._node.is_ringward()
         return self._is_ringward
 
 
 def at_head(call: ComparableCall) -> ComparableCall:
-    """The call without its snap token."""
+    """Return a copy of the call without its snap token."""
     request = deepcopy(call.request)
     if request.metadata.snap_token:
         request.metadata.ClearField("snap_token")
@@ -113,7 +122,7 @@ def at_head(call: ComparableCall) -> ComparableCall:
 
 
 def from_first_page(request: Any) -> Any:
-    """A copy of the request, for the beginning of a list."""
+    """Return a copy of the request that asks for the first page."""
     copied = deepcopy(request)
     if getattr(request, "continuous_token", ""):
         copied.ClearField("continuous_token")
@@ -126,7 +135,7 @@ def _list_ids(
     call: ComparableCall,
     request: pb.PermissionLookupEntityRequest | pb.PermissionLookupSubjectRequest,
 ) -> FoundIds:
-    """Page after page, until what the call covers is there. Raises CallFailed."""
+    """Read pages until they reach the last id that the call covers, or _MAX_PAGES."""
     rpc = _LOOKUP if call.rpc == STREAM else call.rpc
     last = CoveredIds.of(call.request, call.answer).last if isinstance(call.answer, FoundIds) else ""
     ids: list[str] = []

@@ -41,7 +41,7 @@ _REQUEST_TYPES: dict[str, Any] = {  # Watch is not among them: without its token
 
 
 def is_ringward_token(token: str) -> bool:
-    """Whether the text is a snap token that a Ringward issued."""
+    """Return whether the text is a snap token that Ringward issued."""
     try:
         return not is_of_permify(token)
     except InvalidRequest:
@@ -153,7 +153,7 @@ def _check_size(size: int) -> None:
 
 
 def _blank_token(found: re.Match[bytes]) -> bytes:
-    """Empty a token of Ringward; blanks keep the body at its declared length."""
+    """Replace a token of Ringward with an empty string, padded with blanks to keep the body's declared length."""
     with suppress(ValueError):
         if is_ringward_token(json.loads(found[2])):
             return found[1] + b'""'.ljust(len(found[2]))
