@@ -69,8 +69,10 @@ class RpcCalls:
         self.durations_s.observe(taken_s)
         if code != _OK:
             self._failures[code] = self._failures.get(code, 0) + 1
-        if self._span is not None and (span := self._span()) is not None:
-            self.durations_s.illustrate(Exemplar(span.trace_id, taken_s, time.time()))
+        if self._span is not None:
+            span = self._span()
+            if span is not None:
+                self.durations_s.illustrate(Exemplar(span.trace_id, taken_s, time.time()))
 
 
 @dataclass(slots=True)

@@ -82,9 +82,10 @@ class Destination:
             return cls(wire, _with_port(parts, 4317), is_encrypted, headers)
         path = given.urlpath or parts.path.strip("/") or _PATHS[wire].format(signal=signal.value)
         scheme = "https" if is_encrypted else "http"
-        project, credentials_file = (
-            (headers.pop(name, "") for name in _GOOGLE_HEADERS) if wire is Wire.GOOGLE else ("", "")
-        )
+        project = credentials_file = ""
+        if wire is Wire.GOOGLE:
+            # These two are settings in the form of headers, and must not be sent.
+            project, credentials_file = (headers.pop(name, "") for name in _GOOGLE_HEADERS)
         address = f"{scheme}://{parts.netloc}/{path.lstrip('/')}"
         return cls(wire, address, is_encrypted, headers, project, credentials_file)
 

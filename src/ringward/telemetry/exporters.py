@@ -152,8 +152,9 @@ def _grpc_credentials(signal: Signal, variables: OtelEnvironment) -> grpc.Channe
 
     def read(option: str) -> bytes | None:
         name = variables.otlp_name(signal.name, option)
+        path = variables.text(name)
         try:
-            return Path(path).read_bytes() if (path := variables.text(name)) else None
+            return Path(path).read_bytes() if path else None
         except FileNotFoundError:
             log.warning("a file for the collector's TLS does not exist, and is ignored", variable=name, path=path)
             return None

@@ -40,7 +40,8 @@ class GoogleCredentials:
                 found, project = google.auth.default(scopes=_SCOPES)
         except (GoogleAuthError, OSError, ValueError) as error:
             raise Misconfigured(f"tracer.exporter is gcp, and there are no credentials for it: {error}") from error
-        if not (project := destination.project or project):
+        project = destination.project or project
+        if not project:
             raise Misconfigured(
                 "tracer.exporter is gcp, and no project is known; add google-cloud-project:ID to tracer.headers"
             )

@@ -97,10 +97,12 @@ def configure_logs(
 
 def name_the_call(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
     """Add which call an event belongs to, and which trace if it is traced."""
-    if (call := current_call()) is not None and call.request_id:
+    call = current_call()
+    if call is not None and call.request_id:
         event["request_id"] = call.request_id
     if (span := current_span()) is not None:
-        event["trace_id"], event["span_id"] = span.trace_id, span.span_id
+        event["trace_id"] = span.trace_id
+        event["span_id"] = span.span_id
     return event
 
 

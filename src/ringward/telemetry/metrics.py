@@ -48,8 +48,13 @@ class Metrics:
         self.counters(name, meaning, (), lambda: {(): read()})
 
     def gauge(self, name: str, meaning: str, read: Callable[[], float | None]) -> None:
-        """Declare what goes up and down; None while there is nothing to tell."""
-        self.gauges(name, meaning, (), lambda: {} if (value := read()) is None else {(): value})
+        """Declare a gauge, which is left out while ``read`` returns None."""
+
+        def series() -> Numbers:
+            value = read()
+            return {} if value is None else {(): value}
+
+        self.gauges(name, meaning, (), series)
 
     def histogram(self, name: str, meaning: str, read: Callable[[], Histogram]) -> None:
         """Declare a distribution of values."""

@@ -73,7 +73,8 @@ async def trace_pipeline(settings: TraceSettings, release: str) -> AsyncIterator
 @asynccontextmanager
 async def log_pipeline(settings: LogSettings, release: str, tap: LogTap) -> AsyncIterator[CountedExporter]:
     """Send the events of the tap while the context lasts. Raises Misconfigured."""
-    resource, scope = resource_of(settings.service_name, release), InstrumentationScope("ringward", release)
+    resource = resource_of(settings.service_name, release)
+    scope = InstrumentationScope("ringward", release)
     bounds = _batch_bounds("OTEL_BLRP")
     limits = LogRecordLimits()
     counted: Any = CountedExporter(Exporter(Signal.LOGS, settings.destination), bounds["max_queue_size"])
@@ -137,7 +138,8 @@ async def decision_sender(
 
     The decision log queues and retries by its own rules, and ``OTEL_*`` limits do not cut its records.
     """
-    resource, scope = resource_of(settings.service_name, release), InstrumentationScope("ringward", release)
+    resource = resource_of(settings.service_name, release)
+    scope = InstrumentationScope("ringward", release)
     with closing(Exporter(Signal.LOGS, settings.destination, retries=False, timeout_s=_DECISION_TIMEOUT_S)) as exporter:
 
         def send(batch: Sequence[T]) -> RejectedItems | None:
