@@ -1,1 +1,15 @@
-"""Logs, metrics and traces, and sending them to collectors. Knows no domain type."""
+"""Provides logs, metrics and traces, and sends them to collectors.
+
+The package knows nothing of schemas or relationships. Metrics are read on demand, and a call that is not traced
+creates no span. A slow collector delays no call: queues are bounded, and losses are counted (ADR 0013).
+
+    logs       logs.py formats events, and log_writer.py writes them without blocking
+    metrics    metrics.py is the registry; histogram.py and call_metrics.py count
+    traces     spans.py is the interface, and tracing.py implements it; sampling.py has the sampler's types
+    settings   settings.py and destinations.py; otel_environment.py and otel_variables.py read ``OTEL_*``
+    export     pipelines.py connects exporters.py, counted_exporter.py, replies.py and google_cloud.py;
+               log_records.py and metric_points.py convert to OpenTelemetry's types;
+               export_queue.py is the decision log's own queue
+
+Start at logs.py, metrics.py or spans.py to record something, and at pipelines.py to see how it is sent.
+"""

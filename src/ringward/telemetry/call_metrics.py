@@ -14,11 +14,14 @@ from ringward.telemetry.spans import Span
 _OK = "OK"
 
 PresentSpan = Callable[[], Span | None]
-"""The span of the present call, if it is traced."""
+"""Returns the span of the current call, or None if it is not traced."""
 
 
 class RpcCalls:
-    """The calls of one RPC that came by one transport. What is counted on the way is the least that tells the rest."""
+    """Counts the calls of one RPC over one transport.
+
+    A call updates as little as possible: successes and calls in progress are derived when they are read.
+    """
 
     __slots__ = ("_begun", "_end", "_failures", "_span", "durations_s")
 
@@ -33,36 +36,36 @@ class RpcCalls:
 
     @property
     def begun(self) -> int:
-        """How many calls have come."""
+        """The number of calls that have begun."""
         return self._begun
 
     @property
     def in_progress(self) -> int:
-        """How many of them have not ended yet."""
+        """The number of calls that have begun but not ended."""
         return self._begun - self.durations_s.count
 
     @property
     def codes(self) -> Mapping[str, int]:
-        """How many ended with each status, as far as any did."""
+        """The number of ended calls by status, for the statuses that occurred."""
         good = self.durations_s.count - sum(self._failures.values())
         return {_OK: good, **self._failures} if good else dict(self._failures)
 
     def began(self, _call: object) -> Callable[[str, Exception | None, float], None]:
-        """A call has come; gives what is to be called at its end, with its status, its error and the time it took."""
+        """Count a new call, and return the callback for its end, which takes the status, error and duration."""
         self._begun += 1
         return self._end
 
     def wants_each(self, _call: object, _calls: int) -> bool:
-        """False: the calls of an RPC are all the same here."""
+        """Return False, since calls need not be seen one by one to be counted."""
         return False
 
     def began_together(self, calls: int) -> Callable[[str, Exception | None, float], None]:
-        """``began`` for several calls; what it gives is for each that is not ``answered_together``."""
+        """Count several new calls, and return the callback for each that does not end by ``answered_together``."""
         self._begun += calls
         return self._end
 
     def answered_together(self, calls: int, taken_s: float) -> None:
-        """So many of the calls that began together were answered, each after this time."""
+        """Record ``calls`` successful calls that began together and each took ``taken_s``."""
         self.durations_s.observe(taken_s, calls)
 
     def _ended(self, code: str, _error: Exception | None, taken_s: float) -> None:
@@ -77,7 +80,7 @@ class RpcCalls:
 
 @dataclass(slots=True)
 class BulkCounts:
-    """The bulk calls that were answered, their items, and by status the items that could not be decided."""
+    """Counts the answered bulk calls, their items, and by status the items that failed."""
 
     calls: int = 0
     items: int = 0
@@ -85,7 +88,11 @@ class BulkCounts:
 
 
 class CallMetrics:
-    """The calls of all RPCs, by transport and full name without the slash. span: for exemplars, if there are any."""
+    """Holds the counters of all RPCs, by transport and full name without the leading slash.
+
+    Args:
+        span: Returns the current span, for exemplars. None to keep no exemplars.
+    """
 
     def __init__(self, span: PresentSpan | None = None) -> None:
         self._span = span
@@ -96,11 +103,11 @@ class CallMetrics:
         return f"<CallMetrics of {len(self._calls)} RPCs>"
 
     def of(self, transport: Enum, rpc: str) -> RpcCalls:
-        """Who counts the calls of an RPC, given by its full name, ``/base.v1.Permission/Check``."""
+        """Return the counters of an RPC, given its full name, such as ``/base.v1.Permission/Check``."""
         place = str(transport.value), rpc.removeprefix("/")
         return self._calls.setdefault(place, RpcCalls(self._span))
 
     @property
     def seen(self) -> Mapping[tuple[str, str], RpcCalls]:
-        """Those RPCs that were called, by transport and name."""
+        """The counters of the RPCs that have been called, by transport and name."""
         return {place: calls for place, calls in self._calls.items() if calls.begun}

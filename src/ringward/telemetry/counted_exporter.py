@@ -15,10 +15,13 @@ log = structlog.get_logger(__name__)
 
 
 class CountedExporter:
-    """The exporter that the SDK's batch processors are given. Thread-safe.
+    """Wraps an exporter for the SDK's batch processors, and counts its items.
 
-    capacity: of the processor's queue. Items are admitted before they enter it, since the processor would drop them
-    uncounted, with a line in the log that is itself telemetry.
+    Items are admitted before they enter the processor's queue, since the processor would drop them uncounted, with a
+    log line that is itself telemetry. The class is thread-safe.
+
+    Args:
+        capacity: The size of the processor's queue.
     """
 
     def __init__(self, exporter: Exporter, capacity: int) -> None:
@@ -32,12 +35,12 @@ class CountedExporter:
 
     @property
     def counts(self) -> ExportQueueCounts:
-        """The figures at this moment."""
+        """The current counts."""
         with self._lock:
             return ExportQueueCounts(self._sent, self._lost, self._waiting, self._sending)
 
     def admit(self) -> bool:
-        """Count an item as waiting; False, and it counts as lost, if the queue is full."""
+        """Count an item as waiting and return True, or count it as lost and return False if the queue is full."""
         with self._lock:
             if self._waiting < self.capacity:
                 self._waiting += 1
@@ -47,7 +50,11 @@ class CountedExporter:
             return False
 
     def export(self, batch: Any) -> None:
-        """Send admitted items: a list, or the state of all metrics, which counts as one. Blocks."""
+        """Send admitted items, blocking until that is done.
+
+        Args:
+            batch: A list of items, or the state of all metrics, which counts as one item.
+        """
         items = len(batch) if isinstance(batch, list) else 1
         with self._lock:
             self._waiting -= items
@@ -89,4 +96,5 @@ class CountedExporter:
             self._log.info("telemetry is sent again", after_s=after_s, lost_in_all=self._lost)
         elif overflow and not self._is_flooded:
             self._log.warning("more telemetry comes than can be sent", lost=overflow)
+        # An overflow lasts until the queue has drained, so that it is logged once and not for every batch.
         self._is_flooded = overflow > 0 or (self._is_flooded and self._waiting > 0)

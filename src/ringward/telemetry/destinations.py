@@ -1,6 +1,6 @@
 """Turns the settings of an exporter into an address, a protocol and headers, and checks them before a node starts.
 
-What is understood is OTLP, over HTTP or gRPC, and for traces Zipkin's JSON. Jaeger and SigNoz take OTLP.
+The protocols are OTLP over HTTP or gRPC, and for traces also Zipkin's JSON. Jaeger and SigNoz accept OTLP.
 Source: OpenTelemetry protocol exporter, "Configuration options".
 """
 
@@ -17,7 +17,7 @@ from ringward.version import install_command
 
 
 class Signal(Enum):
-    """What is sent; the text is what OTLP's paths call it."""
+    """A kind of telemetry, with its name in OTLP's paths as the value."""
 
     TRACES = "traces"
     METRICS = "metrics"
@@ -25,7 +25,7 @@ class Signal(Enum):
 
 
 class Wire(Enum):
-    """How it is sent."""
+    """The protocol by which telemetry is sent."""
 
     OTLP_HTTP = "OTLP over HTTP"
     OTLP_GRPC = "OTLP over gRPC"
@@ -34,7 +34,11 @@ class Wire(Enum):
 
 
 class BadValue(ValueError):
-    """A value nothing can be sent by. name: of the setting, below the signal's own."""
+    """An exporter setting has an unusable value.
+
+    Attributes:
+        name: The setting's key within the signal's group, such as ``endpoint``.
+    """
 
     def __init__(self, name: str, problem: str) -> None:
         super().__init__(problem)
@@ -43,7 +47,7 @@ class BadValue(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class ExporterValues:
-    """The values as they are given, see ``config/settings_table.py``."""
+    """The raw values of an exporter's settings, which ``config/settings_table.py`` describes."""
 
     exporter: str
     endpoint: str
@@ -55,9 +59,13 @@ class ExporterValues:
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """What the values mean. address: for gRPC ``host:port``, else a URL. headers: names in small letters.
+    """Where and how one signal is sent.
 
-    project, credentials_file: for GOOGLE alone; empty for those of the environment.
+    Attributes:
+        address: ``host:port`` for gRPC, else a URL.
+        headers: The headers to send, with names in lower case.
+        project: The Google Cloud project, for GOOGLE only; empty to take it from the environment.
+        credentials_file: The file of credentials, for GOOGLE only; empty to take them from the environment.
     """
 
     wire: Wire
@@ -69,11 +77,12 @@ class Destination:
 
     @classmethod
     def of(cls, signal: Signal, given: ExporterValues) -> Destination:
-        """Where this signal goes. Raises BadValue for the first value that is of no use."""
+        """Return the destination of a signal, or raise BadValue for the first unusable value."""
         wire = _wire_of(signal, given)
         parts = _split(given.endpoint or (_GOOGLE_ENDPOINT if wire is Wire.GOOGLE else ""))
         if given.is_insecure and parts.scheme == "https":
             raise BadValue("insecure", f"must be false for an endpoint that begins with https, {given.endpoint!r}")
+        # A scheme decides. Without one, the connection is encrypted unless ``insecure`` is set.
         is_encrypted = parts.scheme == "https" or not (parts.scheme or given.is_insecure)
         headers = dict(_header(item) for item in given.headers)
         if wire is Wire.OTLP_GRPC:
@@ -126,7 +135,7 @@ def _google_wire(signal: Signal) -> Wire:
 
 
 def _split(endpoint: str) -> SplitResult:
-    """``host:port``, or a URL, in parts; without a scheme if none is given."""
+    """Split ``host:port`` or a URL into parts, leaving the scheme empty if none is given."""
     if not endpoint:
         raise BadValue("endpoint", "must be given, as host:port or as a URL")
     try:
@@ -146,7 +155,7 @@ def _with_port(parts: SplitResult, usual: int) -> str:
 
 
 def _header(item: str) -> tuple[str, str]:
-    """``name:value``; messages show the name alone, since values may be secret."""
+    """Parse ``name:value``; errors show only the name, since the value may be secret."""
     name, colon, value = (part.strip() for part in item.partition(":"))
     if not colon:
         raise BadValue("headers", "expected name:value each, got an item without a colon")

@@ -29,9 +29,11 @@ T = TypeVar("T")
 
 
 class NotTaken(Exception):
-    """A batch was not accepted.
+    """The collector did not accept a batch.
 
-    may_come_again: the same batch may be accepted later. retry_after_s: how long the collector asks to wait.
+    Attributes:
+        may_come_again: Whether the same batch may be retried.
+        retry_after_s: How long the collector asks to wait.
     """
 
     def __init__(self, reason: str, *, may_come_again: bool, retry_after_s: float | None = None) -> None:
@@ -49,13 +51,18 @@ class RejectedItems(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ExportQueueSettings:
-    """Bounds of what is sent.
+    """The limits and timing of an export queue.
 
-    max_waiting: items kept; beyond it the oldest are lost. max_per_batch: of what is sent at once. linger_s: how long
-    an item waits for others. patience_s: how long one sending may take. max_tries: how often a batch is sent before it
-    is dropped. first_pause_s, longest_pause_s: after a batch was not taken; each pause is twice the last.
-    longest_asked_pause_s: the longest wait that a collector can ask for. last_words_s: how long a node that stops goes
-    on sending.
+    Attributes:
+        max_waiting: The number of queued items beyond which the oldest are lost.
+        max_per_batch: The most items in one batch.
+        linger_s: How long an item waits for a batch to fill.
+        patience_s: The timeout of one attempt.
+        max_tries: How often a batch is sent before it is dropped.
+        first_pause_s: The pause after the first failure. Each further one doubles it.
+        longest_pause_s: The limit of that doubling.
+        longest_asked_pause_s: The longest wait that a collector can ask for.
+        last_words_s: How long a stopping node keeps sending.
     """
 
     max_waiting: int = 4_096
@@ -71,7 +78,14 @@ class ExportQueueSettings:
 
 @dataclass(frozen=True, slots=True)
 class ExportQueueCounts:
-    """Since the node started, but for ``waiting`` and ``sending`` (the batch being tried), which are now."""
+    """The number of items in each state.
+
+    Attributes:
+        sent: Items sent since the node started.
+        lost: Items lost since the node started.
+        waiting: Items in the queue now.
+        sending: Items in the batch that is being sent now.
+    """
 
     sent: int = 0
     lost: int = 0
@@ -84,14 +98,17 @@ class CountedQueue(Protocol):
 
     @property
     def counts(self) -> ExportQueueCounts:
-        """The figures at this moment."""
+        """The current counts."""
 
 
 class ExportQueue(Generic[T]):
-    """Sends items of one sort to one place, while ``run`` runs.
+    """Sends items of one kind to one destination while ``run`` is running.
 
-    what: its name, for logs. place: where to, for logs. send: returns what was rejected of a batch that was accepted;
-    raises NotTaken. noun: what its items are, for logs.
+    Args:
+        what: The queue's name, for logs.
+        place: The destination, for logs.
+        send: Sends a batch, and returns the part that the collector rejected. Raises NotTaken if the batch failed.
+        noun: What the items are called in logs.
     """
 
     def __init__(
@@ -127,11 +144,14 @@ class ExportQueue(Generic[T]):
 
     @property
     def counts(self) -> ExportQueueCounts:
-        """The figures at this moment."""
+        """The current counts."""
         return ExportQueueCounts(self._sent, self._lost, len(self._waiting), self._sending)
 
     def put(self, item: T) -> None:
-        """Have an item sent. From any thread; returns at once, whatever becomes of it."""
+        """Queue an item without blocking, dropping the oldest if the queue is full.
+
+        It may be called from any thread.
+        """
         if len(self._waiting) == self._settings.max_waiting:
             self._lost += 1
         self._waiting.append(item)
@@ -145,24 +165,25 @@ class ExportQueue(Generic[T]):
 
     @property
     def is_full(self) -> bool:
-        """True if the next item would take the place of one that waits."""
+        """Whether the next item would push out the oldest."""
         return self.room_now <= 0
 
     async def room(self) -> None:
-        """Return once an item can be put without another being lost."""
+        """Wait until an item can be put without another being lost."""
         while self.is_full:
             self._has_room.clear()
             await self._has_room.wait()
 
     async def run(self) -> None:
-        """Send until told to finish. What is unsent at the end counts as lost."""
+        """Send batches until ``finish`` is called, and count what is unsent at the end as lost."""
         try:
             is_over = False
             while not is_over:
                 await _until(self._enough, self._settings.linger_s)
                 self._enough.clear()
                 await self._send_what_waits()
-                is_over = self._ending.is_set()  # looked at last: a node that stops at once sends what it has, too
+                # Tested last, so that a node that stops at once still sends what it has.
+                is_over = self._ending.is_set()
         finally:
             self._lost += len(self._waiting) + self._sending
             self._waiting.clear()
@@ -170,7 +191,7 @@ class ExportQueue(Generic[T]):
             self._is_done.set()
 
     async def finish(self) -> None:
-        """Send what is left, but not for long; ``run`` is to be cancelled then."""
+        """Send what is left, for a bounded time; the caller then cancels ``run``."""
         self._ending.set()
         self._enough.set()
         await _until(self._is_done, self._settings.last_words_s)
@@ -185,11 +206,12 @@ class ExportQueue(Generic[T]):
             self._sending = 0
             if not is_delivered and self._ending.is_set():
                 return
+            # Let a partial batch fill up first, unless the node is stopping.
             if len(self._waiting) < self._settings.max_per_batch and not self._ending.is_set():
                 return
 
     async def _delivered(self, batch: Sequence[T]) -> bool:
-        """Send until the batch is accepted or given up; False if it is lost."""
+        """Send a batch with retries, and return whether it was accepted."""
         for _ in range(self._settings.max_tries):
             await _until(self._ending, self._not_before_s - self._loop.time())
             outcome = await self._outcome_of(batch)
@@ -213,12 +235,12 @@ class ExportQueue(Generic[T]):
             return failure
         except TimeoutError:
             return NotTaken(f"no answer within {self._settings.patience_s:.3g} s", may_come_again=True)
-        except Exception as error:  # the supervisor: a batch that cannot be put into words must not end the others
+        except Exception as error:  # a batch that cannot be encoded must not stop the later ones
             log.exception(f"{self._noun} could not be encoded", signal=self._what, exc_info=error)
             return NotTaken("it could not be encoded", may_come_again=False)
 
     def _put_off(self, asked_s: float | None) -> None:
-        """Send nothing, this batch or the next, for a growing pause, or as long as the collector asks if longer."""
+        """Back off before the next attempt, of this batch or the next, for longer if the collector asks for it."""
         pause_s = self._pause_s * random.uniform(0.75, 1.25)  # noqa: S311 - so that nodes do not retry in step
         asked_s = min(asked_s or 0.0, self._settings.longest_asked_pause_s)
         self._not_before_s = self._loop.time() + max(pause_s, asked_s)
@@ -231,7 +253,8 @@ class ExportQueue(Generic[T]):
         self._was_taken()
         if rejected:
             self._lost += lost
-            self._lost_before += lost  # told here, and no sign that more comes than can be sent
+            # Rejected items have their own warning, and must not look like an overflow in _was_taken.
+            self._lost_before += lost
             self._was_rejected(rejected)
 
     def _was_not_taken(self, reason: str) -> None:
@@ -247,6 +270,7 @@ class ExportQueue(Generic[T]):
     def _was_taken(self) -> None:
         lost = self._lost - self._lost_before
         self._lost_before = self._lost
+        # Losses without a failed attempt can only come from a full queue.
         if self._trouble is _Trouble.NONE and lost:
             self._troubled(_Trouble.FLOODED, f"more {self._noun} comes than can be sent", lost=lost)
         elif self._trouble is _Trouble.REFUSED or (self._trouble is _Trouble.FLOODED and not lost):
@@ -270,7 +294,7 @@ class _Trouble(Enum):
 
 
 async def _until(event: asyncio.Event, max_s: float) -> None:
-    """Return when the event is set, or the time is over."""
+    """Wait until the event is set, for ``max_s`` at most."""
     if max_s <= 0:
         return
     with suppress(TimeoutError):

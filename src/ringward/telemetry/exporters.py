@@ -1,4 +1,4 @@
-"""Creates OpenTelemetry's exporter for a destination, and reports what the collector made of each batch.
+"""Creates OpenTelemetry's exporter for a destination, and reports the outcome of each batch.
 
 The exporters encode, send and retry, and read the ``OTEL_EXPORTER_*`` variables for headers and, over HTTP, for
 certificates. They return only success or failure, so ``replies.py`` reads the collector's reply for the rest.
@@ -44,10 +44,15 @@ _OTLP_EXPORTERS = {
 
 
 class Exporter:
-    """Sends batches of one signal to one destination. Raises Misconfigured if its exporter cannot be created.
+    """Sends batches of one signal to one destination.
 
-    retries: False if the caller retries. timeout_s: for a batch; None for that of the environment. auth: signs HTTP
-    requests, as in ``requests``.
+    Args:
+        retries: Whether the exporter retries. False if the caller does.
+        timeout_s: The timeout of a batch; None to take it from the environment.
+        auth: Signs HTTP requests, as in ``requests``.
+
+    Raises:
+        Misconfigured: OpenTelemetry's exporter cannot be created.
     """
 
     def __init__(
@@ -69,10 +74,15 @@ class Exporter:
             raise Misconfigured(
                 f"cannot export {signal.value}: {error}; check the OTEL_EXPORTER_* variables"
             ) from error
-        logging.getLogger("opentelemetry.exporter").setLevel(logging.CRITICAL)  # it logs each try; we, each outage
+        # The library logs every failed attempt; we log once for each outage.
+        logging.getLogger("opentelemetry.exporter").setLevel(logging.CRITICAL)
 
     def send(self, batch: Any) -> RejectedItems | None:
-        """Send a batch, and return the part that the collector rejected. Blocks. Raises NotTaken."""
+        """Send a batch, blocking, and return the part that the collector rejected.
+
+        Raises:
+            NotTaken: The batch was not accepted.
+        """
         if self._is_closed:
             raise NotTaken("the node has stopped", may_come_again=False)
         self._reply.clear()
@@ -92,8 +102,12 @@ class Exporter:
 
 
 async def in_daemon_thread(function: Callable[[], T]) -> T:
-    """The result of a blocking function. Unlike with ``asyncio.to_thread``, the process can exit while it blocks."""
+    """Run a blocking function in a daemon thread, and return its result.
+
+    Unlike with ``asyncio.to_thread``, the process can exit while the function blocks.
+    """
     future: Future[T] = Future()
+    # A running future cannot be cancelled, so the thread can still set its result after the caller was cancelled.
     future.set_running_or_notify_cancel()
 
     def run() -> None:
@@ -145,7 +159,7 @@ def _official_exporter(
 
 
 def _grpc_credentials(signal: Signal, variables: OtelEnvironment) -> grpc.ChannelCredentials | None:
-    """The credentials of the variables; None if they name no file.
+    """Return TLS credentials from the files that the variables name, or None if they name none.
 
     The exporter would use a client's certificate only if a CA is given too, and in the same form of the variable.
     """

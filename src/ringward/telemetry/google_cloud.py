@@ -1,7 +1,7 @@
-"""Adds Google's credentials to what is sent to Google Cloud. Needs the extra ``gcp``.
+"""Adds Google's credentials to requests to Google Cloud.
 
-Google Cloud takes OTLP at its Telemetry API; its own exporters on PyPI are deprecated in favour of that.
-Source: MIGRATION.md of GoogleCloudPlatform/opentelemetry-operations-python.
+It needs the extra ``gcp``. Google Cloud takes OTLP at its Telemetry API; its own exporters on PyPI are deprecated in
+favour of that. Source: MIGRATION.md of GoogleCloudPlatform/opentelemetry-operations-python.
 """
 
 from __future__ import annotations
@@ -19,7 +19,11 @@ _SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)
 
 
 class GoogleCredentials:
-    """Signs requests to one URL. project: the id of the project that the telemetry belongs to."""
+    """Signs requests to one URL.
+
+    Attributes:
+        project: The id of the project that the telemetry belongs to.
+    """
 
     def __init__(self, credentials: Credentials, project: str, url: str) -> None:
         self.project = project
@@ -29,9 +33,12 @@ class GoogleCredentials:
 
     @classmethod
     def load(cls, destination: Destination) -> GoogleCredentials:
-        """The credentials in the file that the destination names, otherwise the application default credentials.
+        """Load the credentials from the destination's file, or else the application default credentials.
 
-        Blocks. Raises Misconfigured if there are none, or no project.
+        This blocks.
+
+        Raises:
+            Misconfigured: There are no credentials, or no project is known.
         """
         try:
             if destination.credentials_file:
@@ -48,7 +55,13 @@ class GoogleCredentials:
         return cls(found, project, destination.address)
 
     def __call__(self, request: requests.PreparedRequest) -> requests.PreparedRequest:
-        """Sign a request, with a new token if the last one has expired. Blocks. Raises ConnectionError."""
+        """Sign a request, first fetching a new token if the last one has expired.
+
+        This blocks.
+
+        Raises:
+            requests.ConnectionError: No token could be fetched.
+        """
         try:
             self._credentials.before_request(self._request, "POST", self._url, request.headers)
         except GoogleAuthError as error:

@@ -1,4 +1,4 @@
-"""A histogram that is cheap to fill, since every call does, and is added up only when it is read."""
+"""Provides a histogram that is cheap enough for every call, since it is summed only when it is read."""
 
 from __future__ import annotations
 
@@ -8,11 +8,15 @@ from itertools import accumulate
 from typing import NamedTuple
 
 SECONDS = (0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""Bounds for how long answers take: from a check the cache answers to one nobody waits for any more."""
+"""Bucket bounds for latencies, from a cached check to a call that has long timed out."""
 
 
 class Exemplar(NamedTuple):
-    """One value that was counted, and the trace of where it came from. time_s: when, in Unix time."""
+    """One observed value, and the trace that it came from.
+
+    Attributes:
+        time_s: When it was observed, in Unix time.
+    """
 
     trace_id: str
     value: float
@@ -20,9 +24,13 @@ class Exemplar(NamedTuple):
 
 
 class Histogram:
-    """Counts values by the least bound they do not exceed. bounds: rising; what exceeds all is counted too.
+    """Counts each value in the bucket of the lowest bound that it does not exceed.
 
-    exemplars: by the place of their bound, the newest of each. Used from one event loop.
+    Use it from one event loop only.
+
+    Attributes:
+        bounds: The upper bounds, ascending. One more bucket takes the values above all of them.
+        exemplars: The newest exemplar of each bucket, by its index.
     """
 
     __slots__ = ("_counts", "bounds", "exemplars", "sum")
@@ -38,12 +46,12 @@ class Histogram:
 
     @property
     def count(self) -> int:
-        """How many values there were."""
+        """The number of observed values."""
         return sum(self._counts)
 
     @property
     def up_to(self) -> Sequence[int]:
-        """How many values did not exceed each bound, in their order, and last how many there were."""
+        """The cumulative count at each bound, followed by the total."""
         return tuple(accumulate(self._counts))
 
     def observe(self, value: float, times: int = 1) -> None:
@@ -52,5 +60,5 @@ class Histogram:
         self.sum += value * times
 
     def illustrate(self, exemplar: Exemplar) -> None:
-        """Keep where a value that was counted came from."""
+        """Keep an exemplar for the bucket of a value that was observed."""
         self.exemplars[bisect_left(self.bounds, exemplar.value)] = exemplar

@@ -21,7 +21,7 @@ _SAMPLED = TraceFlags(TraceFlags.SAMPLED)
 
 
 def log_record(event: Mapping[str, object]) -> LogRecord:
-    """The record of an event, linked to its trace if it has one."""
+    """Return the log record of an event, linked to its trace if it has one."""
     level = str(event.get("level", ""))
     timestamp = str(event.get("timestamp", ""))
     at_ns = int(datetime.fromisoformat(timestamp).timestamp() * 1e6) * 1000 if timestamp else 0
@@ -43,7 +43,7 @@ def log_record(event: Mapping[str, object]) -> LogRecord:
 
 
 def _value(value: object) -> str | int | float:
-    """A value that OTLP can encode: text is valid Unicode, and other types are written as Python shows them."""
+    """Return a value that OTLP can encode: a float, a 64-bit integer, or valid Unicode, by ``repr`` if need be."""
     if isinstance(value, float) or (isinstance(value, int) and -(2**63) <= value < 2**63):
         return value
     text = value if isinstance(value, str) else repr(value)

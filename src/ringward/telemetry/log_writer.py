@@ -1,8 +1,8 @@
-"""A text stream that never blocks its writers, whether the reader is slow, the disk full or the terminal stuck.
+"""Provides a text stream that never blocks its writers, even with a slow reader, a full disk or a stuck terminal.
 
-A thread of its own writes. What it cannot write soon waits in memory up to a bound; beyond that texts are dropped and
-counted, and as soon as something can be written again a warning tells how many. An event loop that wrote by itself
-would stand still with a full pipe, and end with a full disk.
+A thread of its own does the writing. Text waits in memory up to a bound; beyond that it is dropped and counted, and a
+warning reports the count once writing works again. An event loop that wrote by itself would block on a full pipe, and
+crash on a full disk.
 """
 
 from __future__ import annotations
@@ -19,15 +19,18 @@ from typing import Self
 import structlog
 
 MAX_WAITING_BYTES = 2**20
-"""A few thousand lines. More survives a longer pause of the reader, and takes as much memory meanwhile."""
+"""A few thousand lines. A higher bound outlasts a longer pause of the reader, and takes that much memory."""
 
 _CLOSING_S = 1.0
 
 
 class LogWriter(io.TextIOBase):
-    """A text stream onto a file descriptor; it stands in for ``sys.stdout`` or ``sys.stderr``.
+    """A text stream onto a file descriptor, which stands in for ``sys.stdout`` or ``sys.stderr``.
 
-    lines_lost: how many were dropped so far. As a context manager it closes at the end.
+    As a context manager it closes at the end.
+
+    Attributes:
+        lines_lost: The number of lines dropped so far.
     """
 
     def __init__(self, descriptor: int, *, max_waiting_bytes: int = MAX_WAITING_BYTES) -> None:
@@ -35,10 +38,10 @@ class LogWriter(io.TextIOBase):
         self._descriptor = descriptor
         self._max_waiting_bytes = max_waiting_bytes
         self._waiting: deque[bytes] = deque()
-        self._waiting_bytes = 0  # the text that is being written among them
+        self._waiting_bytes = 0  # includes the text that is being written
         self._changed = Condition()
         self._is_over = False
-        self._is_torn = False  # what was written last ends within a line
+        self._is_torn = False  # the last write failed in the middle of a line
         self._lost_and_told = 0
         self._thread = Thread(target=self._pour, name=f"output {descriptor}", daemon=True)
         self._thread.start()
@@ -56,23 +59,23 @@ class LogWriter(io.TextIOBase):
 
     @property
     def encoding(self) -> str:  # type: ignore[override]  # the stubs have an attribute
-        """What texts become bytes by; what it cannot say is escaped."""
+        """The encoding; characters that it cannot represent are escaped."""
         return "utf-8"
 
     def writable(self) -> bool:
-        """True."""
+        """Return True."""
         return True
 
     def fileno(self) -> int:
-        """The descriptor."""
+        """Return the file descriptor."""
         return self._descriptor
 
     def isatty(self) -> bool:
-        """True if a person may be watching."""
+        """Return whether the descriptor is a terminal."""
         return os.isatty(self._descriptor)
 
     def write(self, text: str, /) -> int:
-        """Have a text written soon, after those before it, or drop it if too much waits already. Never waits."""
+        """Queue a text without blocking, or drop it if the queue is full."""
         content = text.encode("utf-8", "backslashreplace")
         with self._changed:
             if self._is_over or self._waiting_bytes + len(content) > self._max_waiting_bytes:
@@ -84,10 +87,10 @@ class LogWriter(io.TextIOBase):
         return len(text)
 
     def flush(self) -> None:
-        """Does nothing: who logs must not wait."""
+        """Do nothing, since logging must not block."""
 
     def close(self) -> None:
-        """Take nothing more, and wait for a second at most until all is written."""
+        """Stop accepting text, and wait up to a second for the rest to be written."""
         with self._changed:
             self._is_over = True
             self._changed.notify_all()
@@ -105,13 +108,14 @@ class LogWriter(io.TextIOBase):
                 structlog.get_logger(__name__).warning("log lines were lost: they could not be written", lines=lost)
 
     def _next(self) -> bytes:
-        """The text to write next; nothing once this is closed and all is written."""
+        """Wait for the next text to write, and return no bytes once the stream is closed and drained."""
         with self._changed:
             self._changed.wait_for(lambda: self._waiting or self._is_over)
             return self._waiting.popleft() if self._waiting else b""
 
     def _put(self, content: bytes) -> bool:
-        """Write all of it, however long that takes; False if that is not possible."""
+        """Write all of the content, however long that takes, and return False on an error."""
+        # End a torn line first, so that it does not spoil this one too.
         rest = memoryview(b"\n" + content if self._is_torn else content)
         begun = len(rest)
         try:
@@ -129,7 +133,8 @@ class LogWriter(io.TextIOBase):
         except OSError as error:
             if error.errno != errno.EAGAIN:
                 raise
-            waiting = select.poll()  # whoever shares it with us has made it so that it does not wait
+            # Another process that shares the descriptor has made it non-blocking.
+            waiting = select.poll()
             waiting.register(self._descriptor, select.POLLOUT)
             waiting.poll()
             return 0

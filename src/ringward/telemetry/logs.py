@@ -1,7 +1,7 @@
-"""Logs: one event per line, as text for people or as JSON for machines, on the error stream.
+"""Writes logs to the error stream, one event per line, as text or as JSON.
 
-Our own events and those of libraries (through ``logging``) take the same road: mask what may be secret, put control
-characters and tracebacks into one line, print.
+Our own events and those of libraries (through ``logging``) pass through the same steps: mask secrets, fold control
+characters and tracebacks into one line, and print.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from structlog.typing import EventDict, Processor, WrappedLogger
 from ringward.model.current_call import current_call
 from ringward.telemetry.spans import current_span
 
-_MAX_KEPT = 1_000  # events, until they are sent
+_MAX_KEPT = 1_000  # events that a tap buffers until it has a receiver
 
 
 class LogLevel(IntEnum):
@@ -32,7 +32,7 @@ class LogLevel(IntEnum):
 
     @classmethod
     def parse(cls, text: str) -> LogLevel:
-        """Read debug, info, warn or error in any case. Raises ValueError for any other word."""
+        """Parse debug, info, warn or error, ignoring case, or raise ValueError."""
         try:
             return cls[text.upper()]
         except KeyError as error:
@@ -40,14 +40,17 @@ class LogLevel(IntEnum):
 
 
 class LogTap:
-    """Passes on copies of the events of the log. Those that come before there is a receiver wait, up to a bound."""
+    """Passes copies of log events to a receiver.
+
+    Until there is one, it buffers the newest events, up to a bound.
+    """
 
     def __init__(self) -> None:
         self._kept: deque[EventDict] = deque(maxlen=_MAX_KEPT)
         self._receive: Callable[[EventDict], None] = self._kept.append
 
     def __call__(self, event: EventDict) -> None:
-        """Pass on an event. Can be called from any thread."""
+        """Pass on an event, from any thread."""
         self._receive(event)
 
     def flow_into(self, receive: Callable[[EventDict], None]) -> None:
@@ -69,10 +72,14 @@ def configure_logs(
     stream: TextIO | None = None,
     tap: Callable[[EventDict], None] | None = None,
 ) -> None:
-    """Send events of this level and above to the stream (the error stream, as it is now), for the whole process.
+    """Send the whole process's events of this level and above to a stream.
 
-    is_coloured: paint text for a terminal; JSON never is. tap: gets each event too, as it is printed; must not raise,
-    and may be called from any thread. May be called again; the last call counts.
+    It may be called again; the last call counts.
+
+    Args:
+        is_coloured: Whether to colour text for a terminal. JSON is never coloured.
+        stream: Where to write; by default the current ``sys.stderr``.
+        tap: Also gets each event as it is printed. It must not raise, and may be called from any thread.
     """
     target = stream or sys.stderr
     shared: list[Processor] = [
@@ -96,7 +103,7 @@ def configure_logs(
 
 
 def name_the_call(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
-    """Add which call an event belongs to, and which trace if it is traced."""
+    """Add the current call's request id to an event, and its trace and span ids if it is traced."""
     call = current_call()
     if call is not None and call.request_id:
         event["request_id"] = call.request_id
@@ -110,14 +117,14 @@ _SECRET_NAMES = frozenset({"authorization", "keys", "password", "secret", "token
 
 
 def mask_secrets(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
-    """Replace the values of fields that are named like secrets; snap tokens are none and stay."""
+    """Mask the values of fields that are named like secrets; snap tokens are not secret, and stay."""
     for name in event.keys() & _SECRET_NAMES:
         event[name] = "****"
     return event
 
 
 def into_one_line(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
-    """Join a traceback with bars and escape control characters, lest a text forges a line or steers a terminal."""
+    """Join a traceback's lines and escape control characters, so that no text forges a line or steers a terminal."""
     if "exception" in event:
         lines = str(event["exception"]).splitlines()
         event["exception"] = " | ".join(line.strip() for line in lines if line.strip())
@@ -128,7 +135,7 @@ def into_one_line(_logger: WrappedLogger, _method: str, event: EventDict) -> Eve
 
 
 class _Tap:
-    """Hands copies of events on; what comes after changes its own."""
+    """Passes a copy of each event to the tap, since later processors change the original."""
 
     def __init__(self, tap: Callable[[EventDict], None]) -> None:
         self._tap = tap
@@ -139,7 +146,7 @@ class _Tap:
 
 
 class _LineRenderer:
-    """``2026-11-22T07:00:00Z info  event  name=value``; values with blanks are quoted."""
+    """Renders an event as ``2026-11-22T07:00:00Z info  event  name=value``, quoting values with blanks."""
 
     def __init__(self, is_coloured: bool) -> None:
         self._is_coloured = is_coloured
@@ -164,7 +171,7 @@ def _quoted(value: object) -> str:
 
 
 def _route_libraries(level: LogLevel, shared: list[Processor], ending: list[Processor], target: TextIO) -> None:
-    """Libraries log through ``logging``: the same lines for them, but only what is at least a warning."""
+    """Format the ``logging`` records of libraries like our own events, but keep only warnings and above."""
     handler = logging.StreamHandler(target)
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(
@@ -173,6 +180,7 @@ def _route_libraries(level: LogLevel, shared: list[Processor], ending: list[Proc
         )
     )
     root = logging.getLogger()
+    # Remove the handler of an earlier call, or each record would be printed twice.
     for old in [old for old in root.handlers if isinstance(old.formatter, structlog.stdlib.ProcessorFormatter)]:
         root.removeHandler(old)
     root.addHandler(handler)

@@ -38,7 +38,12 @@ _UNKNOWN: Any = None  # optional in OTLP, though not in the SDK's types
 def metrics_data(
     families: Iterable[Family], *, resource: Resource, version: str, since_ns: int, now_ns: int
 ) -> MetricsData:
-    """The state of all metrics. since_ns: when counting began; both times are Unix times."""
+    """Return the state of all metrics in OpenTelemetry's form.
+
+    Args:
+        since_ns: When counting began, in Unix time.
+        now_ns: When the metrics were read, in Unix time.
+    """
     times = _Times(since_ns, now_ns)
     metrics = [metric for family in families for metric in _metrics(family, times)]
     scope = ScopeMetrics(InstrumentationScope("ringward", version), metrics, "")
@@ -51,7 +56,7 @@ class _Times(NamedTuple):
 
 
 def _metrics(family: Family, times: _Times) -> Iterator[Metric]:
-    """A metric for each sample name of a family; one for a whole histogram."""
+    """Yield a metric for each sample name of a family, or a single one for a histogram."""
     if family.type in ("histogram", "gaugehistogram"):
         shapes = [_histogram_point(labels, samples, times) for labels, samples in _by_labels(family.samples)]
         if shapes:
@@ -65,6 +70,7 @@ def _metrics(family: Family, times: _Times) -> Iterator[Metric]:
             for sample in family.samples
             if sample.name == name
         ]
+        # A summary's _count and _sum only grow. Its quantiles, which have the family's own name, are gauges.
         is_counted = family.type == "counter" or (family.type == "summary" and name != family.name)
         yield _metric(family, name, Sum(points, _CUMULATIVE, is_monotonic=True) if is_counted else Gauge(points))
 
@@ -75,7 +81,7 @@ def _metric(family: Family, name: str, data: Sum | Gauge | Histogram) -> Metric:
 
 
 def _by_labels(samples: Iterable[Sample]) -> Iterator[tuple[dict[str, str], list[Sample]]]:
-    """The samples of each histogram of a family, with its labels other than ``le``."""
+    """Return the samples of each histogram of a family, with its labels other than ``le``."""
     found: dict[tuple[tuple[str, str], ...], list[Sample]] = {}
     for sample in samples:
         labels = tuple((name, value) for name, value in sample.labels.items() if name != "le")

@@ -1,7 +1,7 @@
-"""The registry of metrics in Prometheus' format. Values are read from the components when metrics are requested.
+"""Holds the registry of metrics, and renders it in Prometheus' format.
 
-Nobody but this module knows the client library. A metric is a name, a meaning and a way to read it now; so it costs
-nothing until it is read, and cannot differ from what its component knows.
+Components need not know the client library. A metric is a name, a description and a function that reads its current
+value, so it costs nothing until it is read, and cannot differ from its component's own count.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ Numbers: TypeAlias = Mapping[Labels, float]
 
 
 class Metrics:
-    """What a node tells of itself, in the order it was declared. Beside it, what there is to tell of any process."""
+    """A node's metrics in the order of their declaration, beside the standard ones of a Python process."""
 
     def __init__(self) -> None:
         self._registry = CollectorRegistry(auto_describe=False)
@@ -44,7 +44,7 @@ class Metrics:
         return f"<Metrics {len(self._own.families)} declared>"
 
     def counter(self, name: str, meaning: str, read: Callable[[], float]) -> None:
-        """Declare what only grows. The name ends in ``_total``."""
+        """Declare a counter, whose name ends in ``_total``."""
         self.counters(name, meaning, (), lambda: {(): read()})
 
     def gauge(self, name: str, meaning: str, read: Callable[[], float | None]) -> None:
@@ -61,17 +61,17 @@ class Metrics:
         self.histograms(name, meaning, (), lambda: {(): read()})
 
     def counters(self, name: str, meaning: str, labels: Sequence[str], read: Callable[[], Numbers]) -> None:
-        """Declare counters told apart by labels, whose values must come from small closed sets."""
+        """Declare counters with labels, whose values must come from small closed sets."""
         self._declare(name, meaning, labels, read, CounterMetricFamily)
 
     def gauges(self, name: str, meaning: str, labels: Sequence[str], read: Callable[[], Numbers]) -> None:
-        """Declare gauges, as ``counters``."""
+        """Declare gauges with labels, as ``counters`` does."""
         self._declare(name, meaning, labels, read, GaugeMetricFamily)
 
     def histograms(
         self, name: str, meaning: str, labels: Sequence[str], read: Callable[[], Mapping[Labels, Histogram]]
     ) -> None:
-        """Declare distributions, as ``counters``."""
+        """Declare histograms with labels, as ``counters`` does."""
 
         def family() -> Metric:
             found = HistogramMetricFamily(name, meaning, labels=labels)
@@ -82,20 +82,22 @@ class Metrics:
         self._own.families.append(family)
 
     async def text(self, accept: str) -> tuple[bytes, str]:
-        """Everything as it is now, in the best format that is accepted, and that format's media type.
+        """Return the current metrics in the best accepted format, and that format's media type.
 
-        accept: the header of that name. Prometheus' text format if nothing else is asked for. Read in turns, and
-        written by a thread: a thousand lines take some 10 ms.
+        Args:
+            accept: The ``Accept`` header. The default format is Prometheus' text.
         """
         encode, media_type = choose_encoder(accept)
         read = _MetricReading()
+        # A thousand lines take some 10 ms, so yield between families and encode on a thread. The reading itself stays
+        # on the event loop, because the counters have no locks.
         for family in self._registry.collect():
             read.families.append(family)
             await asyncio.sleep(0)
         return await asyncio.to_thread(encode, read), media_type
 
     def families(self) -> Iterable[Metric]:
-        """Everything as it is now."""
+        """Return the current values of all metrics."""
         return self._registry.collect()
 
     def _declare(
@@ -116,7 +118,7 @@ class Metrics:
 
 
 class _MetricReading(Collector):
-    """What has been read, to be written."""
+    """Holds families that were already read, for the encoder."""
 
     def __init__(self) -> None:
         self.families: list[Metric] = []

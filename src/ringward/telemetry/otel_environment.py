@@ -15,19 +15,23 @@ _DEFAULT_TIMEOUT_MS = 10_000
 
 
 class ValueRule(NamedTuple):
-    """The valid values of a variable. expected: describes them in a warning."""
+    """The valid values of a variable.
+
+    Attributes:
+        expected: Describes the valid values, for a warning.
+    """
 
     expected: str
     accepts: Callable[[str], bool]
 
 
 def one_of(*choices: str) -> ValueRule:
-    """These texts, in any case."""
+    """Return a rule that accepts these texts, ignoring case."""
     return ValueRule(f"one of {', '.join(choices)}", lambda text: text.lower() in choices)
 
 
 def number(least: int, most: int = _MOST, *, is_whole: bool = False) -> ValueRule:
-    """The numbers of a range."""
+    """Return a rule that accepts the numbers of an inclusive range."""
 
     def accepts(text: str) -> bool:
         try:
@@ -50,7 +54,11 @@ _RULES = {  # by a pattern for the name after OTEL_
 
 
 class OtelEnvironment:
-    """The ``OTEL_*`` variables that are set and valid. warnings: about the others."""
+    """The ``OTEL_*`` variables that are set and valid.
+
+    Attributes:
+        warnings: One message for each value that was ignored.
+    """
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.warnings: list[str] = []
@@ -61,11 +69,11 @@ class OtelEnvironment:
                     self._values[name] = self.checked(name, rule)
 
     def text(self, name: str) -> str:
-        """The value of a variable; empty if it is unset."""
+        """Return the value of a variable, or "" if it is unset."""
         return self._values.get(name, "")
 
     def checked(self, name: str, rule: ValueRule) -> str:
-        """The value in lower case; empty, with a warning, if it breaks the rule."""
+        """Return a variable's value in lower case, or add a warning and return "" if it breaks the rule."""
         text = self.text(name)
         if text and not rule.accepts(text):
             self.warnings.append(f"{name}: ignored: expected {rule.expected}, got {text!r}")
@@ -73,18 +81,24 @@ class OtelEnvironment:
         return text.lower()
 
     def otlp_name(self, signal: str, option: str) -> str:
-        """The variable for one signal if it is set, else the one for all."""
+        """Return the name of an option's variable for one signal if that is set, else the name for all signals."""
         own = f"OTEL_EXPORTER_OTLP_{signal}_{option}"
         return own if self.text(own) else f"OTEL_EXPORTER_OTLP_{option}"
 
     def timeout_s(self, name: str) -> float:
-        """A timeout, given in milliseconds; 0 is the longest. Values below 1000 are seconds, as in Python's SDK."""
+        """Return in seconds a timeout that a variable gives in milliseconds.
+
+        Zero means the longest timeout. Values below 1000 are seconds already, as in Python's SDK.
+        """
         value = float(self.text(name) or _DEFAULT_TIMEOUT_MS) or _MOST
         return value if value < 1000 else value / 1000
 
 
 def drop_unusable_variables(environment: MutableMapping[str, str]) -> None:
-    """Delete the empty and invalid ``OTEL_*`` variables. Call it before the SDK is imported, which reads some."""
+    """Delete the empty and invalid ``OTEL_*`` variables.
+
+    Call it before importing the SDK, which reads some of them on import.
+    """
     usable = OtelEnvironment(environment)
     for name in [name for name in environment if name.startswith("OTEL_") and not usable.text(name)]:
         del environment[name]

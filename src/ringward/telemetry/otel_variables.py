@@ -35,9 +35,12 @@ class OtelSetting(NamedTuple):
 def otel_settings(
     environment: Mapping[str, str], given: Callable[[str], str | None]
 ) -> tuple[list[OtelSetting], list[str]]:
-    """The settings that the variables stand for, and warnings. given: the value of a setting; None for its default.
+    """Return the settings that the variables stand for, and warnings.
 
     Settings that are given keep their values. An endpoint that is given also keeps its protocol and encryption.
+
+    Args:
+        given: Returns the value of a setting by its key, or None if it has its default.
     """
     variables = OtelEnvironment(environment)
     found = [setting for group in _GROUPS for setting in _of_group(group, variables, given)]
@@ -50,10 +53,12 @@ def otel_settings(
 
 
 def _of_group(group: str, variables: OtelEnvironment, given: Callable[[str], str | None]) -> Iterator[OtelSetting]:
+    """Yield the settings of one group: tracer, meter or logger."""
     switch = f"OTEL_{_GROUPS[group]}_EXPORTER"
     named = _exporter(switch, variables, ("otlp", "zipkin", "none") if group == "tracer" else ("otlp", "none"))
     is_wanted = named not in ("", "none") and variables.text("OTEL_SDK_DISABLED") != "true"
     is_enabled = given(f"{group}.enabled")
+    # The decision log sends to the logger's destination, even if the logger itself is off.
     is_for_decisions = group == "logger" and given("decisions.sink") == "otlp"
     if not (is_enabled == "true" or (is_enabled is None and is_wanted) or is_for_decisions):
         return
@@ -61,6 +66,7 @@ def _of_group(group: str, variables: OtelEnvironment, given: Callable[[str], str
     exporter = (given(f"{group}.exporter") or named).lower()
     if not given(f"{group}.endpoint") and exporter != "gcp":
         destination = list(_destination(group, exporter, variables, given))
+        # Only the variable asks for export, and nothing names an endpoint: warn and stay off.
         if not destination and is_enabled is None and is_wanted:
             variables.warnings.append(f"{switch}: nothing is sent, since no endpoint is given")
             return
@@ -70,7 +76,7 @@ def _of_group(group: str, variables: OtelEnvironment, given: Callable[[str], str
 
 
 def _exporter(name: str, variables: OtelEnvironment, known: tuple[str, ...]) -> str:
-    """The exporter to use of a list: none if it is listed, else the first known one; empty if there is none."""
+    """Choose from a variable's list of exporters: "none" if it is listed, else the first known one, else ""."""
     listed = [item for part in variables.text(name).lower().split(",") if (item := part.strip())]
     chosen = "none" if "none" in listed else next((item for item in listed if item in known), "")
     for item in listed:
@@ -96,6 +102,7 @@ def _destination(
     if protocol := _PROTOCOLS.get(variables.text(protocol_name), ""):
         yield OtelSetting(f"{group}.protocol", protocol, protocol_name)
     protocol = {"otlp-grpc": "grpc", "otlp-http": "http"}.get(exporter) or given(f"{group}.protocol") or protocol
+    # By the specification, the endpoint for all signals is a base URL over HTTP; a signal's own is used as it is.
     if name == "OTEL_EXPORTER_OTLP_ENDPOINT" and protocol.lower() != "grpc":
         endpoint = f"{endpoint.rstrip('/')}/v1/{signal.lower()}"
     yield OtelSetting(f"{group}.endpoint", endpoint, name)

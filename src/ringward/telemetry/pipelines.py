@@ -50,7 +50,11 @@ _DECISION_TIMEOUT_S = 9.0  # less than the decision log's queue waits for a batc
 
 @asynccontextmanager
 async def trace_pipeline(settings: TraceSettings, release: str) -> AsyncIterator[tuple[Tracer, CountedExporter]]:
-    """A tracer whose spans are sent while the context lasts. Raises Misconfigured."""
+    """Yield a tracer whose spans are sent while the context lasts, and its exporter.
+
+    Raises:
+        Misconfigured: The exporter cannot be created.
+    """
     resource = resource_of(settings.service_name, release)
     auth = None
     if settings.destination.wire is Wire.GOOGLE:
@@ -72,7 +76,11 @@ async def trace_pipeline(settings: TraceSettings, release: str) -> AsyncIterator
 
 @asynccontextmanager
 async def log_pipeline(settings: LogSettings, release: str, tap: LogTap) -> AsyncIterator[CountedExporter]:
-    """Send the events of the tap while the context lasts. Raises Misconfigured."""
+    """Send the events of the tap while the context lasts.
+
+    Raises:
+        Misconfigured: The exporter cannot be created.
+    """
     resource = resource_of(settings.service_name, release)
     scope = InstrumentationScope("ringward", release)
     bounds = _batch_bounds("OTEL_BLRP")
@@ -97,9 +105,12 @@ async def log_pipeline(settings: LogSettings, release: str, tap: LogTap) -> Asyn
 async def metric_pipeline(
     settings: MeterSettings, release: str, collect: Callable[[], Iterable[Metric]]
 ) -> AsyncIterator[CountedExporter]:
-    """Send the metrics at each interval and at the end of the context. Raises Misconfigured.
+    """Send the metrics at each interval and at the end of the context.
 
     The SDK's periodic reader is not used: it reads only its own instruments, and from another thread.
+
+    Raises:
+        Misconfigured: The exporter cannot be created.
     """
     from ringward.telemetry.metric_points import metrics_data
 
@@ -134,7 +145,7 @@ async def metric_pipeline(
 async def decision_sender(
     settings: LogSettings, release: str, event_of: Callable[[T], Mapping[str, object]]
 ) -> AsyncIterator[Callable[[Sequence[T]], Awaitable[RejectedItems | None]]]:
-    """A function that sends a batch as log records, once, and raises NotTaken if that fails.
+    """Yield a function that sends a batch as log records, once, and raises NotTaken if that fails.
 
     The decision log queues and retries by its own rules, and ``OTEL_*`` limits do not cut its records.
     """
@@ -149,14 +160,17 @@ async def decision_sender(
 
 
 def resource_of(service_name: str, release: str) -> Resource:
-    """The attributes of this process, with those of ``OTEL_RESOURCE_ATTRIBUTES``."""
+    """Return the resource attributes of this process, including those of ``OTEL_RESOURCE_ATTRIBUTES``."""
     host = socket.gethostname()
     defaults = {"service.version": release, "service.instance.id": f"{host}:{os.getpid()}", "host.name": host}
     return Resource.create({**defaults, **OTELResourceDetector().detect().attributes, "service.name": service_name})
 
 
 def _batch_bounds(prefix: str) -> dict[str, Any]:
-    """The arguments of a batch processor. They are read here since admission needs the size of the queue."""
+    """Return the arguments of a batch processor.
+
+    They are read here, and not left to the SDK, because admission needs the size of the queue.
+    """
     variables = OtelEnvironment(os.environ)
 
     def number(name: str, default: int) -> int:

@@ -37,7 +37,11 @@ _RESPONSES: dict[Signal, tuple[type[Any], str]] = {
 
 
 class LastReply:
-    """The outcome of an exporter's last request. allows_retries: the exporter may send a batch again."""
+    """The outcome of an exporter's last request.
+
+    Args:
+        allows_retries: Whether the exporter may send a batch again.
+    """
 
     def __init__(self, signal: Signal, *, allows_retries: bool) -> None:
         self.response_type, self._rejected_field = _RESPONSES[signal]
@@ -55,14 +59,17 @@ class LastReply:
             self.rejected = RejectedItems(items, response.partial_success.error_message[:200])
 
     def fail(self, reason: str, *, is_retryable: bool, retry_after_s: float | None = None) -> None:
-        """Record a failure. Raises it as NotTaken, which ends the export, unless the exporter is to retry."""
+        """Record a failure, and end the export by raising it as NotTaken unless the exporter is to retry."""
         self.failure = NotTaken(reason, may_come_again=is_retryable, retry_after_s=retry_after_s)
         if not (is_retryable and self._allows_retries):
             raise self.failure
 
 
 class CollectorSession(requests.Session):
-    """An HTTP session that records replies. It trusts the system's certificates, and uses no proxy or redirect."""
+    """An HTTP session that records replies.
+
+    It trusts the system's certificates, uses no proxy, and follows no redirect.
+    """
 
     def __init__(self, reply: LastReply) -> None:
         super().__init__()
@@ -75,6 +82,7 @@ class CollectorSession(requests.Session):
             system = ssl.get_default_verify_paths()
             options["verify"] = system.cafile or system.capath or True
         try:
+            # Stream the body, so that no more than _MAX_BYTES of it are read.
             with super().request(*args, **{**options, "allow_redirects": False, "stream": True}) as response:
                 body = next(response.iter_content(_MAX_BYTES), b"")
         except OSError as error:  # the base class of the library's errors
@@ -103,7 +111,7 @@ class CollectorSession(requests.Session):
 
 
 def read_grpc_replies(exporter: Any, reply: LastReply) -> None:
-    """Make a gRPC exporter record its replies. It has no public hook, so its stub is wrapped."""
+    """Make a gRPC exporter record its replies, by wrapping its stub since it has no public hook."""
     new_stub = exporter._stub  # noqa: SLF001
 
     def recording(stub: Any) -> Any:
@@ -126,7 +134,7 @@ def _export(export: Any, reply: LastReply, **arguments: Any) -> None:
 
 
 def _retry_after_s(error: Any) -> float | None:
-    """The delay of the RetryInfo among the details of a status; None if there is none."""
+    """Return the delay of the RetryInfo among an error's status details, or None if there is none."""
     info = RetryInfo()
     with suppress(DecodeError):
         details = Status.FromString(dict(error.trailing_metadata() or ()).get("grpc-status-details-bin", b"")).details

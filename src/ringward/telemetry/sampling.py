@@ -38,12 +38,17 @@ class TraceParent(NamedTuple):
             return None
         version, trace_id, span_id, flags, rest = found.groups()
         parent = cls(int(trace_id, 16), int(span_id, 16), bool(int(flags, 16) & 1))
+        # Version ff is invalid, and only versions after 00 may have further fields.
         is_known = version != "ff" and (version != "00" or not rest)
         return parent if is_known and parent.trace_id and parent.span_id else None
 
 
 class Sampled(NamedTuple):
-    """The decision to trace a call. parent: the caller's span; None starts a new trace."""
+    """The decision to trace a call.
+
+    Attributes:
+        parent: The caller's span; None starts a new trace.
+    """
 
     parent: TraceParent | None
 

@@ -1,4 +1,7 @@
-"""Settings of the traces, metrics and logs that are sent to collectors. Each is off without a destination."""
+"""Defines the settings for sending traces, metrics and logs to collectors.
+
+Each signal is off unless it has a destination.
+"""
 
 from __future__ import annotations
 
@@ -10,11 +13,15 @@ from ringward.telemetry.sampling import Sampler
 
 @dataclass(frozen=True, slots=True)
 class TraceSettings:
-    """Traces. sampler, sample_ratio: which calls, see ``Sampler``.
+    """The settings for sending traces.
 
-    All calls are traced unless a caller or the ratio says otherwise, as Permify and OpenTelemetry's SDKs have it: a
-    first trace should not have to be waited for. A traced check costs several times what a cached one does, so at more
-    than some hundred calls per second a ratio of 0.01 is enough to see by.
+    By default all calls are traced unless the caller says otherwise, as in Permify and OpenTelemetry's SDKs, so that
+    the first trace appears at once. A traced check costs several times as much as a cached one, so above a few hundred
+    calls per second a ratio of 0.01 is enough.
+
+    Attributes:
+        sampler: How calls are selected; see ``Sampler``.
+        sample_ratio: The share of calls that the sampler selects by ratio, from 0 to 1.
     """
 
     destination: Destination
@@ -25,7 +32,7 @@ class TraceSettings:
 
 @dataclass(frozen=True, slots=True)
 class MeterSettings:
-    """Metrics: everything ``/metrics`` shows, each time ``interval_s`` is over, and once more at the end."""
+    """The settings for sending everything that ``/metrics`` shows, every ``interval_s`` and at shutdown."""
 
     destination: Destination
     service_name: str = "ringward"
@@ -34,7 +41,7 @@ class MeterSettings:
 
 @dataclass(frozen=True, slots=True)
 class LogSettings:
-    """Events of the log, beside the error stream."""
+    """The settings for sending log events, in addition to printing them."""
 
     destination: Destination
     service_name: str = "ringward"
@@ -42,7 +49,11 @@ class LogSettings:
 
 @dataclass(frozen=True, slots=True)
 class TelemetrySettings:
-    """What a node sends. release: its own version."""
+    """The signals that a node sends.
+
+    Attributes:
+        release: The node's own version.
+    """
 
     traces: TraceSettings | None = None
     metrics: MeterSettings | None = None

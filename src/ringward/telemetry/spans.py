@@ -1,7 +1,7 @@
-"""Spans: the timed steps of a traced call. ``tracing.py`` has the implementation.
+"""Defines spans, the timed steps of a traced call, which ``tracing.py`` implements.
 
 The current span is a context variable, so it reaches everything that runs for the call. A call that is not traced has
-none, and adding to its trace costs one look at that variable.
+none, and adding to its trace costs one read of that variable.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ class Span(Protocol):
 
     @property
     def traceparent(self) -> str:
-        """The header that makes spans of another process children of this one. Source: W3C Trace Context §3.2."""
+        """The header that makes spans of another process children of this one (W3C Trace Context §3.2)."""
 
     @property
     def tracestate(self) -> str:
-        """The header that came with the trace, mostly empty; passed on unchanged. Source: W3C Trace Context §3.3."""
+        """The header that came with the trace, mostly empty, to pass on unchanged (W3C Trace Context §3.3)."""
 
     def set_attribute(self, name: str, value: SpanAttribute) -> None:
         """Add or replace an attribute."""
 
     def set_error(self, description: str) -> None:
-        """Mark the span as failed. The first description is kept."""
+        """Mark the span as failed, keeping the first description."""
 
     def child(self, name: str, kind: SpanKind) -> Span:
         """Start a child span."""
@@ -73,8 +73,11 @@ def set_attribute(name: str, value: SpanAttribute) -> None:
         span.set_attribute(name, value)
 
 
-class use_span:  # noqa: N801 - a function in use; as a generator it would take three times as long
-    """A context manager that makes a span the current one and ends it. An exception marks the span as failed."""
+class use_span:  # noqa: N801 - used like a function; as a generator it would take three times as long
+    """A context manager that makes a span the current one, and ends it on exit.
+
+    An exception marks the span as failed.
+    """
 
     __slots__ = ("_span", "_token")
 
@@ -100,11 +103,11 @@ class use_span:  # noqa: N801 - a function in use; as a generator it would take 
 
 
 def child_span(name: str, kind: SpanKind = SpanKind.INTERNAL) -> use_span:
-    """A context manager that runs its body in a child of the current span; does nothing if there is none."""
+    """Return a context manager that runs its body in a child of the current span, if there is one."""
     parent = _span.get()
     return use_span(None if parent is None else parent.child(name, kind))
 
 
 def error_text(error: Exception) -> str:
-    """The description of an error in a trace: the message of our own errors, only the class name of all others."""
+    """Describe an error for a trace: the message of our own errors, and only the class name of all others."""
     return str(error) if isinstance(error, AuthzError) else type(error).__name__

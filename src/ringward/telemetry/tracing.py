@@ -1,4 +1,7 @@
-"""Samples calls and records their spans with OpenTelemetry's SDK. Only nodes that send telemetry load this module."""
+"""Samples calls and records their spans with OpenTelemetry's SDK.
+
+Only nodes that send telemetry load this module.
+"""
 
 from __future__ import annotations
 
@@ -27,8 +30,9 @@ _NO_PARENT = Context()
 class Sampling:
     """Asks the SDK's sampler before a span exists, so that calls that are not traced can be answered in batches.
 
-    ratio: the share of calls without a caller's decision that are traced, 0 to 1. draw: returns random numbers in
-    [0, 1), which stand in for the id of a new trace.
+    Args:
+        ratio: The share of calls without a caller's decision that are traced, from 0 to 1.
+        draw: Returns random numbers in [0, 1), which stand in for the id of a new trace.
     """
 
     def __init__(self, sampler: Sampler, ratio: float, draw: Callable[[], float] = random.random) -> None:
@@ -44,7 +48,7 @@ class Sampling:
         return f"<Sampling {self._sampler.get_description()}>"
 
     def decide(self, traceparent: str | None) -> Sampled | None:
-        """The decision for a call with this header; None if it is not traced."""
+        """Return the decision to trace a call that has this header, or None if it is not traced."""
         parent = TraceParent.parse(traceparent) if traceparent else None
         trace_id = parent.trace_id if parent else int(self._draw() * 2**64)
         result = self._sampler.should_sample(_context_of(parent), trace_id, "")
@@ -52,7 +56,12 @@ class Sampling:
 
 
 class Tracer:
-    """Starts traces. resource: the attributes of this process. export: called with each span that has ended."""
+    """Starts traces.
+
+    Args:
+        resource: The attributes of this process.
+        export: Called with each span that has ended.
+    """
 
     def __init__(
         self, sampling: Sampling, resource: Mapping[str, Any], version: str, export: Callable[[ReadableSpan], None]
@@ -94,14 +103,21 @@ class _OnEnd(SpanProcessor):
 
 @dataclass(slots=True)
 class _Trace:
-    """What the spans of one trace in this process share. room: how many more spans may be recorded."""
+    """The state that the spans of one trace share in this process.
+
+    Attributes:
+        room: How many more spans may be recorded.
+    """
 
     tracer: trace.Tracer
     room: int = MAX_SPANS
 
 
 class _RecordedSpan:
-    """Fulfils ``Span`` with a span of the SDK, which gets its attributes all at once: each call takes a lock."""
+    """Implements ``Span`` with a span of the SDK.
+
+    Attributes are passed on together at the end, since each call to the SDK's span takes a lock.
+    """
 
     __slots__ = ("_attributes", "_error", "_span", "_trace")
 
@@ -153,7 +169,7 @@ class _RecordedSpan:
 
 
 class _DroppedSpan:
-    """Fulfils ``Span`` without recording anything. Its ids are those of its nearest recorded ancestor."""
+    """Implements ``Span`` without recording anything, using the ids of its nearest recorded ancestor."""
 
     __slots__ = ("_recorded",)
 
