@@ -165,7 +165,12 @@ class CacheTable(OrderedDict[CacheKey, CacheEntry]):
         """End the oldest hundredth of the probations. One at a time would cost more, in misses of the CPU's cache."""
         keys = [self.probation.popleft() for _ in range(self.max_probation // 100 + 1)]
         for key, entry in zip(keys, list(map(self.get, keys)), strict=True):
-            if entry and not entry.hits and not ghosts.test_and_add(key) and self.pop(key, None):
+            if not entry or entry.hits:
+                continue
+            # A key that was dropped before does repeat, only later than its probation ends.
+            if ghosts.test_and_add(key):
+                continue
+            if self.pop(key, None):
                 self.size_bytes -= entry.size_bytes
 
 
@@ -250,6 +255,7 @@ class AnswerCache:
             entry.hits = known.hits + 1
             table.size_bytes -= table.pop(key).size_bytes
         elif decision.count < _COSTLY_COUNT and not at.has_read:
+            # Only cheap decisions go on probation. A costly one stays until it is evicted.
             if len(table.probation) >= table.max_probation:
                 table.drop_unused(self._ghosts)
             table.probation.append(key)
@@ -273,12 +279,16 @@ class AnswerCache:
         while answers.size_bytes + sub_checks.size_bytes > (room := self.max_bytes - self.window_bytes):
             if self.window_bytes > self.window_share_bytes:
                 self.window_bytes -= self.windows.popitem(last=False)[1].size_bytes
+            elif sub_checks.size_bytes > room // 2:
+                sub_checks.evict()
             else:
-                (sub_checks if sub_checks.size_bytes > room // 2 else answers).evict()
+                answers.evict()
 
 
 def _holds(entry: CacheEntry, at: ResolvedRequest, subject: SubjectRef) -> bool:
-    log, step = entry.log, at.step or 0  # the key of an older snapshot names it, so its step is of no account
+    log = entry.log
+    # An older snapshot has no step. The key names that snapshot, so such entries and requests all use step 0.
+    step = at.step or 0
     if at.tenant is None or at.tenant.log is not log or step < entry.since:
         return False
     if step > entry.until:

@@ -92,7 +92,10 @@ class Invoker:
     def _route(self, request: CheckRequest, wanted: StateRequest, at: ResolvedRequest) -> Checked:
         """Forward a request to its owner, unless that is this node, or answering it here costs less."""
         router = self._router
-        if router is None or (owner := router.other_owner(request)) is None:
+        if router is None:
+            return self._answer(request, at)
+        owner = router.other_owner(request)
+        if owner is None:
             return self._answer(request, at)
         results = self._answer_cheaply(request, at) if router.tries_here_first(at) else None
         if results is None and router.should_forward(owner, request):
@@ -123,7 +126,8 @@ class Invoker:
                 span.set_attribute("ringward.cache.hits", len(cached) - len(missing))
         if not missing:
             return results_of(tuple(filter(None, cached)), at, None, (True,) * len(cached))
-        request = request if len(missing) == len(cached) else request.with_questions(*missing)
+        if len(missing) != len(cached):
+            request = request.with_questions(*missing)
         evaluated = self._evaluator.evaluate(request, at)
         if isinstance(evaluated, PendingResult):
             return PendingResult(partial(self._await_evaluation, evaluated, keys, request.depth, cached, at))
@@ -191,7 +195,9 @@ class Invoker:
         async def answer_instead() -> CheckResults:
             await give_way()  # all calls to a peer that fails end at once
             results = await completed(here())
-            router.counts.unanswered += not any(isinstance(each.outcome, OF_THE_REQUEST) for each in results.answers)
+            # A bad request fails on any node, so it does not count against the owner.
+            if not any(isinstance(each.outcome, OF_THE_REQUEST) for each in results.answers):
+                router.counts.unanswered += 1
             return results
 
         router.counts.passed_on += 1
@@ -253,7 +259,10 @@ class Invoker:
         questions = tuple(Question(request.entity, name, request.subject) for name in names)
         together = CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)
         here = partial(self._answer, together, at)
-        if questions and (holder := self.holder_of(request.tenant, request.subject, request.context)):
+        holder = None
+        if questions:
+            holder = self.holder_of(request.tenant, request.subject, request.context)
+        if holder:
             sent = replace(together, snap_token=request.snap_token, schema_version=request.schema_version)
             results = await self._forward(holder, sent, wanted, at.state, here)
             if results.state.schema_version == at.state.schema_version:  # in an outage the holder may know another

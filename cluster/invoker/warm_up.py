@@ -45,8 +45,10 @@ class WarmUp:
         found: list[tuple[int, CheckRequest]] = []
         for number, key in enumerate(list(reversed(self._cache.answers))):
             entry = self._cache.answers.get(key)
-            if entry and (request := request_of(key, entry.decision.levels)) and is_wanted(request):
-                found.append((entry.hits, request))
+            if entry:
+                request = request_of(key, entry.decision.levels)
+                if request and is_wanted(request):
+                    found.append((entry.hits, request))
             if number % _KEYS_PER_TURN == 0:
                 await give_way()
         hottest = [request for _, request in nlargest(most, found, key=itemgetter(0))]

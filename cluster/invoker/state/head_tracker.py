@@ -308,7 +308,8 @@ class HeadTracker:
         """
         yield
         committed_at = self.now()
-        if (tenant := self._tenants.get(name)) is not None and tenant.serves_stale:
+        tenant = self._tenants.get(name)
+        if tenant is not None and tenant.serves_stale:
             try:
                 await self.read_back(name)
             except AuthzError as error:
@@ -358,9 +359,12 @@ class HeadTracker:
             before = replace(shared)
             self._past.append(before)
             if not head.continues(before.head) or not head.snapshot.covers(before.head.snapshot):
+                # After a restart, failover or restore, transaction ids may mean other writes. Drop all that was known.
                 self._drop(list(self._tenants.values()))
                 self._past.clear()
-                self._setbacks += head.timeline == before.head.timeline
+                if head.timeline == before.head.timeline:
+                    # Epochs cannot reveal a loss within one timeline, so no index may resume across it.
+                    self._setbacks += 1
                 shared = None
             elif update.changed is None or head.horizon != before.head.horizon:
                 shared = None

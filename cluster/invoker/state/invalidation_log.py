@@ -54,8 +54,10 @@ class InvalidationLog:
             is_set = row[5] or row[4] == WILDCARD
             subject = f"{row[3]}:{row[4]}"
             self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if is_set else (row[2], subject))
+            # A new tuple also invalidates pruned results, which depend on the entities that hold its subject.
             if not row[-1]:
-                self._changes[key := holders_key(row[0], slot_of(row[2], row[3], row[5]), subject)] = self.step
+                key = holders_key(row[0], slot_of(row[2], row[3], row[5]), subject)
+                self._changes[key] = self.step
                 self._changes.move_to_end(key)
         self.record_entities([f"{attribute[0]}:{attribute[1]}" for attribute in changes.attributes], logs)
 

@@ -27,7 +27,8 @@ Shorter turns to older answers when the database is merely slow; longer delays t
 """
 
 _PROBE_PAUSE_S = 0.25  # between two attempts to reach a lost writer
-_PROBE_TIMEOUT_S, _MAX_PROBE_TIMEOUT_S = 1.0, 16.0  # doubled each time, so that a slow writer gets through
+_PROBE_TIMEOUT_S = 1.0
+_MAX_PROBE_TIMEOUT_S = 16.0  # the timeout doubles up to this, so that a slow writer gets through
 
 
 class WriterOutage:

@@ -99,10 +99,13 @@ class SnapshotResolver:
             return None
         known = self._known(wanted, tenant, arrived is not None and tenant.reading.read_at > arrived)
         state = choose_state(wanted, known, advances_tokens=self.advances_tokens)
-        if isinstance(state, State) and (plan := self.catalog.peek(wanted.tenant, state.schema_version, tenant.log)):
-            self._count(wanted, state, tenant)
-            return ResolvedRequest(state, plan, tenant)
-        return None
+        if not isinstance(state, State):
+            return None
+        plan = self.catalog.peek(wanted.tenant, state.schema_version, tenant.log)
+        if not plan:
+            return None
+        self._count(wanted, state, tenant)
+        return ResolvedRequest(state, plan, tenant)
 
     async def resolve(self, wanted: StateRequest) -> ResolvedRequest:
         """The resolved request. Raises as ``choose_state`` and the store."""
@@ -188,15 +191,21 @@ class SnapshotResolver:
                     set_writer_lost(skips_writer(wanted, known))
                     outcomes["has_times"] = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
                 case Missing.TRANSITION if tenant:
-                    tenant, outcomes["has_waited"] = await heads.after_transition(tenant), True
+                    tenant = await heads.after_transition(tenant)
+                    outcomes["has_waited"] = True
                 case Missing.ALL_TRANSITIONS if tenant:
                     tenant = await heads.without_due(tenant)
                 case missing:
-                    briefly = partial(heads.read_unless_lost, accepts_stale=wanted.bound.outage_s > 0)
                     try:
-                        read = await (heads.read if missing is Missing.HEAD else briefly)([name])
+                        if missing is Missing.HEAD:
+                            read = await heads.read([name])
+                        else:
+                            read = await heads.read_unless_lost([name], accepts_stale=wanted.bound.outage_s > 0)
                     except Unavailable as error:
-                        read, outcomes["head_error"] = (), error
+                        # Don't raise yet: with a token and a schema version, the request can do without a head.
+                        # Otherwise the rules raise this error.
+                        read = ()
+                        outcomes["head_error"] = error
                     tenant = read[0] if read else heads.known(name)
                     is_fresh = bool(read)
 
@@ -227,11 +236,15 @@ class SnapshotResolver:
         self.requests += 1
         tenant.used_at = tenant.reading.read_at
         if wanted.bound != EXACT:
-            tenant.serves_stale, tenant.used_at = True, self.heads.now()
+            tenant.serves_stale = True
+            # The head of such a call may be old, so the time of its read is not the time of use.
+            tenant.used_at = self.heads.now()
             if state.age_s is not None:
-                is_usual = 0 < wanted.bound.usual_s >= state.age_s
-                self.reused += is_usual
-                self.reused_in_outage += not is_usual
+                usual_s = wanted.bound.usual_s
+                if usual_s > 0 and state.age_s <= usual_s:
+                    self.reused += 1
+                else:
+                    self.reused_in_outage += 1
 
 
 def latest_version(tenant: str, head: Head | TenantHead) -> str:

@@ -195,9 +195,13 @@ def retry_of(wanted: StateRequest, state: State | None, error: AuthzError, is_wr
         return None
     if state and state.is_at_token and is_expired:
         return replace(wanted, is_token_expired=True) if wanted.use is TokenUse.QUESTION else None
+    # The head's snapshot has expired meanwhile, or an older head names a schema that was deleted since.
     is_gone = state and (is_expired or (isinstance(error, NotFound) and state.age_s is not None))
+    # A writer that counts as lost may only be slow, so an exact call can still succeed.
     needs_writer = is_writer_lost and isinstance(error, Unavailable)
-    return replace(wanted, bound=EXACT, is_retry=True) if (is_gone or needs_writer) and not wanted.is_retry else None
+    if (is_gone or needs_writer) and not wanted.is_retry:
+        return replace(wanted, bound=EXACT, is_retry=True)
+    return None
 
 
 def is_overtaken_by_outage(wanted: StateRequest, state: State, *, is_writer_lost: bool) -> bool:
@@ -315,9 +319,13 @@ def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State |
         return _at_head(wanted, known, is_token_replaced=kind is not TokenKind.VALID)
     if kind is TokenKind.EXPIRED and tenant:
         raise SnapshotExpired(tenant.expiry_of(token))
-    error, cause = (
-        (SnapshotExpired, LOST) if kind is TokenKind.LOST else (InvalidRequest, "was given by another database")
-    )
+    error: type[AuthzError]
+    if kind is TokenKind.LOST:
+        error = SnapshotExpired
+        cause = LOST
+    else:
+        error = InvalidRequest
+        cause = "was given by another database"
     if use is TokenUse.FURTHER_PAGE:
         raise error(f"the continuous token {cause}; begin the list anew", ErrorCode.INVALID_CONTINUOUS_TOKEN)
     raise error(f"the snap token {cause}; leave it out to read the newest state")
@@ -365,7 +373,8 @@ def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advanc
 
 def _unless_timed(wanted: StateRequest, known: Known, state: State) -> State | Missing:
     """Only a head tells whether a relationship has started or ended since a token."""
-    if (has_times := (known.tenant and known.tenant.has_times) or known.has_times) is None:
+    has_times = (known.tenant and known.tenant.has_times) or known.has_times
+    if has_times is None:
         return Missing.TIMES
     if has_times and state.age_s is not None:
         raise Unavailable("the writer cannot be reached, which a snap token needs in a tenant with times")
