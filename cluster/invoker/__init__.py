@@ -1,1 +1,15 @@
-"""Answers requests: routes them, resolves snapshot and schema, and uses the cache or the engine."""
+"""Answers checks and lookups: resolves their state, routes them, and uses the cache or the engine.
+
+All parts of an answer come from one snapshot. A cached answer is used only if the data behind it is unchanged at that
+snapshot, and errors are never cached. Start at invoker.py, which has the steps of a check in order.
+
+    state/                       chooses the database, snapshot and schema version, and tracks the head
+    routing/                     finds the node that owns a check
+    cache.py                     caches answers and sub-checks
+    single_flight.py             lets equal requests share one evaluation
+    evaluator.py                 runs the engine for what the cache lacks
+    index/                       holds the data of tenants in memory
+    results.py                   the results of checks, and the port to other nodes
+    lookups.py, lookup_cache.py  lookups, list filters and Expand
+    warm_up.py                   fills the index and the cache of a node that joins
+"""

@@ -1,14 +1,15 @@
-"""Caches the decisions of checks and sub-checks, each with the steps of its tenant's log at which it holds.
+"""Caches the decisions of checks and sub-checks.
 
-That interval is extended lazily, when a later step is asked for and the log shows no relevant change in between. So a
-write costs nothing here, however many entries it invalidates (docs/adr/0010-the-exact-cache.md).
+An entry holds for an interval of steps of its tenant's invalidation log (``state/invalidation_log.py``). The interval
+is extended lazily, when a request is at a later step and the log shows no relevant change in between. So a write costs
+nothing here, however many entries it invalidates (docs/adr/0010-the-exact-cache.md).
 
 Most questions are never repeated, so a cheap entry starts on *probation*, a short FIFO queue as in S3-FIFO. At the end
 of the queue it is dropped, unless it was used again or the ghost filter shows that its key was dropped before.
 
-Answers and sub-checks may each fill the whole cache while the others need no room. Otherwise each has half of it, so
-that the many sub-checks never push out what callers ask for. The windows of lookups (``lookup_cache.py``) may use free
-room too, and up to a quarter of a full cache; the halves are of the rest.
+Answers and sub-checks may each fill the whole cache while the others need no room. Otherwise each gets half, so that
+the many sub-checks never evict what callers ask for. The windows of lookups (``lookup_cache.py``) may use free room
+too, and up to a quarter of a full cache. Answers and sub-checks then divide the rest.
 """
 
 from __future__ import annotations
@@ -46,7 +47,10 @@ _GHOST_MASKS = [1 << a | 1 << b | 1 << c for a, b, c in combinations(range(30), 
 
 
 def scope_of(tenant: str, at: ResolvedRequest, context_digest: str) -> str:
-    """The beginning of the keys of a request. It names the snapshot only if that shows other data than the head."""
+    """Return the prefix of a request's cache keys.
+
+    It names the snapshot only if that shows other data than the head, so that entries at the head survive writes.
+    """
     snapshot = ""
     if at.step is None:
         _, xmax, in_progress, time = at.snapshot[:4]
@@ -56,19 +60,19 @@ def scope_of(tenant: str, at: ResolvedRequest, context_digest: str) -> str:
 
 
 def cache_key(scope: str, subject: SubjectRef, entity: EntityKey, name: str) -> CacheKey:
-    """The key of a check or sub-check."""
+    """Return the key of a check or sub-check."""
     subject_type, subject_id, relation = subject
     return f"{scope}\0{subject_type}\0{subject_id}\0{relation}\0{entity}\0{name}"
 
 
 def question_key(scope: str, question: Question) -> CacheKey:
-    """The key of a caller's question."""
+    """Return the key of a caller's question, including its arguments."""
     key = cache_key(scope, question.subject, ":".join(question.entity), question.permission)
     return "\0".join((key, *question.arguments)) if question.arguments else key
 
 
 def request_of(key: CacheKey, depth: int) -> CheckRequest | None:
-    """A request for the question of a key; None if it had a context or an older snapshot."""
+    """Rebuild the request for a key's question; None if it had a context or an older snapshot."""
     tenant, version, digest, snapshot, kind, subject_id, relation, entity, name, *arguments = key.split("\0")
     subject = SubjectRef(kind, subject_id, relation)
     question = Question(EntityRef._make(entity.split(":", 1)), name, subject, tuple(arguments))
@@ -77,11 +81,17 @@ def request_of(key: CacheKey, depth: int) -> CheckRequest | None:
 
 @dataclass(frozen=True, slots=True)
 class CacheCounts:
-    """What a cache holds now, and how often it was asked, and gave an answer, since the node started.
+    """The current size of a cache, and its counters since the node started.
 
-    closed: how often it had an answer that does not hold at the snapshot asked for, mostly since something it depends
-    on was written. evicted: answers that made room for others. All of these count answers to callers; sub_checks and
-    those after it are the same for sub-checks.
+    Attributes:
+        answers: Entries for the questions of callers. The next four counters are about these entries.
+        asked: Lookups.
+        given: Hits.
+        closed: Lookups that found an unusable entry, mostly because a write had invalidated it.
+        evicted: Entries that were evicted to make room.
+        sub_checks: Entries for sub-checks.
+        sub_checks_asked: Lookups of sub-checks.
+        sub_checks_given: Hits of sub-checks.
     """
 
     answers: int = 0
@@ -96,16 +106,21 @@ class CacheCounts:
 
     @property
     def sub_checks_missed(self) -> int:
-        """How often there was no answer to a sub-check, or one that does not hold."""
+        """The number of sub-check lookups that found no usable entry."""
         return self.sub_checks_asked - self.sub_checks_given
 
 
 class CacheEntry:
-    """A decision that holds from step ``since`` to step ``until`` of a tenant's log. hits: how often it was reused."""
+    """A decision that holds from step ``since`` to step ``until`` of a tenant's log.
+
+    Attributes:
+        hits: How often the decision was reused.
+    """
 
     __slots__ = ("decision", "hits", "log", "since", "size_bytes", "until")
 
     def __init__(self, key: CacheKey, decision: Decision, log: InvalidationLog, step: int) -> None:
+        # Bound the size of an entry and the cost of validating it: depend on every entity instead.
         if len(decision.entities) > MAX_ENTITIES:
             decision = replace(decision, entities=(ANY_ENTITY,))
         self.decision = decision
@@ -118,7 +133,11 @@ class CacheEntry:
 
 
 class GhostFilter:
-    """A blocked Bloom filter of keys, at 4 bytes each, that is cleared when full. Under 1 % of new keys seem known."""
+    """Remembers which keys were dropped from probation.
+
+    It is a blocked Bloom filter with 4 bytes for each key, and is cleared when full. Under 1 % of new keys are false
+    positives.
+    """
 
     def __init__(self, capacity: int) -> None:
         self._capacity = capacity
@@ -141,9 +160,12 @@ class GhostFilter:
 
 
 class CacheTable(OrderedDict[CacheKey, CacheEntry]):
-    """Entries from the least to the most recently used. For the counters see ``CacheCounts``.
+    """Holds entries, from the least to the most recently used.
 
-    probation: the keys of the newest cheap entries, oldest first. Some may have been evicted.
+    ``CacheCounts`` describes the counters.
+
+    Attributes:
+        probation: The keys of the newest cheap entries, oldest first. Some may have been evicted.
     """
 
     __slots__ = ("asked", "closed", "evicted", "given", "max_probation", "probation", "size_bytes")
@@ -162,7 +184,8 @@ class CacheTable(OrderedDict[CacheKey, CacheEntry]):
             self.probation.popleft()
 
     def drop_unused(self, ghosts: GhostFilter) -> None:
-        """End the oldest hundredth of the probations. One at a time would cost more, in misses of the CPU's cache."""
+        """End the probation of the oldest hundredth of the queue, and drop the entries that were not reused."""
+        # In a batch, since one entry at a time would cause more misses of the CPU's cache.
         keys = [self.probation.popleft() for _ in range(self.max_probation // 100 + 1)]
         for key, entry in zip(keys, list(map(self.get, keys)), strict=True):
             if not entry or entry.hits:
@@ -183,9 +206,13 @@ class WindowsEntry(NamedTuple):
 
 
 class AnswerCache:
-    """The most recently used answers, sub-checks and windows. Used from one event loop.
+    """Holds the most recently used answers, sub-checks and lookup windows.
 
-    max_bytes: about how much memory entries take. max_entries: the most answers to callers.
+    Use it from one event loop.
+
+    Args:
+        max_bytes: The approximate limit for the memory of all entries.
+        max_entries: The limit for the number of answers to callers.
     """
 
     def __init__(self, *, max_bytes: int, max_entries: int) -> None:
@@ -202,12 +229,12 @@ class AnswerCache:
 
     @property
     def window_share_bytes(self) -> int:
-        """The memory for the windows of one list, and for all windows in a full cache."""
+        """The memory limit for the windows of one list, and for all windows in a full cache."""
         return self.max_bytes // 4
 
     @property
     def counts(self) -> CacheCounts:
-        """The figures at this moment."""
+        """The current size and counters."""
         answers = self.answers
         sub_checks = self.sub_checks
         return CacheCounts(
@@ -225,7 +252,10 @@ class AnswerCache:
     def find(
         self, table: CacheTable, key: CacheKey, at: ResolvedRequest, subject: SubjectRef, depth: float = inf
     ) -> Decision | None:
-        """The decision that holds at a request's snapshot and within its depth, with its reason if that is wanted."""
+        """Return the cached decision that holds at a request's snapshot, or None.
+
+        A decision is also a miss if it took more levels than ``depth``, or lacks a reason that the call wants.
+        """
         table.asked += 1
         entry = table.get(key)
         if entry is None:
@@ -240,16 +270,19 @@ class AnswerCache:
         return decision
 
     def keep(self, table: CacheTable, key: CacheKey, at: ResolvedRequest, decision: Decision) -> None:
-        """Cache a decision, unless there is one of a later step."""
+        """Cache a decision, unless the key already has one of a later step."""
+        # No head confirms the snapshot, so it may be of another timeline.
         if at.tenant is None:
             return
         entry = CacheEntry(key, decision, at.tenant.log, at.step or 0)
+        # Entity keys usually belong to the index. These may not, so count their memory here.
         if at.owns_keys:
             entities = entry.decision.entities
             entry.size_bytes += sum(map(len, entities)) + _TEXT_BYTES * len(entities)
         if entry.size_bytes > self.max_bytes:
             return
         if (known := table.get(key)) is not None:
+            # A slow evaluation must not replace the result of a later one.
             if known.log is entry.log and known.until > entry.until:
                 return
             entry.hits = known.hits + 1
@@ -286,6 +319,7 @@ class AnswerCache:
 
 
 def _holds(entry: CacheEntry, at: ResolvedRequest, subject: SubjectRef) -> bool:
+    """Return whether an entry holds at a request's step, and extend its interval if the log allows that."""
     log = entry.log
     # An older snapshot has no step. The key names that snapshot, so such entries and requests all use step 0.
     step = at.step or 0
@@ -296,5 +330,6 @@ def _holds(entry: CacheEntry, at: ResolvedRequest, subject: SubjectRef) -> bool:
         arrows = at.plan.arrow_relations
         if not log.is_unchanged(entry.until, entities, f"{subject.type}:{subject.id}", arrows):
             return False
+        # The log has just shown no relevant change up to its newest step, which may be later than the request's.
         entry.until = log.step
     return True

@@ -32,10 +32,10 @@ from ringward.telemetry.histogram import Histogram
 log = structlog.get_logger(__name__)
 
 GAP_WAIT_S = 0.05
-"""For so long after a gap was noticed, checks wait until the index knows what it touches, instead of reading the store.
+"""How long after a gap was noticed checks wait for the index to learn what it touches, before they read the store.
 
-A batch of an import is read within that time, and a larger gap is counted. Without the wait, the checks that read the
-store would take the time that reading the gap needs, and at a high rate the index would never catch up.
+Within that time, a batch of an import is read, and a larger gap is counted. Without the wait, the checks that read the
+store would take the CPU from reading the gap, and at a high rate the index would never catch up.
 """
 
 _WARNING_INTERVAL_S = 60
@@ -44,7 +44,13 @@ _MANY = (0, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 5_000, 20_000, 100_000)
 
 
 class Evaluator:
-    """Has the engine decompose checks into sub-checks. rounds, reads, entities_read: the cost of evaluations."""
+    """Evaluates checks with the engine, and records what each evaluation costs.
+
+    Attributes:
+        rounds: The rounds of reads in each evaluation.
+        reads: The reads in each evaluation.
+        entities_read: The entities read in each evaluation.
+    """
 
     def __init__(self, store: IndexedStore, indexes: Indexes, cache: AnswerCache) -> None:
         self.rounds = Histogram(_FEW)
@@ -56,11 +62,16 @@ class Evaluator:
         self._next_warning_at = 0.0
 
     def memory(self, at: ResolvedRequest, scope: str) -> RequestMemory:
-        """The facts and sub-checks for one request. scope: see ``cache.scope_of``."""
+        """Return the source of facts and cached sub-checks for one request.
+
+        Args:
+            scope: The prefix of the request's cache keys; see ``cache.scope_of``.
+        """
         return RequestMemory(self.store, self._indexes, at, self._cache, scope)
 
     def evaluate(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
-        """The results at once, unless facts have to be read."""
+        """Evaluate a request; the result is pending if that needs a read or more than one turn of the event loop."""
+        # Waiting briefly for the index costs less than reading the store; see GAP_WAIT_S.
         if at.tenant and at.tenant.unread_gaps:
             gap = at.tenant.unread_gaps[-1]
             if gap.left_s(GAP_WAIT_S) and self._indexes.is_behind(at.tenant):
@@ -69,7 +80,8 @@ class Evaluator:
 
     async def _after_gap(self, gap: UnreadGap, request: CheckRequest, at: ResolvedRequest) -> CheckResults:
         await gap.wait(GAP_WAIT_S)
-        await give_way()  # all that have waited go on at once
+        # All checks that waited for the gap resume at once. Yield, so that they don't block the event loop together.
+        await give_way()
         return await completed(self._run(request, at))
 
     def _run(self, request: CheckRequest, at: ResolvedRequest) -> Checked:
@@ -130,7 +142,7 @@ class RequestMemory(IndexReader):
 
 
 def scope_for(request: CheckRequest, at: ResolvedRequest) -> str:
-    """The common beginning of a request's cache keys; computed once."""
+    """Return the prefix of a request's cache keys, computing it on first use."""
     if not at.scope:
         at.scope = scope_of(
             request.tenant, at, "" if request.context is NO_CONTEXT else at.plan.context_digest(request)
@@ -141,7 +153,7 @@ def scope_for(request: CheckRequest, at: ResolvedRequest) -> str:
 def results_of(
     decisions: Sequence[Decision | AuthzError], at: ResolvedRequest, tally: Tally | None, cached: Sequence[bool] = ()
 ) -> CheckResults:
-    """The results for a decision of each question."""
+    """Build the results from one decision or error for each question."""
     reasons = [one.reason if isinstance(one, Decision) else None for one in decisions] if wants_reasons() else ()
     answers = tuple(map(answer_of, decisions))
     return CheckResults(answers, at.state, reasons, cached, tally, decisions)

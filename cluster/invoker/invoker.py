@@ -1,14 +1,16 @@
 """Answers a check: resolves its state, finds its owner, forwards it or tries the cache, and evaluates it.
 
-    submit       resolve the snapshot and the schema version      state.py, snapshot_resolver.py
-    _route       find the owner on the ring, and forward to it    router.py, ../peers/forwarding.py
+    submit       resolve the snapshot and the schema version      state/state.py, state/snapshot_resolver.py
+    _route       find the owner on the ring, and forward to it    routing/router.py, ../peers/forwarding.py
     _answer      take what the cache has, and evaluate the rest   cache.py, evaluator.py
 
-If the owner gives no answer, this node does. So owners that are gone, or about which nodes disagree, cost cache hits
-and never an answer. A forwarded check enters its owner's ``submit`` too, on an invoker without a router.
+If the owner gives no answer, this node does. So a failed owner, or nodes that disagree about the owner, cost cache hits
+but never an answer. A forwarded check also enters ``submit`` on its owner, on an invoker without a router.
 
-A transport calls ``refresh`` once for the calls that have arrived, and then ``submit`` for each. Every step returns the
-results at once if memory has them, so that most checks need no task. Otherwise it returns a ``PendingResult``.
+A transport calls ``refresh`` once for the calls that have arrived, and then ``submit`` for each. Every step returns its
+results at once if it needs no I/O, so that most checks need no task. Otherwise it returns a ``PendingResult``.
+
+Throughout this package, ``wanted`` is the state that a call asks for, and ``at`` is the state that it was given.
 """
 
 from __future__ import annotations
@@ -33,19 +35,24 @@ from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span, set_attribute
 
 CHEAP_STEPS = 100
-"""The steps of a search that take about as long as forwarding a check and answering it from the owner's cache."""
+"""The number of search steps that cost about as much as forwarding a check to an owner that has it cached."""
 
 CACHE = "ringward.cache"
-"""The attribute of a traced check that says where its answer came from: hit, near, miss, joined."""
+"""The span attribute that says where a check's answer came from: hit, near, miss or joined."""
 
 Flights = SingleFlight[Hashable, CheckResults]
 _Cached = Sequence[Decision | None]  # for each question of a request
 
 
 class Invoker:
-    """Answers requests. router: None on a single node, and for the calls of peers.
+    """Answers requests, on this node or by forwarding them to their owners.
 
-    now: the clock by which ``submit`` takes the arrival of calls. lookups: answers what is not a check.
+    Args:
+        router: None on a single node, and in the invoker that answers the calls of peers.
+
+    Attributes:
+        now: The clock for the arrival times that ``submit`` takes.
+        lookups: Answers the requests that are not checks.
     """
 
     def __init__(
@@ -70,7 +77,7 @@ class Invoker:
         self._flights = flights
         self._evaluator = evaluator
 
-    # --- the way of a check ---
+    # --- the steps of a check ---
 
     def submit(
         self,
@@ -79,7 +86,16 @@ class Invoker:
         bound: StalenessBound = EXACT,
         terms: PeerTerms | None = None,
     ) -> Checked:
-        """One answer per question, in order, all at one state. Raises as ``choose_state`` and ``CheckRun.finish``."""
+        """Return one answer per question, in order, all at one state.
+
+        Raises as ``choose_state`` and ``CheckRun.finish``.
+
+        Args:
+            arrived: When the call arrived, by ``now``. A head whose read began later is fresh. None if no head read so
+                far counts as fresh.
+            bound: How stale an answer the call accepts.
+            terms: What the called node has decided, if the request was forwarded.
+        """
         wanted = StateRequest(request.tenant, request.snap_token, request.schema_version, bound, terms)
         at = self.resolver.resolve_now(wanted, arrived)
         if at is None:
@@ -87,6 +103,7 @@ class Invoker:
         results = self._route(request, wanted, at) if self._router else self._answer(request, at)
         if isinstance(results, CheckResults):
             return results
+        # The state can become unusable while the check waits, so the rest runs inside the resolver's retry loop.
         return PendingResult(partial(self._resume, request, wanted, arrived, at, results.here), results.peer)
 
     def _route(self, request: CheckRequest, wanted: StateRequest, at: ResolvedRequest) -> Checked:
@@ -100,6 +117,7 @@ class Invoker:
         results = self._answer_cheaply(request, at) if router.tries_here_first(at) else None
         if results is None and router.should_forward(owner, request):
             return self._forward(owner, request, wanted, at.state, partial(self._answer, request, at))
+        # Another node is the owner, but the check was cheap, the question is hot, or the owner is slow.
         results = results or self._answer(request, at)
         router.counts.near += 1
         set_attribute(CACHE, "near")
@@ -131,6 +149,7 @@ class Invoker:
         evaluated = self._evaluator.evaluate(request, at)
         if isinstance(evaluated, PendingResult):
             return PendingResult(partial(self._await_evaluation, evaluated, keys, request.depth, cached, at))
+        # An evaluation that never waits cannot overlap with another, so it skips single flight and is only counted.
         self._flights.flown += 1
         return self._keep(evaluated, keys, cached, at)
 
@@ -145,18 +164,20 @@ class Invoker:
         return results_of([one or next(rest) for one in cached], at, new.tally, [one is not None for one in cached])
 
     def _answer_cheaply(self, request: CheckRequest, at: ResolvedRequest) -> Checked | None:
-        """The results, if this node finds them within ``CHEAP_STEPS``."""
+        """Return the results if this node finds them within ``CHEAP_STEPS`` and without I/O, else None."""
         at.max_steps = CHEAP_STEPS
         results = self._answer(request, at)
         at.max_steps = None
         return results if isinstance(results, CheckResults) else None
 
-    # --- where a check has to wait: for its state, a peer or the store ---
+    # --- checks that must wait: for their state, a peer or the store ---
 
     def _resolve_later(self, request: CheckRequest, wanted: StateRequest, arrived: float | None) -> Checked:
-        """A node that has lost the writer forwards without a state, since the owner may still reach the database."""
+        """Return the pending result of a check whose state cannot be resolved without a read."""
         if self._router is None or not self.resolver.heads.outage.is_lost:
             return PendingResult(partial(self._retrying, wanted, arrived, partial(self._route, request, wanted)))
+        # This node has lost the writer, but the owner may still reach it. So forward without a state, and resolve one
+        # here only if the owner gives no answer.
         here = PendingResult(partial(self._retrying, wanted, arrived, partial(self._answer, request)))
         owner = self._router.other_owner(request)
         return here if owner is None else self._forward(owner, request, wanted, None, lambda: here)
@@ -169,7 +190,14 @@ class Invoker:
         first: ResolvedRequest,
         rest: Callable[[], Awaitable[CheckResults]],
     ) -> Awaitable[CheckResults]:
-        """Go on with the attempt that ``submit`` began. A later one, at another state, starts with its owner again."""
+        """Continue the attempt that ``submit`` began.
+
+        A retry has another state, so it is routed again.
+
+        Args:
+            first: The state of the attempt that was begun.
+            rest: Runs the remainder of that attempt.
+        """
         return self._retrying(
             wanted, arrived, lambda at: PendingResult(rest) if at is first else self._route(request, wanted, at), first
         )
@@ -181,19 +209,20 @@ class Invoker:
         attempt: Callable[[ResolvedRequest], Checked],
         first: ResolvedRequest | None = None,
     ) -> CheckResults:
-        """While a check waits, its snapshot may be collected or the writer lost. It then gets another state."""
+        """Run an attempt, and retry it at another state if its snapshot expires or the writer is lost meanwhile."""
         with as_check(wanted.tenant):
             return await self.resolver.answer(wanted, lambda at: completed(attempt(at)), arrived=arrived, first=first)
 
     def _forward(
         self, owner: str, request: CheckRequest, wanted: StateRequest, state: State | None, here: Callable[[], Checked]
     ) -> PendingResult[CheckResults]:
-        """The results of another node, or else those of ``here``."""
+        """Prepare the call to an owner, with ``here`` as the fallback if the owner gives no answer."""
         router = self._router
         assert router is not None, "only a node in a ring has peers"
 
         async def answer_instead() -> CheckResults:
-            await give_way()  # all calls to a peer that fails end at once
+            # When a peer fails, all calls to it end at once. Yield, so that they don't block the event loop together.
+            await give_way()
             results = await completed(here())
             # A bad request fails on any node, so it does not count against the owner.
             if not any(isinstance(each.outcome, OF_THE_REQUEST) for each in results.answers):
@@ -211,26 +240,29 @@ class Invoker:
         cached: _Cached,
         at: ResolvedRequest,
     ) -> CheckResults:
-        """Equal requests that have to wait share one evaluation.
-
-        The key has the snapshot, or a check that arrived after a write could join one that began before it.
-        """
-        if at.tenant is None:  # no head confirms that two equal snapshots are of one timeline
+        """Await an evaluation, sharing it with equal requests that wait too, and cache its decisions."""
+        # Without a head to confirm them, two equal snapshots may be of different timelines.
+        if at.tenant is None:
             return self._keep(await evaluation, keys, cached, at)
+        # The key has the snapshot, or a check that arrived after a write could join one that began before it.
         key = (tuple(keys), depth, at.tenant, at.snapshot, wants_reasons(), at.state.is_writer_lost)
         if key in self._flights:
             set_attribute(CACHE, "joined")
         shared = await self._flights.join(key, evaluation.here)
-        return self._keep(shared._replace(state=at.state), keys, cached, at)  # with this call's age and token
+        # The shared result may be another call's. Report the age and token flags of this one.
+        return self._keep(shared._replace(state=at.state), keys, cached, at)
 
-    # --- other entrances ---
+    # --- other entry points ---
 
     async def check(self, request: CheckRequest, bound: StalenessBound = EXACT) -> CheckResults:
-        """As ``submit``, for a call that is in no batch."""
+        """Submit a check that is in no batch, and wait for its results."""
         return await completed(self.submit(request, self.now(), bound))
 
     def revision(self, tenant: str, arrived: float) -> object | None:
-        """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
+        """Return an object that is replaced whenever an answer for the tenant may change.
+
+        Returns None if the tenant's head was not read after ``arrived``, or if a start or an end is due.
+        """
         known = self.resolver.heads.known(tenant)
         if known is None or known.reading.read_at <= arrived or known.is_due:
             return None
@@ -238,7 +270,7 @@ class Invoker:
         return known.revision
 
     def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
-        """Count requests whose responses were sent again for an unchanged ``revision``."""
+        """Count requests whose responses were replayed because ``revision`` was unchanged."""
         self.resolver.requests += len(requests)
         questions = sum([len(request.questions) for request in requests])
         self._cache.answers.asked += questions
@@ -250,13 +282,17 @@ class Invoker:
     async def permissions(
         self, request: PermissionsRequest, wanted: StateRequest, at: ResolvedRequest
     ) -> tuple[CheckRequest, CheckResults]:
-        """The checks of each permission, then each relation if wanted, in order of declaration; and their results.
+        """Check every permission of an entity's type, and then every relation if the request asks for them.
 
-        The contract counts the questions themselves as no level of depth. Raises NotFound for an unknown type.
+        Raises NotFound for an unknown type.
+
+        Returns:
+            The request that was built, with its questions in order of declaration, and its results.
         """
         definition = at.plan.schema.definition(request.entity.type)
         names = (*definition.permissions, *(definition.relations if request.with_relations else ()))
         questions = tuple(Question(request.entity, name, request.subject) for name in names)
+        # In this RPC, the API's contract does not count the questions themselves as a level of depth.
         together = CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)
         here = partial(self._answer, together, at)
         holder = None
@@ -265,7 +301,8 @@ class Invoker:
         if holder:
             sent = replace(together, snap_token=request.snap_token, schema_version=request.schema_version)
             results = await self._forward(holder, sent, wanted, at.state, here)
-            if results.state.schema_version == at.state.schema_version:  # in an outage the holder may know another
+            # In an outage the holder may use another schema version than the one that the questions came from.
+            if results.state.schema_version == at.state.schema_version:
                 return together, results
         if self._router is not None:
             self._router.placement.count_unrouted(request.tenant)

@@ -19,7 +19,10 @@ from ringward.model.check import NO_CONTEXT
 from ringward.model.lookup import EntitiesRequest, SubjectsRequest
 
 MAX_READ_AHEAD = 50_000
-"""Candidates that a further page asks for. The engine reads fewer after a small traversal."""
+"""The number of candidates that a further page prefetches.
+
+The engine reads fewer after a small traversal.
+"""
 
 _MAX_WINDOWS = 8  # of one list, for retries and for callers at different positions
 _WINDOW_BYTES = 900  # when empty, with an entry and its key
@@ -29,7 +32,11 @@ _USUAL_ID_BYTES = _ID_BYTES + 36
 
 @dataclass(slots=True)
 class LookupCache:
-    """Implements ``WindowCache`` for one page. log: of the tenant whose head confirms the snapshot."""
+    """Implements ``WindowCache`` for one page.
+
+    Attributes:
+        log: The invalidation log of the tenant whose head confirms the snapshot.
+    """
 
     cache: AnswerCache
     request: EntitiesRequest | SubjectsRequest
@@ -56,6 +63,7 @@ class LookupCache:
     def keep(self, kind: ListKind, window: Window) -> None:
         """See ``WindowCache``."""
         max_bytes = self.cache.window_share_bytes
+        # Keep the beginning of a window that is too large. Ids differ in length, so one cut may not be enough.
         while (size_bytes := _bytes_of(window)) > max_bytes:
             ids = window.ids[: int(0.9 * len(window.ids) * max_bytes / size_bytes)]
             if not ids:
@@ -74,7 +82,7 @@ class LookupCache:
         return entry.windows if entry is not None and entry.log is self.log else ()
 
     def _key(self, kind: ListKind) -> CacheKey:
-        """Covers the state and every field of the request except its position."""
+        """Return a key that covers the state, and every field of the request except its position."""
         if not self._digest:
             request = self.request
             version = self.at.state.schema_version

@@ -27,7 +27,10 @@ Request = CheckRequest | PermissionsRequest | ExpandRequest | EntitiesRequest | 
 
 @dataclass(frozen=True, slots=True)
 class Lookup:
-    """Ids as they are found, and the snapshot and schema they are found at. Close ``ids`` to stop early."""
+    """A stream of ids, with the snapshot and schema version at which they are found.
+
+    Close ``ids`` to stop early.
+    """
 
     snap_token: str
     schema_version: str
@@ -35,7 +38,7 @@ class Lookup:
 
 
 class ListFilter(NamedTuple):
-    """A condition on rows, and the snapshot and schema it is found at."""
+    """A condition on rows, with the snapshot and schema version at which it was computed."""
 
     snap_token: str
     schema_version: str
@@ -43,7 +46,13 @@ class ListFilter(NamedTuple):
 
 
 class Lookups:
-    """Evaluates on this node; its methods are work for ``SnapshotResolver.answer``. mark: that of the database."""
+    """Evaluates lookups, list filters and expansions on this node.
+
+    Run its methods through ``SnapshotResolver.answer``, which supplies their state.
+
+    Args:
+        mark: The database's mark, for snap tokens.
+    """
 
     def __init__(self, evaluator: Evaluator, cache: AnswerCache, *, mark: int, router: Router | None) -> None:
         self._evaluator = evaluator
@@ -52,18 +61,30 @@ class Lookups:
         self._router = router
 
     async def expand(self, request: ExpandRequest, at: ResolvedRequest) -> Expansion:
-        """The tree of a permission. Raises as ``engine.expand``."""
+        """Return the tree of a permission.
+
+        Raises as ``engine.expand``.
+        """
         return await expand(self.memory(at, request), at.plan.schema, at.snapshot, request)
 
     def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
-        """Ids of entities. about: how many the caller expects to take. They raise as ``engine.lookup.entities``."""
+        """Start a lookup of entities.
+
+        Iterating over its ids raises as ``engine.lookup.entities``.
+
+        Args:
+            about: How many ids the caller expects to take.
+        """
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         ids = lookup_entities(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
         return self._lookup(at, ids)
 
     async def filter(self, request: FilterRequest, at: ResolvedRequest) -> ListFilter:
-        """The condition at a head, since the caller's rows are the newest. Raises as ``filter_of``."""
+        """Return the condition of a list filter.
+
+        The state must be a head, since the caller filters its newest rows. Raises as ``filter_of``.
+        """
         memory = self.memory(at, request)
         assert at.tenant is not None, "a filter is made at a head"
         known = ColumnCandidates(
@@ -73,7 +94,10 @@ class Lookups:
         return ListFilter(encode_snap_token(at.snapshot, self._mark), at.state.schema_version, condition)
 
     def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:
-        """Ids of subjects, as in ``entities``. They raise as ``engine.lookup.subjects``."""
+        """Start a lookup of subjects, with the arguments of ``entities``.
+
+        Iterating over its ids raises as ``engine.lookup.subjects``.
+        """
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         ids = lookup_subjects(memory, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
@@ -82,7 +106,10 @@ class Lookups:
     async def subject_list(
         self, request: SubjectsRequest, at: ResolvedRequest, *, about: int
     ) -> tuple[SubjectList, Lookup]:
-        """The allowed subjects or the exceptions, and the lookup of their ids. Raises as ``subjects``."""
+        """Return the list of the allowed subjects or of the exceptions, and the lookup of its ids.
+
+        Raises as ``subjects``.
+        """
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         found = await lookup_subject_list(
@@ -91,14 +118,17 @@ class Lookups:
         return found, self._lookup(at, found.ids)
 
     def memory(self, at: ResolvedRequest, request: Request) -> RequestMemory:
-        """The facts and cached sub-checks for evaluating a request on this node."""
+        """Return the source of facts and cached sub-checks for evaluating a request on this node."""
         if self._router is not None:
             self._router.placement.count_unrouted(request.tenant)
         self._evaluator.warn_of_ignored_facts(request.tenant, request.context, at)
         return self._evaluator.memory(at, scope_of(request.tenant, at, request.context.digest))
 
     def _lookup_cache(self, at: ResolvedRequest, request: EntitiesRequest | SubjectsRequest) -> LookupCache | None:
-        """None if no head confirms the snapshot: only the store knows whether it has expired."""
+        """Return the cache for a lookup; None if no head confirms the snapshot.
+
+        Only the store knows whether such a snapshot has expired.
+        """
         return None if at.tenant is None else LookupCache(self._cache, request, at, at.tenant.log)
 
     def _lookup(self, at: ResolvedRequest, ids: AsyncGenerator[str]) -> Lookup:

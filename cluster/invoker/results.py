@@ -1,4 +1,4 @@
-"""The results of checks, results that are still pending, and the port to other nodes."""
+"""Defines the results of checks, pending results, and the port to other nodes."""
 
 from __future__ import annotations
 
@@ -18,11 +18,14 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class CheckResults(NamedTuple):
-    """Answers in the order of a request's questions, and the state that all of them are given at.
+    """The answers to a request, in the order of its questions.
 
-    reasons: what decided each answer, None where that is not known; empty if it was not wanted. cached: which answers
-    were; empty for none. tally: what the evaluation of the others took on this node. decisions: the answers with what
-    they depend on; empty for those of a peer. A peer tells a later snapshot only with the reasons.
+    Attributes:
+        state: The state of all answers. A peer reports a later snapshot only together with the reasons.
+        reasons: What decided each answer, or None where that is unknown. Empty if the call wants no reasons.
+        cached: Whether each answer came from the cache. Empty if none did.
+        tally: What evaluating the other answers cost on this node.
+        decisions: The answers with their dependencies. Empty if a peer answered.
     """
 
     answers: Sequence[CheckAnswer]
@@ -33,27 +36,37 @@ class CheckResults(NamedTuple):
     decisions: Sequence[Decision | AuthzError] = ()
 
     def reason(self, number: int = 0) -> Reason | None:
-        """What decided the answer to a question; None if that is not known."""
+        """Return what decided the answer to a question; None if that is unknown."""
         return self.reasons[number] if self.reasons else None
 
 
 class PeerCall(Protocol[T_co]):
-    """A call for another node. Its methods run in the context of the client's call."""
+    """A call to another node.
+
+    Its methods run in the context of the client's call.
+    """
 
     def send(self, on_end: Callable[[], object], left_s: float | None, message: bytes | None) -> None:
-        """on_end: called in a later turn of the event loop. message: the request in its wire form, if at hand."""
+        """Send the call.
+
+        Args:
+            on_end: Called when the call has ended, in a later turn of the event loop.
+            left_s: The time until the deadline of the client's call, if it has one.
+            message: The serialized request, if the caller has it already.
+        """
 
     def result(self) -> T_co | None:
-        """The result of a call that has ended; None if this node must answer."""
+        """Return the result of a call that has ended; None if this node must answer."""
 
     def cancel(self) -> None:
         """Tell the peer to stop, unless the call has ended."""
 
 
 class PendingResult(Generic[T]):
-    """A result that takes I/O: that of a peer, if there is one and it answers, or else that of ``here``.
+    """An awaitable result that needs I/O.
 
-    It holds nothing until it is awaited. A call without a task may send ``peer`` itself, then take ``after_peer``.
+    It is the answer of ``peer``, if there is a peer and it answers, and otherwise the result of ``here``. Nothing
+    starts until it is awaited. A caller without a task may instead send ``peer`` itself, and then call ``after_peer``.
     """
 
     __slots__ = ("here", "peer")
@@ -63,7 +76,7 @@ class PendingResult(Generic[T]):
         self.peer: Final = peer
 
     def after_peer(self) -> T | PendingResult[T]:
-        """The result of the peer's call, which has ended, or what remains to do."""
+        """Return the result of the peer's call, which must have ended, or the pending fallback if it has none."""
         return (self.peer.result() if self.peer else None) or PendingResult(self.here)
 
     def __await__(self) -> Generator[Any, None, T]:
@@ -81,7 +94,7 @@ class PendingResult(Generic[T]):
 
 
 async def completed(result: T | PendingResult[T]) -> T:
-    """Wait for a result if necessary."""
+    """Return a result, awaiting it if it is pending."""
     return await result if isinstance(result, PendingResult) else result
 
 
@@ -92,10 +105,13 @@ class PeerChecks(Protocol):
     """Reaches the other nodes of a ring, by address."""
 
     def check(self, address: str, request: CheckRequest, offer: Offer | None) -> PeerCall[CheckResults]:
-        """Make a call, which is not sent yet. Without an offer, it ends without an answer."""
+        """Create a call without sending it.
+
+        Without an offer, the call ends without an answer.
+        """
 
     def is_avoided(self, address: str) -> bool:
-        """Whether a node is too slow to be asked."""
+        """Return whether a node is too slow to be asked."""
 
 
 class NoAnswer(Exception):
@@ -103,4 +119,7 @@ class NoAnswer(Exception):
 
 
 OF_THE_REQUEST = (InvalidRequest, NotFound)
-"""Errors that any node would raise. All others say that this node could not answer, and another one may."""
+"""The errors that any node would raise for a request.
+
+All other errors mean that this node could not answer, and another one may.
+"""

@@ -1,4 +1,4 @@
-"""Single flight: equal requests that arrive at the same time are evaluated once."""
+"""Evaluates equal concurrent requests only once (single flight)."""
 
 from __future__ import annotations
 
@@ -13,11 +13,15 @@ V = TypeVar("V")
 
 
 class SingleFlight(Generic[K, V]):
-    """Evaluations in progress, by key. Used from one event loop.
+    """Tracks the evaluations in progress by key, so that callers with equal keys share one.
 
     No task is started: the first caller evaluates, and the others wait for it. If the first caller is cancelled, one of
-    the waiting ones evaluates instead. All waiters get the same exception, and nothing is kept after the flight.
-    flown, joined: how many evaluations there were, and how many callers waited for one first.
+    the waiters evaluates instead. All waiters get the same AuthzError, and nothing is kept after the flight. Use it
+    from one event loop.
+
+    Attributes:
+        flown: The number of evaluations.
+        joined: The number of callers that found an evaluation in progress.
     """
 
     def __init__(self) -> None:
@@ -25,10 +29,14 @@ class SingleFlight(Generic[K, V]):
         self._flights: dict[K, asyncio.Future[V | None]] = {}
 
     async def join(self, key: K, evaluate: Callable[[], Awaitable[V]]) -> V:
-        """The result of ``evaluate``, by this call or by one in progress for an equal key. Raises what it raises."""
+        """Return the result of the evaluation in progress for a key, or else run ``evaluate``.
+
+        Raises what the evaluation raises.
+        """
         if key in self._flights:
             self.joined += 1
         while (flight := self._flights.get(key)) is not None:
+            # Without the shield, cancelling one waiter would cancel the future that all of them share.
             found = await asyncio.shield(flight)
             if found is not None:
                 return found
@@ -44,6 +52,7 @@ class SingleFlight(Generic[K, V]):
             flight.exception()  # marks it as retrieved: there may be no waiter
             raise
         except BaseException:
+            # A cancellation or a bug concerns only this caller. None makes the waiters try again.
             flight.set_result(None)
             raise
         finally:

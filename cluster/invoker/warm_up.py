@@ -1,4 +1,4 @@
-"""Warms up a node that joins: it loads the busy tenants that it will hold, and evaluates its hottest questions."""
+"""Warms up a joining node: loads the busy tenants that it will hold, and evaluates its hottest questions."""
 
 from __future__ import annotations
 
@@ -22,14 +22,22 @@ _CHECKS_AT_ONCE = 50
 
 
 class HotEntries(NamedTuple):
-    """What a node that joins will be asked."""
+    """The tenants and questions that a joining node should expect."""
 
     tenants: list[str]
     questions: list[CheckRequest]
 
 
 class WarmUp:
-    """Gives and takes hot questions. invoker: answers on this node. given and taken: how many so far."""
+    """Gives hot questions to a joining node, or takes them over as that node.
+
+    Args:
+        invoker: One that answers on this node, without forwarding.
+
+    Attributes:
+        given: The number of questions given to other nodes.
+        taken: The number of questions taken over and evaluated.
+    """
 
     def __init__(self, cache: AnswerCache, indexes: Indexes, invoker: Invoker) -> None:
         self.given = self.taken = 0
@@ -38,11 +46,13 @@ class WarmUp:
         self._invoker = invoker
 
     async def hottest(self, is_wanted: Callable[[CheckRequest], bool], most: int) -> list[CheckRequest]:
-        """The wanted questions with the most cache hits, one in each request; of equals, the most recently used.
+        """Return the wanted questions with the most cache hits, each as a request of its own.
 
-        Replayed responses are no hits. But only a hit is replayed, so they still rank above questions asked once.
+        Ties go to the most recently used. Replayed responses don't count as hits. But only a hit is ever replayed, so
+        their questions still rank above those that were asked once.
         """
         found: list[tuple[int, CheckRequest]] = []
+        # Iterate over a copy of the keys, since the cache changes whenever this loop yields.
         for number, key in enumerate(list(reversed(self._cache.answers))):
             entry = self._cache.answers.get(key)
             if entry:
@@ -56,18 +66,25 @@ class WarmUp:
         return hottest
 
     async def load(self, tenants: Iterable[str]) -> None:
-        """Load tenants into the index, as far as they fit, and compile their schemas. Raises as the store."""
+        """Load tenants into the index, as far as they fit, and compile their schemas.
+
+        Raises the errors of the store.
+        """
         for name in tenants:
-            with suppress(*OF_THE_REQUEST):  # it may be deleted
+            with suppress(*OF_THE_REQUEST):  # the tenant may have been deleted
                 if (tenant := (await self._invoker.resolver.resolve(StateRequest(name))).tenant) is not None:
-                    self._indexes.find(tenant)
+                    self._indexes.find(tenant)  # starts the load
         await self._indexes.settled()
 
     async def take_over(self, requests: Sequence[CheckRequest]) -> None:
-        """Evaluate and cache the questions of another node. Raises the errors of the store."""
+        """Evaluate and cache the questions of another node.
+
+        Raises the errors of the store.
+        """
         for start in range(0, len(requests), _CHECKS_AT_ONCE):
             await all_results(map(self._evaluate, requests[start : start + _CHECKS_AT_ONCE]))
-            self._cache.answers.probation.clear()  # their hits were on the other node
+            # These questions had their hits on the other node, so they must not be dropped here as unused.
+            self._cache.answers.probation.clear()
 
     async def _evaluate(self, request: CheckRequest) -> None:
         with suppress(*OF_THE_REQUEST):  # its schema version may be gone

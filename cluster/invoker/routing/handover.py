@@ -1,8 +1,8 @@
 """Finds a node that holds a tenant, to answer in place of an owner that is still loading it.
 
-An owner starts loading at its first call, and says so in its answers until it is done. A node that hears this, or is
-loading itself, polls the members of its ring until none of them loads the tenant. Only the called node redirects, so a
-call is still forwarded at most once, and an outdated poll costs database reads but never an answer.
+An owner starts loading at its first call, and flags its answers until it is done. A node that sees the flag, or is
+loading itself, polls the members of its ring until none of them is loading the tenant. Only the called node redirects,
+so a call is still forwarded at most once, and an outdated poll costs database reads but never an answer.
 """
 
 from __future__ import annotations
@@ -34,11 +34,15 @@ class Holdings(NamedTuple):
 
 
 FetchHoldings = Callable[[str, Collection[str]], Awaitable[Holdings]]
-"""Asks the node at an address about some tenants. Raises NoAnswer."""
+"""Asks the node at an address for its holdings among some tenants, or raises NoAnswer."""
 
 
 class Handover:
-    """Tracks the tenants that members are loading, while ``run`` is running. me: the address of this node."""
+    """Tracks the tenants that members are loading, while ``run`` is running.
+
+    Args:
+        me: The address of this node.
+    """
 
     def __init__(self, rings: RingSource, me: str, *, heads: HeadTracker, indexes: Indexes) -> None:
         self._rings = rings
@@ -55,24 +59,27 @@ class Handover:
         self._has_watched.set()
 
     def node_for(self, owner: str, tenant: str, about: SubjectRef | EntityRef) -> str:
-        """The owner; or, while it loads the tenant, a member that holds it, preferably this node."""
+        """Return the owner, or while it is loading the tenant, a member that holds it, preferably this node."""
         polled = self._polled
         if owner == self._me:
             if not self._indexes.is_loading(tenant):
                 return owner
+            # Forwarded answers flag a loading peer, but this node's own load must start the polls here.
             self.watch(tenant)
         elif owner not in polled or tenant not in polled[owner].loading:
             return owner
         members = (member.address for member in self._rings.ring.members)
         holders = [one for one in members if one != owner and one in polled and tenant in polled[one].held]
-        if not holders or self._heads.outage.is_lost:  # the owner may still reach the database
+        # Without the writer this node may be unable to answer, while the owner may still reach the database.
+        if not holders or self._heads.outage.is_lost:
             return owner
         if self._me in holders:
             return self._me
+        # Rendezvous hashing, so that all nodes choose the same substitute for a subject, and its cache hits.
         return max(holders, key=lambda one: position_of(one.encode() + routing_key(tenant, about)))
 
     def holdings(self, tenants: Collection[str]) -> Holdings:
-        """Which of these tenants this node holds or is loading."""
+        """Return which of these tenants this node holds or is loading."""
         held = set()
         loading = set()
         for tenant in filter(None, map(self._heads.known, tenants)):
@@ -84,7 +91,7 @@ class Handover:
         return Holdings(held, loading)
 
     async def run(self, fetch: FetchHoldings) -> None:
-        """Poll while there are watched tenants. Never ends."""
+        """Poll whenever there are watched tenants, until cancelled."""
         while True:
             await self._has_watched.wait()
             await asyncio.sleep(_DELAY_S)
@@ -99,7 +106,7 @@ class Handover:
         polled: dict[str, Holdings] = {}
 
         async def ask(address: str) -> None:
-            with suppress(NoAnswer):  # also from a release without this call
+            with suppress(NoAnswer):  # also raised for a peer whose release lacks this RPC
                 polled[address] = self.holdings(tenants) if address == self._me else await fetch(address, tenants)
 
         await all_results(ask(member.address) for member in self._rings.ring.members)

@@ -23,14 +23,20 @@ from ringward.model.check import Question
 from ringward.model.tuples import EntityRef, SubjectRef
 
 PLACEMENT_KEYS = 3
-"""The placement keys of a tenant with few requests. More balance load better, fewer take less memory."""
+"""The number of placement keys of a tenant with few requests.
+
+More would balance load better, and fewer would take less memory.
+"""
 
 _MAX_ZONE_SHARE = 0.65  # a larger zone may own all keys of a tenant, or the others would be overloaded
 _MAX_CACHED_TENANTS = 50_000
 
 
 def routing_key(tenant: str, subject: SubjectRef | EntityRef) -> bytes:
-    """The key that decides the owner of a question: the subject alone, so that its sub-checks have the same owner."""
+    """Return the key that decides the owner of a question.
+
+    It has only the tenant and the subject, so that a question and its sub-checks have the same owner.
+    """
     return "\0".join((tenant, *subject)).encode(errors="surrogatepass")
 
 
@@ -39,11 +45,15 @@ class RingSource(Protocol):
 
     @property
     def ring(self) -> Ring:
-        """The ring at present, replaced as a whole when it changes."""
+        """The current ring, which is replaced as a whole when the members change."""
 
 
 class Placement:
-    """Places questions on the members of a ring. spread: which subjects are divided, by what this node is asked."""
+    """Places questions on the members of a ring.
+
+    Args:
+        spread: Decides which subjects are divided, by the requests that this node gets.
+    """
 
     def __init__(self, rings: RingSource, spread: SubjectSpread | None = None) -> None:
         self._rings = rings
@@ -62,14 +72,17 @@ class Placement:
         return owner if parts == 1 else _owner_of(_part_key(subject, question.entity, parts), ring, owners)
 
     def owner(self, tenant: str, question: Question, ring: Ring) -> str:
-        """The address of the member of a ring that owns a question."""
+        """Return the address of the member of a ring that owns a question, without counting the question."""
         owners = self._present_owners(ring, tenant)
         subject = routing_key(tenant, question.subject)
         parts = self._subjects.parts(subject, ring.fair_share(_owner_of(subject, ring, owners)))
         return _owner_of(_part_key(subject, question.entity, parts), ring, owners)
 
     def holder(self, tenant: str, about: SubjectRef | EntityRef, *, me: str) -> str | None:
-        """A node that a tenant is placed on, for a read about a subject or an entity; None if this node is one."""
+        """Return a node that a tenant is placed on, for a read about a subject or an entity.
+
+        Returns None if the tenant is placed on this node.
+        """
         if self.is_placed_here(tenant, me=me):
             return None
         ring = self._rings.ring
@@ -82,15 +95,18 @@ class Placement:
         self._tenants.count(tenant, PLACEMENT_KEYS / len(self._rings.ring))
 
     def count_received(self, tenant: str) -> None:
-        """Count a question that a peer has placed on this node. The peer may see other shares, or another ring."""
+        """Count a question that a peer has placed on this node.
+
+        The peer may see other shares or another ring, so this node's own counts may place the tenant elsewhere.
+        """
         self._received.count(tenant)
 
     def is_placed_here(self, tenant: str, *, me: str) -> bool:
-        """Whether this node owns questions of a tenant, by its own counts or by what peers have recently sent."""
+        """Return whether this node owns questions of a tenant, by its own counts or by what peers recently sent."""
         return self.is_placed_on(tenant, me, self._rings.ring) or self._received.recent(tenant) > 0
 
     def is_placed_on(self, tenant: str, address: str, ring: Ring) -> bool:
-        """Whether a member of a ring owns questions of a tenant, by the counts of this node."""
+        """Return whether a member of a ring owns questions of a tenant, by the counts of this node."""
         owners = self._present_owners(ring, tenant)
         return not owners or address in owners
 
@@ -98,10 +114,11 @@ class Placement:
         return self._owners(ring, tenant, self._tenants.parts(tenant, PLACEMENT_KEYS / len(ring)))
 
     def _owners(self, ring: Ring, tenant: str, parts: int) -> Sequence[str]:
-        """The owners of a tenant's placement keys; empty if it is on all members."""
+        """Return the owners of a tenant's placement keys; empty if the tenant is on all members."""
         if parts == EVERYWHERE or len(ring.members) <= PLACEMENT_KEYS:
             return ()
         if ring is not self._cached_ring:
+            # Warm-up asks about a ring that is not the current one, which must not replace the cache.
             if ring is not self._rings.ring:
                 return _placement_owners(ring, tenant, parts)
             self._cache_for(ring)
@@ -113,7 +130,10 @@ class Placement:
 
 
 def _placement_owners(ring: Ring, tenant: str, parts: int) -> Sequence[str]:
-    """The owner of each placement key. If the first three are in one zone, the third moves to another zone."""
+    """Return the owner of each placement key.
+
+    If the first three are in one zone, the third moves to another zone, unless that first zone is most of the ring.
+    """
     name = tenant.encode(errors="surrogatepass")
     owners = [ring.owner(b"%b\0%d" % (name, number)) for number in range(PLACEMENT_KEYS * parts)]
     zone, *others = {ring.zone(owner) for owner in owners[:PLACEMENT_KEYS]}
@@ -128,6 +148,9 @@ def _owner_of(key: bytes, ring: Ring, owners: Sequence[str]) -> str:
 
 
 def _part_key(subject: bytes, entity: EntityRef, parts: int) -> bytes:
-    """The key of the part that has a subject's questions about an entity; the first part keeps the subject's key."""
+    """Return the routing key of the part that has a subject's questions about an entity.
+
+    The first part keeps the subject's own key.
+    """
     part = position_of("\0".join(entity).encode(errors="surrogatepass")) % parts
     return b"%b\0%d" % (subject, part) if part else subject

@@ -6,7 +6,10 @@ from collections.abc import Hashable
 from typing import Generic, TypeVar
 
 WINDOW = 20_000
-"""How many requests are remembered. It bounds memory: some 8 MB, if each has a key of its own."""
+"""The number of requests that are remembered.
+
+It bounds the memory: about 8 MB if each request has a key of its own.
+"""
 
 K = TypeVar("K", bound=Hashable)
 
@@ -25,7 +28,7 @@ class RecentCounts(Generic[K]):
         self._previous: dict[K, int] = {}
 
     def __len__(self) -> int:
-        """How many keys are remembered, those of both blocks twice; at most two windows."""
+        """Return the number of remembered keys, counting twice those in both blocks; at most two windows."""
         return len(self._current) + len(self._previous)
 
     def count(self, key: K) -> float:
@@ -39,6 +42,6 @@ class RecentCounts(Generic[K]):
         return self.recent(key) if key in self._previous else count
 
     def recent(self, key: K) -> float:
-        """How often a key occurred recently."""
+        """Return how often a key occurred recently."""
         before = self._previous.get(key, 0)
         return self._current.get(key, 0) + before * (1 - self._counted / self._window)

@@ -1,7 +1,7 @@
-"""Decides which node answers a request.
+"""Chooses between answering a request on this node and forwarding it.
 
-Each question has an owner (``placement.py``), whose cache has the answer if anybody asked before. While an owner loads
-a tenant, a node that holds it stands in (``handover.py``). Hot and cheap questions are answered where they arrive.
+Each question has an owner (``placement.py``), whose cache has the answer if it was asked before. While an owner loads a
+tenant, a node that holds it stands in (``handover.py``). Hot and cheap questions are answered where they arrive.
 """
 
 from __future__ import annotations
@@ -21,18 +21,25 @@ from ringward.model.check import NO_CONTEXT, CheckRequest, Context
 from ringward.model.tuples import EntityRef, SubjectRef
 
 _HOT_AT = 4
-"""How often a question is recently passed on before it is answered and cached here. Fewer means more copies."""
+"""How often a question is forwarded within the recent requests before it is answered and cached here.
+
+A lower number means more copies in the cluster's caches.
+"""
 
 _MAX_FORWARDED_CONTEXT = 1_000  # tuples and attributes
 
 
 @dataclass(slots=True)
 class RoutingCounts:
-    """What became of checks since the node started; each is in one of the first three.
+    """Where checks were answered since the node started.
 
-    owned: this node is the owner. near: another one is, but the question is hot or cheap, or the owner is avoided
-    or loading. passed_on: another one was asked.
-    unanswered: how many of these it gave no answer to, so that this node did; bad requests aside.
+    Each check counts in exactly one of the first three.
+
+    Attributes:
+        owned: Answered here, by their owner.
+        near: Answered here for another owner: the question was hot or cheap, or the owner was avoided or loading.
+        passed_on: Forwarded to another node.
+        unanswered: Forwarded, but then answered here because the peer gave no answer. Bad requests don't count.
     """
 
     owned: int = 0
@@ -42,11 +49,15 @@ class RoutingCounts:
 
 
 class Router:
-    """Chooses between this node and its peers. Used from one event loop.
+    """Chooses between this node and its peers.
 
-    Questions asked together go together, to the owner of the first. Mostly they are about one subject, whose sub-checks
-    are there. If they are about several, dividing them would take a request to each owner, and before that a snapshot
-    for all of them to answer at. me: the address of this node. forwards_all: also what is cheap to answer here.
+    All questions of a request go to the owner of the first. They are mostly about one subject, whose sub-checks are
+    cached there. Splitting the others would take a call to each owner, and before that a snapshot for all of them to
+    answer at. Use it from one event loop.
+
+    Args:
+        me: The address of this node.
+        forwards_all: Whether to forward even the checks that are cheap to answer here.
     """
 
     def __init__(
@@ -71,7 +82,10 @@ class Router:
         self._passed_on_recently = RecentCounts[int]()
 
     def other_owner(self, request: CheckRequest) -> str | None:
-        """The peer that answers for a request now. None if this node does; the request is then counted."""
+        """Return the peer that currently answers for a request.
+
+        Returns None if this node does, and then counts the request as owned or near.
+        """
         if request.context is not NO_CONTEXT and _is_large(request.context):
             owner = node = self._me
         else:
@@ -87,15 +101,15 @@ class Router:
         return None
 
     def tries_here_first(self, at: ResolvedRequest) -> bool:
-        """Whether a request of another owner is answered here if that turns out to be cheap."""
+        """Return whether to try a request of another owner here first, in case it is cheap."""
         return not self._forwards_all and at.tenant is not None and self._indexes.is_complete(at.tenant)
 
     def should_forward(self, owner: str, request: CheckRequest) -> bool:
-        """False if the owner is slow, or the question is so hot that this node should cache it too."""
+        """Return whether to forward a request: not if the owner is slow, or the question is hot enough to cache here."""
         return not self._avoids(owner) and (len(request.questions) > 1 or not self._is_hot(request))
 
     def holder_of(self, tenant: str, about: SubjectRef | EntityRef, context: Context) -> str | None:
-        """The node for a read that no cache answers: one that holds its tenant; None if that is this one."""
+        """Return a peer that holds the tenant, for a read that no cache answers; None to answer on this node."""
         known = self._heads.known(tenant)
         if _is_large(context) or (known is not None and self._indexes.is_complete(known)):
             return None
@@ -110,16 +124,21 @@ class Router:
             self.counts.near += 1
 
     def _avoids(self, owner: str) -> bool:
-        """Without the database a slow owner is better than none."""
+        """Return whether to skip a slow owner."""
+        # Without the database, a slow owner is better than none.
         return self.peers.is_avoided(owner) and not self._heads.outage.is_lost
 
     def _is_hot(self, request: CheckRequest) -> bool:
-        """Count a single question that is passed on. Two that share a hash count as one, and may be kept needlessly."""
+        """Count a single question that would be forwarded, and return whether it is hot."""
         question = request.questions[0]
+        # Two questions with one hash count as one, which at worst caches them here needlessly.
         hashed = hash((request.tenant, question.entity, question.permission, question.subject))
         return self._passed_on_recently.count(hashed) > _HOT_AT
 
 
 def _is_large(context: Context) -> bool:
-    """A large context stays here, inside the request memory that admitted it; sending it costs more than a miss."""
+    """Return whether a context is too large to forward.
+
+    Such a context stays within the request memory that admitted it, and sending it would cost more than a cache miss.
+    """
     return len(context.tuples) + len(context.attributes) > _MAX_FORWARDED_CONTEXT

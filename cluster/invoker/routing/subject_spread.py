@@ -1,4 +1,4 @@
-"""Decides over how many nodes the questions about one subject are spread, by how many of the requests they are.
+"""Spreads the questions about a busy subject over several nodes, according to its share of the requests.
 
 Normally one node answers all questions about a subject, since they share sub-checks. A subject that is asked about very
 often, such as a service account, would overload that node. Its questions are therefore divided into parts, each small
@@ -25,12 +25,19 @@ Smaller parts balance better, larger ones share more sub-checks. It is no settin
 busy its subjects are have been taken into account already.
 """
 EVERYWHERE = 1 << 16
-"""So many parts that each node owns its share of them."""
-_MERGED_BELOW = 2 / 3  # of the largest part: a subject near the bound is not divided and merged again and again
+"""A number of parts so large that each node owns its fair share of them."""
+_MERGED_BELOW = 2 / 3  # of the largest part; hysteresis, so that a subject near the bound is not divided repeatedly
 
 
 class SubjectSpread:
-    """Counts requests by subject. Subjects are given as routing keys. window: how many requests are remembered."""
+    """Counts requests by subject, and decides into how many parts each subject is divided.
+
+    Subjects are given as routing keys.
+
+    Args:
+        window: The number of requests that are remembered.
+        largest_part: See ``MAX_PART_SHARE``.
+    """
 
     def __init__(self, window: int = WINDOW, largest_part: float = MAX_PART_SHARE) -> None:
         self._window = window
@@ -39,37 +46,42 @@ class SubjectSpread:
         self._parts: dict[Hashable, int] = {}  # of the subjects that are divided
 
     def __len__(self) -> int:
-        """How many subjects are divided."""
+        """Return the number of subjects that are divided."""
         return len(self._parts)
 
     def count(self, subject: Hashable, fair_share: float) -> int:
         """Count a request about a subject, and return into how many parts its questions are divided from now on.
 
-        fair_share: the part of all requests, 0 to 1, that the subject's first owner should get.
+        Args:
+            fair_share: The share of all requests, 0 to 1, that the subject's first owner should get.
         """
         share = self._counts.count(subject) / self._window
         before = self._parts.get(subject, 1)
         largest = self._largest_part * fair_share
-        if before == 1 and share <= largest:  # as for nearly all
+        if before == 1 and share <= largest:  # true for nearly all subjects
             return 1
         if (parts := _parts_of(share, largest, before)) != before:
             self._divide(subject, parts)
         return self.parts(subject, fair_share)
 
     def parts(self, subject: Hashable, fair_share: float) -> int:
-        """Into how many parts the questions about a subject are divided now: a power of two."""
+        """Return into how many parts the questions about a subject are divided now: a power of two."""
         parts = self._parts.get(subject, 1)
         is_for_most_nodes = parts > 1 and 2 * parts * fair_share > 1
         return EVERYWHERE if is_for_most_nodes else parts
 
     def _divide(self, subject: Hashable, parts: int) -> None:
-        """Remember the parts, and forget subjects that nobody asks about any more."""
+        """Store a subject's number of parts, and forget the subjects that are undivided or no longer asked about."""
         self._parts[subject] = parts
         self._parts = {one: many for one, many in self._parts.items() if many > 1 and self._counts.recent(one)}
 
 
 def _parts_of(share: float, largest: float, parts: int) -> int:
-    """The number of parts, a power of two, that keeps each part of a share below the largest; near what it was."""
+    """Return the number of parts, a power of two, that keeps each part of a share at or below ``largest``.
+
+    Args:
+        parts: The current number, from which the result differs as little as possible.
+    """
     while share > largest * parts:
         parts *= 2
     while parts > 1 and share < largest * _MERGED_BELOW * parts / 2:

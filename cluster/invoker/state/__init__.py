@@ -1,1 +1,12 @@
-"""Chooses the database, snapshot and schema version at which a request is answered."""
+"""Chooses the database, snapshot and schema version at which a request is answered.
+
+By default, that state shows every write that was acknowledged before the call arrived. A call gets an older one only
+through a snap token or a staleness bound (docs/design/consistency.md). Start at state.py.
+
+    state.py              the rules, as functions without I/O
+    snapshot_resolver.py  does the reads that the rules ask for, and retries work at another state
+    head_tracker.py       reads the head, once for all waiting calls, and follows each tenant's changes
+    invalidation_log.py   records which entities those changes touched, for the caches
+    outage.py             detects a lost writer, and probes it until it is back
+    transitions.py        applies the starts and ends of timed relationships in the background
+"""

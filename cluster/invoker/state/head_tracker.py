@@ -1,16 +1,19 @@
-"""Reads the newest snapshot and applies the changes since the last read. This is the node's one proof of freshness.
+"""Reads the newest snapshot and applies the changes since the last read.
 
-An exact answer shows every write acknowledged before its call arrived, so it needs a head read that began after that.
-One read runs at a time, for all waiting calls of all tenants, and tells which tenants changed. The unchanged ones share
-one ``HeadReading`` and advance with it at no cost. A changed tenant keeps its old reading until a call asks for it.
-A read brings only a few changed rows, so it is always short. Of more it learns only that there is a *gap*, which is
-read behind the checks (``index/gaps.py``).
+This *head read* is the node's only proof of freshness. An exact answer shows every write acknowledged before its call
+arrived, so it needs a head read that began after that.
+
+One read runs at a time, for all waiting calls of all tenants, and reports which tenants changed. The unchanged ones
+share one ``HeadReading`` and advance with it at no cost. A changed tenant keeps its old reading until a call asks for
+it. A read returns only a few changed rows, so it is always short. A larger change is reported as a *gap*, whose rows
+are fetched in the background (``../index/gaps.py``).
 
 Calls may accept older heads (docs/design/consistency.md). A head's age counts from the start of its read. A head from
 before a write that this node acknowledged is never accepted.
 
-From the time of its tenant's next start or end on, a head is used only together with the time of a fresh read
-(docs/adr/0020). The database's clock decides; between reads this node's measures how much of the wait may have passed.
+Once the next start or end of a tenant's timed relationships is *due*, a head is used only together with the time of a
+fresh read (docs/adr/0020). The database's clock decides what is due. Between reads, this node's clock bounds how far
+that clock may have advanced.
 """
 
 from __future__ import annotations
@@ -38,32 +41,43 @@ from ringward.storage.versions import Gap, StoreHead, StoreUpdate, TenantUpdate,
 from ringward.telemetry.spans import SpanKind, child_span
 
 MAX_TENANTS = 50_000
-"""Tenants that a node follows. Beyond that the least recently used lose their index and their cached answers."""
+"""The number of tenants that a node follows.
+
+Beyond it, the least recently used lose their index and their cached answers.
+"""
 
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
-_BUSY_S = 0.2
-_TRANSITION_S = 0.03  # from its second on, checks wait so long for a transition, which keeps them in memory
-_READ_BACK_S = 2.0
+_BUSY_S = 0.2  # for so long after a change, a tenant is expected to change again
+_TRANSITION_S = 0.03  # checks wait for a transition until so long after it is due, to avoid reading the store
+_READ_BACK_S = 2.0  # between tests that the writer is still up, while a write waits for a gap
 _CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
 
-# Time spent suspended counts: a machine that wakes up must not take the heads it knows for new.
+# This clock counts suspended time, so that a machine that wakes up does not take its old heads for new.
 _clock = partial(time.clock_gettime, time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic
 
 
 class Replica(Protocol):
-    """A copy of the store that answers reads, and is a little behind."""
+    """A copy of the store that answers reads, and may lag behind the writer."""
 
     @property
     def view(self) -> Snapshot | None:
-        """The newest snapshot it was seen to show; None if it was never asked."""
+        """The newest snapshot that the replica is known to show; None if it was never asked."""
 
     async def look(self) -> None:
-        """Ask it what it shows now. Raises Unavailable or StorageFailed."""
+        """Update ``view`` by querying the replica.
+
+        Raises Unavailable or StorageFailed.
+        """
 
 
 @dataclass(slots=True)
 class HeadReading:
-    """A head, and when the last read that found it began. time: that of the database during that read."""
+    """A head, with the times of the last read that returned it.
+
+    Attributes:
+        read_at: When that read began, by this node's clock.
+        time: The database's Unix time during that read.
+    """
 
     head: StoreHead
     read_at: float
@@ -75,7 +89,7 @@ class UnreadGap:
     """A gap that the index does not have yet.
 
     Attributes:
-        step: That of the tenant's log.
+        step: The gap's step in the tenant's invalidation log.
         before: The tenant's last reading that does not show the gap.
         is_known: Set once the index knows which entity types it touches, or ``is_read`` is set.
         is_read: Set once the index has it, or has given up on it.
@@ -89,25 +103,36 @@ class UnreadGap:
     is_read: asyncio.Event = field(default_factory=asyncio.Event)
 
     def left_s(self, limit_s: float) -> float:
-        """For how long ``wait`` may still wait."""
+        """Return how much longer ``wait`` would wait at most."""
         return 0.0 if self.is_known.is_set() else max(0.0, self.noticed_at + limit_s - time.monotonic())
 
     async def wait(self, limit_s: float) -> None:
-        """Wait until it is known, but not beyond this time after it was noticed."""
+        """Wait until the gap's types are known, but at most until ``limit_s`` after it was noticed."""
         if left_s := self.left_s(limit_s):
             await _wait_for(self.is_known, left_s)
 
 
 @dataclass(slots=True, eq=False)
 class TenantHead:
-    """What is known of a tenant. Replaced by a new object, with a new log, whenever changes may have been missed.
+    """What this node knows about a tenant at its last head read.
 
-    changed_at: every snapshot between this one and the head shows the same data. revision: replaced whenever an answer
-    may change. written_at: when this node last acknowledged a write. serves_stale: a call has accepted an older head.
-    busy_until: it changed recently, so until then each read asks for its changes right away. due_at, timed_by: see
-    ``TenantUpdate``. lineage: that of the ``StoreHead``, and how often a timeline may have gone back. unread_gaps:
-    oldest first. next_load_at: before this time, the index makes no attempt to load what it lacks of the tenant.
-    wasted_load_s: how long its last attempt took without gaining anything.
+    It is replaced by a new object, with a new log, whenever changes may have been missed.
+
+    Attributes:
+        changed_at: Every snapshot between this one and the head shows the same data.
+        used_at: When a call last used the tenant.
+        deleted_by: See ``TenantUpdate``.
+        revision: Replaced whenever an answer may change.
+        written_at: The commit time of the last write that this node acknowledged.
+        serves_stale: Whether any call has accepted an older head.
+        busy_until: The tenant changed recently, so until then a read asks for its changes in its first statement.
+        due_at: See ``TenantUpdate``.
+        timed_by: See ``TenantUpdate``.
+        lineage: The lineage of the ``StoreHead``, and how often a timeline may have gone back. An index can continue
+            with a new ``TenantHead`` only if this is unchanged.
+        unread_gaps: The gaps that the index lacks, oldest first.
+        next_load_at: Before this time, the index does not try to load what it lacks of the tenant.
+        wasted_load_s: How much time the last such attempt spent without gaining anything.
     """
 
     name: str
@@ -131,7 +156,7 @@ class TenantHead:
     wasted_load_s: float = 0.0
 
     def end_gap(self, unread: UnreadGap) -> None:
-        """Say that the index has a gap, or has given up on it."""
+        """Record that the index has read a gap or given up on it, and wake its waiters."""
         self.unread_gaps = tuple(each for each in self.unread_gaps if each is not unread)
         unread.is_known.set()
         unread.is_read.set()
@@ -147,16 +172,16 @@ class TenantHead:
         return self.due_at < inf or self.timed_by > 0
 
     def may_be_due(self, now: float) -> bool:
-        """Whether the next start or end may have come by a time of this node's clock."""
+        """Return whether the next start or end may be due at ``now``, a time of this node's clock."""
         return self.due_at <= self.reading.time + (now - self.reading.read_at) * _CLOCK_DRIFT
 
     def is_within(self, limit_s: float, now: float, reading: HeadReading | None = None) -> bool:
-        """Whether a call that accepts an age may use the head, or an earlier reading."""
+        """Return whether a call that accepts the age ``limit_s`` may use the head, or the given earlier reading."""
         read_at = (reading or self.reading).read_at
         return limit_s > 0 and read_at >= max(self.written_at, now - limit_s) and not self.may_be_due(now)
 
     def expiry_of(self, snapshot: Snapshot) -> str:
-        """Why rows of a snapshot may be gone; empty if it is complete."""
+        """Return the message that says why a snapshot has expired; empty if it has not."""
         is_kept = snapshot.covers(self.reading.head.horizon)
         if is_kept and (not self.deleted_by or snapshot.sees(self.deleted_by)):
             return ""
@@ -166,27 +191,33 @@ class TenantHead:
         return f"the snap token for transaction {snapshot.xmax - 1} is too old: {cause}"
 
     def accepts(self, reading: HeadReading, limit_s: float, now: float) -> bool:
-        """Whether a call that accepts an age may be answered at an earlier reading."""
+        """Return whether an earlier reading is within the age ``limit_s``, and neither expired nor outdated."""
         snapshot = reading.head.snapshot
         return self.is_within(limit_s, now, reading) and not self.expiry_of(snapshot) and not self.is_outdated(snapshot)
 
     def is_outdated(self, snapshot: Snapshot) -> bool:
-        """Whether a snapshot shows other data than the head, and may miss a transaction that applied or replaced times.
-
-        A transaction with a lower id than ``timed_by`` may be another such, if it can have changed the tenant's data.
-        """
+        """Return whether a snapshot shows other data than the head, and may miss a change of starts or ends."""
         if snapshot.covers(self.changed_at):
             return False
+        # Transactions don't commit in order of id. One below timed_by that the snapshot misses may have changed times
+        # too, if it can have changed the tenant's data at all.
         late = (xid for xid in snapshot.in_progress if xid < self.timed_by)
         return not snapshot.sees(self.timed_by) or any(map(self.changed_at.sees, late))
 
 
 class HeadTracker:
-    """The heads of all tenants this node is asked about. Used from one event loop.
+    """Tracks the heads of all tenants that this node is asked about.
 
-    replica: where data is read, if not from the writer. clock: seconds that never go back; also ``now``. on_change:
-    called with the changes or the gap of each step, and with None for a head that is new or dropped. database: that of
-    the last read.
+    Use it from one event loop.
+
+    Args:
+        mark: The number that identifies the database.
+        on_change: Called with the changes or the gap of each step, and with None for a head that is new or dropped.
+        replica: Where data is read, if not from the writer.
+        clock: Returns seconds that never go back. It is also available as ``now``.
+
+    Attributes:
+        database: The database and timeline of the last read.
     """
 
     def __init__(
@@ -208,7 +239,7 @@ class HeadTracker:
         self._reading: HeadReading | None = None
         self._past: deque[HeadReading] = deque(maxlen=_MAX_PAST_READINGS if replica else 0)
         self._tenants: dict[str, TenantHead] = {}
-        self._setbacks = 0
+        self._setbacks = 0  # how often a timeline may have lost commits without ending
         self._written_at = -inf  # for tenants that were not known when they were written
         self._applying: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._batcher = StatementBatcher(self._read_for_all, at_once=1, most=MAX_TENANTS // 10)
@@ -227,39 +258,50 @@ class HeadTracker:
         return self._reading.read_at if self._reading else -inf
 
     def age_within(self, limit_s: float) -> float | None:
-        """The age of the newest head; None if it is above the limit, or there is none."""
+        """Return the age of the newest head; None if there is no head, or it is older than the limit."""
         age_s = self.now() - self.read_at
         return age_s if limit_s and age_s <= limit_s else None
 
     def known(self, name: str) -> TenantHead | None:
-        """The tenant, however old its head is."""
+        """Return a tenant however old its head is; None if it is not tracked."""
         return self._tenants.get(name)
 
     def written_at(self, name: str) -> float:
-        """A time at or after the commit of the last write to a tenant that this node acknowledged."""
+        """Return a time at or after the commit of the tenant's last write that this node acknowledged."""
         tenant = self._tenants.get(name)
         return self._written_at if tenant is None else tenant.written_at
 
     async def read(self, names: Sequence[str]) -> Sequence[TenantHead]:
-        """The tenants, with heads that were read after this call. Raises as ``VersionReader.read_head``."""
+        """Return the tenants, with heads from a read that begins after this call.
+
+        Raises as ``VersionReader.read_head``.
+        """
         with child_span("storage.head", SpanKind.CLIENT), waiting_for("head"):
             return await self._batcher.ask(names) or ()
 
     async def read_back(self, name: str) -> None:
-        """Bring a write into this node's memory, with all large changes before it. Raises as ``read``."""
+        """Read the head after a write, and wait until the index has read all gaps up to it.
+
+        Raises as ``read``.
+        """
         (tenant,) = await self.read([name])
         for unread in tenant.unread_gaps:
             while not await _wait_for(unread.is_read, _READ_BACK_S):
-                await self.read([name])  # the reading of a gap waits out an outage, but this call must fail
+                # The gap reader retries for as long as an outage lasts. This read raises in one, which ends the wait.
+                await self.read([name])
 
     async def read_unless_lost(self, names: Sequence[str], *, accepts_stale: bool = False) -> Sequence[TenantHead]:
-        """As ``read``; empty if the writer is lost, or turns out to be. See ``WriterOutage.read``."""
+        """Return what ``read`` returns, or nothing if the writer is lost or turns out to be.
+
+        See ``WriterOutage.read``.
+        """
         return await self.outage.read(partial(self.read, names), accepts_stale=accepts_stale) or ()
 
     async def after_transition(self, tenant: TenantHead) -> TenantHead:
-        """Start applying what is due in a tenant, and read its head again if that ends within moments of the second.
+        """Start applying a tenant's due starts and ends, wait briefly for that, and return the tenant.
 
-        The result may still be due: checks wait neither for locks nor for many transitions. Raises as ``read``.
+        The wait ends ``_TRANSITION_S`` after they became due. So the result may still be due: checks wait neither for
+        locks nor for many transitions. Raises as ``read``.
         """
         applying = self.transitions.start(tenant.name)
         if (left_s := tenant.due_at + _TRANSITION_S - tenant.reading.time) > 0:
@@ -269,30 +311,36 @@ class HeadTracker:
         return tenant
 
     async def without_due(self, tenant: TenantHead) -> TenantHead:
-        """The tenant at a head that shows all due starts and ends; they are applied if need be.
+        """Return the tenant at a head that shows all due starts and ends, applying them if necessary.
 
-        This waits for the tenant's lock, so it is only for reads of stored rows. Raises Unavailable if it fails.
+        This waits for the tenant's write lock, so it is only for reads of stored rows. Raises Unavailable if it fails.
         """
         name = tenant.name
         while tenant.is_due:
             async with self._applying.setdefault(name, asyncio.Lock()):
+                # The caller that held the lock before may have applied them already.
                 tenant = self._tenants.get(name, tenant)
                 if tenant.is_due:
                     try:
                         await self.store.apply_due(name)
                     except (OutcomeUnknown, LimitExceeded) as error:
+                        # These are errors of a write, but the caller only reads.
                         raise Unavailable(f"a start or end of a relationship is due: {error}") from error
                     (tenant,) = await self.read([name])
         return tenant
 
     def shown_by_replica(self, tenant: TenantHead, limit_s: float) -> HeadReading | None:
-        """If the replica lacks the tenant's head, the newest reading within an age that it shows."""
+        """Return the newest earlier reading that the replica shows, and that is at most ``limit_s`` old.
+
+        Returns None if there is no such reading, or if the replica shows the tenant's head.
+        """
         view = self._replica.view if self._replica else None
         now = self.now()
         if view is None or view.covers(tenant.reading.head.snapshot):
             return None
         for reading in reversed(self._past):
             snapshot = reading.head.snapshot
+            # Newest first: once a reading is too old or has expired, so have all before it.
             if not tenant.is_within(limit_s, now, reading) or tenant.expiry_of(snapshot):
                 break
             if view.covers(snapshot) and not tenant.is_outdated(snapshot):
@@ -301,10 +349,10 @@ class HeadTracker:
 
     @asynccontextmanager
     async def writing(self, name: str) -> AsyncIterator[None]:
-        """Wraps a write, so that no later answer of this node is older than it.
+        """Wrap a write, so that every later answer of this node shows it.
 
-        If calls accept older heads of the tenant, the head is read before the write is acknowledged. If that fails it
-        raises OutcomeUnknown: acknowledging the write would leave no head to answer at during the outage.
+        If calls accept older heads of the tenant, the head is read before the write is acknowledged. If that read
+        fails, this raises OutcomeUnknown: acknowledging the write would leave no head to answer at during the outage.
         """
         yield
         committed_at = self.now()
@@ -315,34 +363,41 @@ class HeadTracker:
             except AuthzError as error:
                 message = f"the write was committed, but reading it back failed, so checks may not show it yet: {error}"
                 raise OutcomeUnknown(message, ErrorCode.DATASTORE) from error
+        # Only now rule out the older heads. If the read above has failed, stale answers still need them.
         self._written_at = max(self._written_at, committed_at)
+        # Look the tenant up again, since a head read may have replaced it meanwhile.
         if (tenant := self._tenants.get(name)) is not None:
             tenant.written_at = max(tenant.written_at, committed_at)
 
     async def watch_writer(self) -> None:
-        """While the writer is lost, probe it and the replica. Never ends."""
+        """Probe the writer and the replica whenever the writer is lost, until cancelled."""
         await self.outage.probe(partial(self.read, []), self._replica.look if self._replica else None)
 
     async def _read_for_all(self, names: Sequence[str]) -> Sequence[TenantHead]:
-        """One statement; a second one if it shows that some of the tenants have changed."""
+        """Read the heads for all waiting calls: in one statement, and a second if some tenants have changed."""
         tenants = self._tenants
         now = self.now()
         if len(tenants) > MAX_TENANTS:
             self._drop(sorted(tenants.values(), key=lambda tenant: tenant.used_at)[: MAX_TENANTS // 10])
+        # Most tenants are unchanged, and advance with the shared reading. So ask only for the changes of those that are
+        # known to be behind, or that changed recently and would probably need the second statement.
         await self._read_once([name for name in names if self._is_behind(name) or tenants[name].busy_until > now])
         behind = [name for name in names if self._is_behind(name)]
         while behind:
             await self._read_once(behind)
-            behind = [name for name in names if name not in tenants]  # if another timeline has begun
+            # That read may have found a new timeline, which drops the tenants that it did not ask about.
+            behind = [name for name in names if name not in tenants]
         return [tenants[name] for name in names]
 
     def _is_behind(self, name: str) -> bool:
+        """Return whether a tenant is unknown, or may have changed since its reading."""
         return name not in self._tenants or self._tenants[name].reading is not self._reading
 
     async def _read_once(self, names: Collection[str]) -> None:
         tenants = self._tenants
         since = {name: tenants[name].reading.head.snapshot if name in tenants else None for name in names}
         due = {name: tenants[name].due_at for name in names if name in tenants and tenants[name].has_times}
+        # Take the time before the statement: only writes acknowledged before then are certain to be in the head.
         began_at = self.now()
         update = await self.store.read_head(self._reading.head if self._reading else None, since, due)
         reading = self._advance(update, began_at)
@@ -352,10 +407,12 @@ class HeadTracker:
         self.outage.record_read(took_s)
 
     def _advance(self, update: StoreUpdate, began_at: float) -> HeadReading:
-        """Move the shared reading to a new head, leaving the tenants behind that may have changed."""
+        """Move the shared reading to a new head, and detach the tenants that may have changed."""
         shared = self._reading
         head = update.head
+        # The store returns the same head object if nothing was committed.
         if shared is not None and head is not shared.head:
+            # The shared reading is changed in place below, so detached tenants and the replica need a copy.
             before = replace(shared)
             self._past.append(before)
             if not head.continues(before.head) or not head.snapshot.covers(before.head.snapshot):
@@ -367,9 +424,12 @@ class HeadTracker:
                     self._setbacks += 1
                 shared = None
             elif update.changed is None or head.horizon != before.head.horizon:
+                # Any tenant may have changed, or snapshots may have expired. A new shared reading detaches all tenants
+                # at once, since they keep the old object.
                 shared = None
             else:
                 for name in update.changed:
+                    # A tenant that is behind already must keep its older reading: its changes are read from there.
                     if not self._is_behind(name):
                         self._tenants[name].reading = before
         if shared is None:
@@ -381,15 +441,22 @@ class HeadTracker:
         return shared
 
     def _update(self, name: str, update: TenantUpdate, reading: HeadReading, since: Snapshot | None) -> None:
+        """Move a tenant to a new reading, and pass its changes to its log and to ``on_change``.
+
+        Args:
+            since: The snapshot from which the changes were requested; None for a tenant that was unknown.
+        """
         tenant = self._tenants.get(name)
         changes = update.changes
         head = reading.head
         before = tenant.reading if tenant else reading
+        # With neither changes nor a gap, the store cannot say what has changed, so nothing known still holds.
         is_new = tenant is None or (changes is None and not update.has_gap)
         if tenant is None or is_new:
             tenant = self._replace(name, reading)
             changes = Versions()
         has_changed = changes is None or bool(changes.tuples or changes.attributes)
+        # An answer can change although no row did: by a new schema, or because its token has expired or is outdated.
         known = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by, tenant.deleted_by
         if has_changed or known != (update.schema_version, head.horizon, update.timed_by, update.deleted_by):
             tenant.revision = object()
@@ -403,6 +470,7 @@ class HeadTracker:
             tenant.changed_at = head.snapshot
             tenant.busy_until = reading.read_at + _BUSY_S
         if changes is None:
+            # A gap. The log treats everything as changed until its rows have been read.
             assert since is not None, "a gap begins at the snapshot that was given"
             assert before.head.snapshot == since, "a changed tenant keeps its reading"
             unread = UnreadGap(Gap(since, head), tenant.log.open_gap(), before)
@@ -415,10 +483,11 @@ class HeadTracker:
             self._on_change(tenant, None)
 
     def _replace(self, name: str, reading: HeadReading) -> TenantHead:
-        """Begin anew with a tenant whose changes may have been missed."""
+        """Track a tenant from scratch, since its changes may have been missed."""
         old = self._tenants.get(name)
         self._drop([old] if old else [])
         tenant = self._tenants[name] = TenantHead(name, self.database, reading, reading.head.snapshot, reading.read_at)
+        # The new head may have missed a write's timestamp, so assume the last write to any tenant.
         tenant.written_at = self._written_at
         tenant.serves_stale = old is not None and old.serves_stale
         tenant.lineage = reading.head.lineage, self._setbacks
@@ -427,13 +496,14 @@ class HeadTracker:
     def _drop(self, tenants: Collection[TenantHead]) -> None:
         for tenant in tenants:
             del self._tenants[tenant.name]
-            tenant.reading = replace(tenant.reading)  # requests in progress still use it
+            # Requests in progress still use the tenant. With a copy, its head no longer advances with the shared one.
+            tenant.reading = replace(tenant.reading)
             tenant.log.close()
             self._on_change(tenant, None)
 
 
 async def _wait_for(event: asyncio.Event, limit_s: float) -> bool:
-    """Return whether an event is set within a time."""
+    """Wait up to ``limit_s`` for an event, and return whether it is set."""
     with suppress(TimeoutError), waiting_for("store"):
         async with asyncio.timeout(limit_s):
             await event.wait()

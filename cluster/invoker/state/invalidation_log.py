@@ -21,7 +21,7 @@ from ringward.model.tuples import WILDCARD
 from ringward.storage.versions import Versions
 
 MAX_KEYS = 100_000
-"""Changes that all logs together remember, at about 200 bytes each; a tuple makes up to five."""
+"""The number of changes that all logs together remember, at about 200 bytes each; a tuple makes up to five."""
 
 MAX_GAP_ROWS = 20_000
 """A larger gap invalidates everything, since its entities would push the others out of the log."""
@@ -34,7 +34,12 @@ _Key = EntityKey | tuple[EntityKey, str]
 
 
 class InvalidationLog:
-    """The log of one tenant in one timeline. is_closed: the tenant is no longer followed by this log."""
+    """The log of one tenant in one timeline.
+
+    Attributes:
+        step: The newest step.
+        is_closed: Whether the log no longer follows the tenant.
+    """
 
     __slots__ = ("_changes", "_forgotten", "_known_from", "_last_gap", "_open_gaps", "is_closed", "step")
 
@@ -43,14 +48,19 @@ class InvalidationLog:
         self.is_closed = False
         self._forgotten = 0  # changes up to this step may be missing
         self._open_gaps: tuple[int, ...] = ()  # the steps whose changes are still to be recorded
-        self._known_from = 0  # the latest of all these
+        self._known_from = 0  # the latest of those steps; all changes after it are recorded
         self._last_gap = 0
         self._changes: OrderedDict[_Key, int] = OrderedDict()  # oldest first
 
     def advance(self, changes: Versions, logs: int = 1) -> None:
-        """Add a step, and forget the oldest changes beyond this log's share. logs: how many there are."""
+        """Add a step with its changes, and forget the oldest changes beyond this log's share.
+
+        Args:
+            logs: The number of logs that share ``MAX_KEYS``.
+        """
         self.step += 1
         for row in changes.tuples:
+            # A userset or a wildcard can stand for any subject. See ``TupleVersion`` for the columns.
             is_set = row[5] or row[4] == WILDCARD
             subject = f"{row[3]}:{row[4]}"
             self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if is_set else (row[2], subject))
@@ -68,9 +78,13 @@ class InvalidationLog:
         return self.step
 
     def record_entities(self, entities: Iterable[EntityKey], logs: int = 1) -> None:
-        """Record that entities have changed in every aspect. logs: see ``advance``.
+        """Record that entities have changed in every aspect.
 
-        They count for the newest step. For those of a gap that may be later than it was, which only invalidates more.
+        They are recorded at the newest step. The entities of a gap may have changed earlier, but that only invalidates
+        more.
+
+        Args:
+            logs: See ``advance``.
         """
         for entity in entities:
             self._record(entity, (_ALL_CHECKS,))
@@ -79,7 +93,7 @@ class InvalidationLog:
             self._known_from = max(self._known_from, self._forgotten)
 
     def close_gap(self, step: int, *, is_recorded: bool) -> None:
-        """Say that all entities of a gap have been recorded, or that they stay unknown."""
+        """Close a gap, whose entities have either all been recorded or stay unknown."""
         self._forgotten = max(self._forgotten, 0 if is_recorded else step)
         self._open_gaps = tuple(each for each in self._open_gaps if each != step)
         self._known_from = max((self._forgotten, *self._open_gaps))
@@ -91,17 +105,24 @@ class InvalidationLog:
         self._forgotten = self._known_from = self.step
 
     def last_change(self, entity: EntityKey) -> int:
-        """The last step that may have changed an entity."""
+        """Return the last step that may have changed an entity."""
         return max(self._changes.get(entity, 0), self._known_from)
 
     def is_unchanged(
         self, step: int, entities: Collection[EntityKey], subject: EntityKey, arrows: Iterable[str]
     ) -> bool:
-        """True if no later step changed the entities for a subject. arrows: see ``Plan.arrow_relations``."""
+        """Return whether no step after ``step`` changed the entities in a way that a check of the subject can see.
+
+        Args:
+            arrows: See ``Plan.arrow_relations``.
+        """
+        # Keys with "@" (``holders_key``) mark a pruned result. A gap is recorded by entity alone, so it invalidates all
+        # of those.
         if step < self._known_from or (step < self._last_gap and any(each.startswith("@") for each in entities)):
             return False
         last = self._changes.get
         for entity in entities:
+            # Test the entity first: most are unchanged, and then no aspect needs a lookup.
             if last(entity, 0) > step and (
                 entity.startswith("@") or any(last((entity, one), 0) > step for one in (_ALL_CHECKS, subject, *arrows))
             ):
@@ -110,6 +131,7 @@ class InvalidationLog:
 
     def _record(self, entity: EntityKey, aspects: Iterable[str]) -> None:
         changes = self._changes
+        # Results that read too many entities to list depend on ANY_ENTITY instead.
         for changed in (entity, ANY_ENTITY):
             keys: list[_Key] = [(changed, aspect) for aspect in aspects]
             for key in (*keys, changed):

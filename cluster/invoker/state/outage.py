@@ -1,8 +1,8 @@
-"""Notices that the server that takes writes cannot be reached, and spares callers the wait for it.
+"""Detects that the writer is unreachable, so that calls with a fallback stop waiting for it.
 
-It counts as lost from the first failed reading of a head on, until any reading succeeds. That concerns calls which
-an older head or another node can answer: they give a reading ``PATIENCE_S``, and what they do at that moment is cut off
-and done again without the writer. All others wait and fail as they would without this.
+The writer counts as *lost* from the first failed head read until any head read succeeds. This affects only calls that
+an older head or another node can answer. They wait ``PATIENCE_S`` for a head read, and when the writer is lost, their
+work in progress is cancelled and retried without it. All other calls wait and fail as usual.
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 PATIENCE_S = 1.0
-"""How long such a call waits for a new head.
+"""The timeout of a head read for a call that has a fallback.
 
-Shorter turns to older answers when the database is merely slow; longer delays the first calls of an outage.
+A shorter one would give stale answers when the database is merely slow. A longer one would delay the first calls of an
+outage.
 """
 
 _PROBE_PAUSE_S = 0.25  # between two attempts to reach a lost writer
@@ -32,35 +33,48 @@ _MAX_PROBE_TIMEOUT_S = 16.0  # the timeout doubles up to this, so that a slow wr
 
 
 class WriterOutage:
-    """Whether the writer is lost now. Used from one event loop.
+    """Tracks whether the writer is lost.
 
-    is_lost: True from a failed reading until the next that succeeds.
+    Use it from one event loop.
+
+    Attributes:
+        is_lost: True from a failed head read until the next one that succeeds.
     """
 
     def __init__(self) -> None:
         self.is_lost = False
-        self._slowness_s = 0.0
-        self._lost = asyncio.Event()  # for those who wait for it
-        self._in_progress: dict[asyncio.Task[object] | None, asyncio.Timeout] = {}  # work that can be done again
+        self._slowness_s = 0.0  # added to timeouts, in proportion to the last successful read
+        self._lost = asyncio.Event()  # wakes ``probe``
+        self._in_progress: dict[asyncio.Task[object] | None, asyncio.Timeout] = {}  # the work of ``retry_on_outage``
 
     async def read(self, read: Callable[[], Awaitable[T]], *, accepts_stale: bool) -> T | None:
-        """The result of a head read; None if the writer is lost, or turns out to be.
+        """Return the result of a head read; None if the writer is lost, or turns out to be.
 
-        A slow writer gets more time unless the call accepts an older head: it is as slow for peers, and a read that is
-        cut off may cost its connection.
+        Args:
+            accepts_stale: Whether the call can fall back on an older head, and not only on a peer.
         """
+        # Give a slow writer more time unless an older head will do. It is as slow for the peers, and cancelling a read
+        # may cost its connection.
         patience_s = PATIENCE_S + (0.0 if accepts_stale else self._slowness_s)
         try:
             async with asyncio.timeout(patience_s):
+                # While the writer is lost, don't wait for it again: ``probe`` notices when it is back.
                 return None if self.is_lost else await read()
         except (TimeoutError, Unavailable) as error:
+            # A TimeoutError has no message.
             self._lose(str(error) or f"the newest state could not be read within {patience_s:.2g} s")
             return None
 
     async def probe(self, read: Callable[[], Awaitable[object]], look: Callable[[], Awaitable[None]] | None) -> None:
-        """While the writer is lost, read heads and look at the replica. Never ends."""
+        """Retry head reads whenever the writer is lost, until cancelled.
+
+        Args:
+            read: Reads the head, and calls ``record_read`` if that succeeds.
+            look: Updates what the replica is known to show, if there is a replica.
+        """
         timeout_s = _PROBE_TIMEOUT_S
         while await self._lost.wait():
+            # Stale answers can use the replica only at heads that it is known to show, and it may still catch up.
             with suppress(AuthzError, TimeoutError):
                 async with asyncio.timeout(_PROBE_TIMEOUT_S):
                     if look is not None:
@@ -69,15 +83,22 @@ class WriterOutage:
             with suppress(AuthzError, TimeoutError):
                 async with asyncio.timeout(timeout_s + self._slowness_s) as probe:
                     await read()
+            # Only a timeout suggests a slow writer, which a fixed timeout would never let through. After an error, a
+            # longer timeout would not help.
             is_slow = probe.expired() and self.is_lost
             timeout_s = min(2 * timeout_s, _MAX_PROBE_TIMEOUT_S) if is_slow else _PROBE_TIMEOUT_S
 
     async def retry_on_outage(self, work: Callable[[], Awaitable[T]]) -> T:
-        """What the work gives. It is cut off and done again if the writer is lost meanwhile: it must change nothing."""
+        """Run work, and cancel it and run it once more if the writer is lost meanwhile.
+
+        It also runs once more if it raises Unavailable. So it must have no side effects.
+        """
+        # Work that starts during an outage knows about it from the start, so there is nothing to interrupt.
         if self.is_lost:
             return await work()
         task = asyncio.current_task()
         try:
+            # A timeout without a deadline serves as a cancel scope: ``_lose`` sets the deadline to now.
             async with asyncio.timeout(None) as scope:
                 self._in_progress[task] = scope
                 try:
@@ -85,23 +106,28 @@ class WriterOutage:
                 finally:
                     del self._in_progress[task]
         except TimeoutError:
+            # Unless the scope has expired, the timeout is the work's own.
             if not scope.expired():
                 raise
-        except Unavailable:  # perhaps the first to meet the outage
+        except Unavailable:
+            # This call may be the first to hit the outage, before any head read has failed.
             pass
         finally:
-            del task, scope  # a task that is cancelled here keeps this frame, and would keep itself in memory
+            # A task that is cancelled here keeps this frame alive. These locals would close a reference cycle.
+            del task, scope
         return await work()
 
     def record_read(self, took_s: float) -> None:
         """Record a successful head read, which ends an outage."""
-        self._slowness_s = 4 * took_s  # a call waits for up to two reads, of two statements
+        # A call waits for up to two reads: the one in progress and its own. Each has up to two statements.
+        self._slowness_s = 4 * took_s
         if self.is_lost:
             self.is_lost = False
             self._lost.clear()
             log.info("the writer can be reached again, answers are exact")
 
     def _lose(self, reason: str) -> None:
+        """Mark the writer as lost, and cancel the work that may be waiting for it."""
         if self.is_lost:
             return
         self.is_lost = True
@@ -110,7 +136,8 @@ class WriterOutage:
         present = asyncio.current_task()
         now_s = asyncio.get_running_loop().time()
         for task, scope in self._in_progress.items():
-            if task is not present:  # which knows already
+            # The current task has found the outage itself, and goes on without the writer.
+            if task is not present:
                 scope.reschedule(now_s)
 
     def __repr__(self) -> str:

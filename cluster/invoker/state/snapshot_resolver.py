@@ -1,4 +1,8 @@
-"""Does the reads that ``state.py`` asks for, and runs work at the chosen state."""
+"""Does the reads that ``state.py`` asks for, and runs work at the chosen state.
+
+``resolve_now`` is the fast path, which needs no read. ``run`` and ``answer`` read what is missing. They also retry the
+work at another state if its snapshot expires or the writer is lost.
+"""
 
 from __future__ import annotations
 
@@ -36,12 +40,16 @@ T = TypeVar("T")
 
 
 class ResolvedRequest:
-    """A state, with what this node has in memory for it.
+    """The state of a request, with what this node has in memory for it.
 
-    tenant: None if only the store can answer. step: of the tenant's invalidation log, whose data the snapshot shows;
-    None if it is older or has a time. scope: of its cache keys, if computed. owns_keys: its decisions may hold entity
-    keys that no index shares, which then count as memory of the cache. max_steps: see ``CheckRun.start``.
-    has_read: its evaluation has waited for facts, so its decisions are costly.
+    Attributes:
+        tenant: None if no head confirms the snapshot, so that only the store can answer.
+        step: The step of the tenant's invalidation log whose data the snapshot shows. None if the snapshot shows older
+            data than the head, or has a time.
+        scope: The prefix of its cache keys; empty until it is computed.
+        owns_keys: Whether its decisions may hold entity keys that no index shares. Those count as memory of the cache.
+        max_steps: See ``CheckRun.start``.
+        has_read: Whether its evaluation has waited for facts, which makes its decisions costly.
     """
 
     __slots__ = ("has_read", "max_steps", "owns_keys", "plan", "scope", "snapshot", "state", "step", "tenant")
@@ -53,6 +61,7 @@ class ResolvedRequest:
         self.owns_keys = False
         self.has_read = False
         self.snapshot = snapshot = state.snapshot
+        # A state without a database may be of another timeline, so neither the index nor the cache applies to it.
         self.tenant = tenant = tenant if state.database else None
         self.step = tenant.log.step if tenant and not snapshot.time and snapshot.covers(tenant.changed_at) else None
         self.max_steps: int | None = None
@@ -65,10 +74,16 @@ First = ResolvedRequest | None  # the result of ``resolve_now``, for the first a
 
 @dataclass(slots=True, eq=False)
 class SnapshotResolver:
-    """Resolves snap tokens and schema versions. is_in_memory: whether a tenant is loaded completely.
+    """Resolves the snap token, staleness bound and schema version of a request to a state and a plan.
 
-    before_gap: see ``Indexes``. has_peers: other nodes can answer, so no batch waits for a lost writer.
-    requests: how many needed a head. reused, reused_in_outage: how many of these accepted an older one.
+    Attributes:
+        is_in_memory: Returns whether a tenant is loaded completely.
+        before_gap: See ``Indexes.before_gap``.
+        advances_tokens: Whether a snap token means "at least as new".
+        has_peers: Whether other nodes can answer, so that no batch needs to wait for a lost writer.
+        requests: The number of requests that needed a head.
+        reused: How many of those were answered at an older head within their usual bound.
+        reused_in_outage: How many were answered at an older head that only their outage bound allows.
     """
 
     heads: HeadTracker
@@ -82,10 +97,17 @@ class SnapshotResolver:
     reused_in_outage: int = 0
 
     async def refresh(self, names: Collection[str], bound: StalenessBound) -> None:
-        """Read the head once for the calls of a batch, unless they accept a known one. Raises as the head read."""
+        """Read the head once for the calls of a batch, unless they accept the known one.
+
+        Raises as ``HeadTracker.read``.
+
+        Args:
+            names: The tenants of the calls. With a bound other than EXACT there must be exactly one.
+        """
         heads = self.heads
-        tenant = None if bound == EXACT else heads.known(*names)  # such a batch is of one tenant
+        tenant = None if bound == EXACT else heads.known(*names)
         if tenant is not None:
+            # From now on, writes to this tenant are read back before they are acknowledged (HeadTracker.writing).
             tenant.serves_stale = True
         needed = head_for_batch(bound, tenant, heads.now(), has_peers=self.has_peers)
         if needed is BatchHead.FRESH:
@@ -94,9 +116,16 @@ class SnapshotResolver:
             await heads.read_unless_lost([*names], accepts_stale=needed is BatchHead.FRESH_OR_KNOWN)
 
     def resolve_now(self, wanted: StateRequest, arrived: float | None) -> ResolvedRequest | None:
-        """The resolved request, if that needs no read. arrived: as for ``run``. Raises as ``choose_state``."""
+        """Return the resolved request; None if resolving it needs a read or a schema that is not compiled yet.
+
+        Raises as ``choose_state``.
+
+        Args:
+            arrived: As for ``run``.
+        """
         if (tenant := self.heads.known(wanted.tenant)) is None:
             return None
+        # Only a read that began after the call arrived is certain to show all writes acknowledged before it.
         known = self._known(wanted, tenant, arrived is not None and tenant.reading.read_at > arrived)
         state = choose_state(wanted, known, advances_tokens=self.advances_tokens)
         if not isinstance(state, State):
@@ -108,32 +137,42 @@ class SnapshotResolver:
         return ResolvedRequest(state, plan, tenant)
 
     async def resolve(self, wanted: StateRequest) -> ResolvedRequest:
-        """The resolved request. Raises as ``choose_state`` and the store."""
+        """Return the resolved request, reading whatever that needs.
+
+        Raises as ``choose_state`` and the store.
+        """
         return await self._with_plan(wanted, *await self._choose(wanted, None))
 
     async def answer(self, wanted: StateRequest, work: Work[T], arrived: float | None = None, first: First = None) -> T:
-        """As ``run``, for work that needs the schema."""
+        """Do as ``run`` does, for work that needs the schema's plan."""
 
         async def with_plan(state: State, tenant: TenantHead | None) -> T:
+            # Pass ``first`` itself to the first attempt: callers recognize it by identity, and continue their work.
             return await work(first if first and state is first.state else await self._with_plan(wanted, state, tenant))
 
         return await self.run(wanted, with_plan, arrived=arrived, first=first)
 
     async def run(self, wanted: StateRequest, work: RowWork[T], arrived: float | None = None, first: First = None) -> T:
-        """The result of work at the request's state. arrived: a head read after this time is fresh; None if none is.
+        """Run work at the request's state, and return its result.
 
-        The work must change nothing. It runs again as ``retry_of`` says, and if the writer is lost meanwhile.
+        The work must have no side effects. It runs again if ``retry_of`` says so, or if the writer is lost meanwhile.
+
+        Args:
+            arrived: When the call arrived. A head whose read began later is fresh. None if no head read so far counts
+                as fresh.
+            first: The result of ``resolve_now``, if any, which is used for the first attempt.
         """
         heads = self.heads
         outage = self.heads.outage
         state = None
         if arrived is None and wanted.is_decided:
-            # The state was accepted from memory. Before the store is read at it, a head read must show that the store
-            # has not become another database, in which the same snapshot would mean other rows.
+            # The called node's state was accepted without a head read. Before reading rows at it, confirm that the
+            # store has not become another database, in which the same snapshot would mean other rows.
             arrived = heads.now()
             await heads.read_unless_lost([wanted.tenant])
             first = first if first and first.state.database == heads.database else None
         can_lose_writer = wanted.outlasts_writer
+        # The writer was lost after the state was chosen. Choose again, or the work would wait for the writer.
         if first and is_overtaken_by_outage(wanted, first.state, is_writer_lost=outage.is_lost):
             first = arrived = None
 
@@ -141,15 +180,19 @@ class SnapshotResolver:
             nonlocal arrived, first, state
             since = arrived
             resolved = first
+            # A retry must not reuse the first attempt's head: the writer may have been lost since.
             arrived = None
             first = None
+            # If choosing fails, ``retry_of`` must not see the state of an earlier attempt.
             state = None
             state, tenant = (resolved.state, resolved.tenant) if resolved else await self._choose(wanted, since)
+            # The store reads this context variable to decide whether it may wait for the writer.
             set_writer_lost(state.is_writer_lost)
             return await work(state, tenant)
 
         while True:
             try:
+                # Interrupt only calls that have a fallback. The others can do nothing but wait for the writer.
                 return await (outage.retry_on_outage(attempt) if can_lose_writer else attempt())
             except AuthzError as error:
                 if (again := retry_of(wanted, state, error, is_writer_lost=is_writer_lost())) is None:
@@ -163,22 +206,27 @@ class SnapshotResolver:
         )
 
     async def plan(self, name: str, schema_version: str) -> Plan:
-        """The plan of the version, or of the latest at the time of the call."""
+        """Return the plan of a schema version; if that is empty, of the latest version at the time of the call."""
         if not schema_version:
             return await self.plan_for_write(name, "")
         tenant = self.heads.known(name)
         return await self.catalog.plan(name, schema_version, tenant.log if tenant else None)
 
     async def plan_for_write(self, name: str, schema_version: str) -> Plan:
-        """As ``plan``, but never of a version that was deleted with its tenant, by whichever node."""
+        """Do as ``plan`` does, but always read the head first.
+
+        So the plan is never of a version that was deleted with its tenant, even if another node deleted it.
+        """
         self.requests += 1
         (tenant,) = await self.heads.read([name])
         return await self.catalog.plan(name, schema_version or latest_version(name, tenant), tenant.log)
 
     async def _choose(self, wanted: StateRequest, arrived: float | None) -> tuple[State, TenantHead | None]:
+        """Call ``choose_state``, and do the read that it asks for, until it returns a state."""
         heads = self.heads
         name = wanted.tenant
         tenant = heads.known(name)
+        # The fields of ``Known`` that this request's reads have set. They keep the rules from asking for a read twice.
         outcomes = dict[str, Any]()
         is_fresh = tenant is not None and arrived is not None and tenant.reading.read_at > arrived
         while True:
@@ -188,6 +236,7 @@ class SnapshotResolver:
                     self._count(wanted, state, tenant)
                     return state, tenant
                 case Missing.TIMES:
+                    # No state is chosen yet, so tell the store here whether this read may wait for the writer.
                     set_writer_lost(skips_writer(wanted, known))
                     outcomes["has_times"] = await heads.store.has_times(name, decode_snap_token(wanted.snap_token))
                 case Missing.TRANSITION if tenant:
@@ -206,11 +255,14 @@ class SnapshotResolver:
                         # Otherwise the rules raise this error.
                         read = ()
                         outcomes["head_error"] = error
+                    # Without a new head, look the tenant up again: another read may have replaced or dropped it.
                     tenant = read[0] if read else heads.known(name)
                     is_fresh = bool(read)
 
     def _known(self, wanted: StateRequest, tenant: TenantHead | None, is_fresh: bool) -> Known:
+        """Collect what the rules need to know for a request."""
         heads = self.heads
+        # The usual case. With a fresh head, only forwarded calls depend on the clock, an outage or the replica.
         if is_fresh and wanted.terms is None:
             return Known(heads.database, tenant, is_fresh)
         is_lost = heads.outage.is_lost
@@ -219,7 +271,10 @@ class SnapshotResolver:
         return Known(heads.database, tenant, is_fresh, heads.now(), is_lost, earlier)
 
     def _earlier_reading(self, wanted: StateRequest, tenant: TenantHead, age_s: float) -> HeadReading | None:
-        """The reading to answer at, up to this age, since memory does not have the data of the tenant's head."""
+        """Return an earlier reading, at most ``age_s`` old, at which memory or the replica can answer.
+
+        This is for calls that memory cannot answer at the tenant's head.
+        """
         # Without the writer a gap cannot be read, but memory still has the state before it.
         reading = self.before_gap(tenant) if self.heads.outage.is_lost and wanted.use not in OF_ROWS else None
         if reading is not None and tenant.accepts(reading, age_s, self.heads.now()):
@@ -231,6 +286,8 @@ class SnapshotResolver:
         return ResolvedRequest(state, plan, tenant)
 
     def _count(self, wanted: StateRequest, state: State, tenant: TenantHead | None) -> None:
+        """Count a resolved request, and record that its tenant is in use."""
+        # Such a request is answered at its token without any head.
         if tenant is None or (state.database is None and state.age_s is None):
             return
         self.requests += 1
@@ -248,7 +305,10 @@ class SnapshotResolver:
 
 
 def latest_version(tenant: str, head: Head | TenantHead) -> str:
-    """The tenant's latest schema version. Raises NotFound (SCHEMA_NOT_FOUND) if it never wrote one."""
+    """Return the tenant's latest schema version.
+
+    Raises NotFound (SCHEMA_NOT_FOUND) if it never wrote one.
+    """
     if not head.schema_version:
         raise no_schema(tenant)
     return head.schema_version

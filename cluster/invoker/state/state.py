@@ -21,18 +21,18 @@ from ringward.model.snapshot import LOST, DatabaseId, Snapshot, is_of_permify, i
 
 
 class TokenUse(Enum):
-    """What a request means by its snap token."""
+    """Which data a request asks for with its snap token."""
 
-    QUESTION = auto()  # its data, or the newest if the node advances tokens or its data is gone
-    FURTHER_PAGE = auto()  # its data, unless a relationship has started or ended since
+    QUESTION = auto()  # the token's data; the newest if the node advances tokens or that data is gone
+    FURTHER_PAGE = auto()  # the token's data, unless a relationship has started or ended since
     AT_LEAST = auto()  # the newest data
-    PAST = auto()  # its data, whatever has happened since
+    PAST = auto()  # the token's data, whatever has happened since
     ROWS = auto()  # as PAST, for a read of the store that needs no schema
     CURRENT_ROWS = auto()  # as ROWS, unless a relationship has started or ended since
 
 
 class TokenKind(Enum):
-    """What a snap token is to this database."""
+    """How a snap token relates to this database."""
 
     FOREIGN = auto()  # of another database
     UNCONFIRMED = auto()  # no head was read for the call, and the token may be of a later timeline
@@ -49,8 +49,10 @@ _OF_PAST = (TokenUse.PAST, TokenUse.ROWS)
 class PeerTerms(NamedTuple):
     """What the called node has decided about a forwarded request.
 
-    head: None for the snapshot of the request's token. schema_version: empty if that node cannot read the head; the
-    owner then chooses the state, by that node's bound and ``advances_tokens``.
+    Attributes:
+        head: The snapshot to answer at; None for that of the request's token.
+        schema_version: Empty if the called node cannot read the head. The owner then chooses the state, by that node's
+            ``bound`` and ``advances_tokens``.
     """
 
     database: DatabaseId
@@ -62,7 +64,13 @@ class PeerTerms(NamedTuple):
 
 @value_class
 class StateRequest:
-    """What a call says about its state. is_token_expired, is_retry: see ``retry_of``."""
+    """The state that a call asks for.
+
+    Attributes:
+        terms: Set if another node has forwarded the call.
+        is_token_expired: Set by ``retry_of`` when a read finds the token's snapshot gone, so that the head is used.
+        is_retry: Set by ``retry_of`` when it repeats the call as an exact one, which happens only once.
+    """
 
     tenant: str
     snap_token: str = ""
@@ -80,16 +88,20 @@ class StateRequest:
 
     @property
     def outlasts_writer(self) -> bool:
-        """Whether the call has another way to an answer if the writer is lost: an older head, or the called node."""
+        """Whether the call has a fallback if the writer is lost: an older head, or the called node."""
         return bool(self.bound.outage_s or self.terms)
 
 
 @value_class
 class Known:
-    """What a node knows for a request. is_fresh: the tenant's head was read after the call arrived.
+    """What a node knows when it chooses the state of a request.
 
-    earlier: a reading before the tenant's, to use since only that can be answered from the replica or from memory. The
-    last three are the outcomes of the request's reads.
+    Attributes:
+        is_fresh: Whether the tenant's head was read after the call arrived.
+        earlier: A reading before the tenant's, to use because the replica or memory can answer only at that one.
+        head_error: The error of the request's head read, if that failed.
+        has_times: The result of the read for ``Missing.TIMES``; None before that read.
+        has_waited: Whether the request has waited for ``Missing.TRANSITION``.
     """
 
     database: DatabaseId
@@ -105,10 +117,14 @@ class Known:
 
 @value_class
 class State:
-    """The state of an answer.
+    """The state at which a request is answered.
 
-    database: None for a token that no head confirms, which may be of another timeline. age_s: of a head that was not
-    read for the call. is_writer_lost: nothing of the call should wait for the writer.
+    Attributes:
+        database: None for a token that no head confirms, which may be of another timeline.
+        is_token_replaced: Whether the head is used because the call's token is unusable.
+        age_s: The age of the head; None unless an older head was accepted.
+        is_writer_lost: If set, no read of the call should wait for the writer.
+        is_at_token: Whether the snapshot is that of the call's token.
     """
 
     database: DatabaseId | None
@@ -121,9 +137,11 @@ class State:
 
 
 class Offer(NamedTuple):
-    """The terms on which an owner is asked. state: that of this node, if the terms name it.
+    """The terms on which a request is forwarded to its owner.
 
-    max_age_s: of a state that the owner chooses.
+    Attributes:
+        state: The state that this node has chosen; None if the owner chooses.
+        max_age_s: The greatest age that this node accepts for a state that the owner chooses.
     """
 
     terms: PeerTerms
@@ -151,7 +169,11 @@ class Missing(Enum):
 
 
 def head_for_batch(bound: StalenessBound, tenant: TenantHead | None, now: float, *, has_peers: bool) -> BatchHead:
-    """The head for calls with one bound. tenant: theirs, if they accept an older head and one is known."""
+    """Return which head a batch of calls with one staleness bound needs.
+
+    Args:
+        tenant: The tenant of the calls, if they accept an older head and one is known.
+    """
     if tenant and tenant.is_within(bound.usual_s, now):
         return BatchHead.KNOWN
     if tenant and tenant.is_within(bound.outage_s, now):
@@ -160,18 +182,23 @@ def head_for_batch(bound: StalenessBound, tenant: TenantHead | None, now: float,
 
 
 def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -> State | Missing:
-    """The state for a request, or what must be read first. advances_tokens: a token means "at least as new".
+    """Return the state for a request, or what must be read first.
 
     Raises InvalidRequest for a bad token, SnapshotExpired, NotFound (SCHEMA_NOT_FOUND), and Unavailable.
+
+    Args:
+        advances_tokens: Whether a snap token means "at least as new".
     """
     if (terms := wanted.terms) is not None:
         database = known.tenant.database if known.tenant else known.database
         if database != terms.database:
+            # Refuse only after a fresh read: the called node may have noticed a failover before this one.
             if known.is_fresh:
                 raise Unavailable(f"it uses {database}, and the called node {terms.database}")
             return _missing_head(wanted, known)
         if terms.schema_version:
             return _on_terms(wanted, terms, known)
+        # The called node has lost the writer, so this node chooses, but by that node's setting (docs/adr/0025).
         advances_tokens = terms.advances_tokens
     if wanted.snap_token and not wanted.is_token_expired:
         advances = wanted.use is TokenUse.AT_LEAST or (advances_tokens and wanted.use is TokenUse.QUESTION)
@@ -180,19 +207,19 @@ def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -
         chosen = _at_head(wanted, known, is_token_replaced=wanted.is_token_expired)
     if not isinstance(chosen, State) or chosen.schema_version or wanted.use in OF_ROWS:
         return chosen
+    # The request needs a schema, and none is known. Only a fresh head proves that the tenant has none.
     if known.is_fresh:
         raise no_schema(wanted.tenant)
     return _missing_head(wanted, known)
 
 
 def retry_of(wanted: StateRequest, state: State | None, error: AuthzError, is_writer_lost: bool) -> StateRequest | None:
-    """The request to try after a read has failed, as when the tenant was deleted meanwhile; None for none.
-
-    A read that fails without the writer runs again as an exact call, since a writer that counts as lost may be slow.
-    """
+    """Return the request to retry after a failed read, as when the tenant was deleted meanwhile; None to give up."""
     is_expired = isinstance(error, SnapshotExpired)
+    # An owner must not choose another state. The called node gets the error, and takes over.
     if wanted.is_decided:
         return None
+    # The token's snapshot was removed after it was accepted. Only a check or lookup may move on to the head.
     if state and state.is_at_token and is_expired:
         return replace(wanted, is_token_expired=True) if wanted.use is TokenUse.QUESTION else None
     # The head's snapshot has expired meanwhile, or an older head names a schema that was deleted since.
@@ -205,25 +232,28 @@ def retry_of(wanted: StateRequest, state: State | None, error: AuthzError, is_wr
 
 
 def is_overtaken_by_outage(wanted: StateRequest, state: State, *, is_writer_lost: bool) -> bool:
-    """Whether a state must be chosen again, since its reads would wait for a writer that was lost after the choice."""
+    """Return whether a state must be chosen again, because the writer was lost after it was chosen."""
     return wanted.outlasts_writer and is_writer_lost and not state.is_writer_lost
 
 
 def skips_writer(wanted: StateRequest, known: Known) -> bool:
-    """Whether the reads of a call at an unconfirmed token must not wait for the writer."""
+    """Return whether the reads of a call at an unconfirmed token must not wait for the writer."""
     return known.is_writer_lost and wanted.bound != EXACT
 
 
 def replica_age_s(
     wanted: StateRequest, tenant: TenantHead, *, is_writer_lost: bool, is_in_memory: Callable[[TenantHead], object]
 ) -> float:
-    """How old a head may be so that the replica can answer at it; 0 if the call needs the newest, or reads no rows."""
+    """Return how old a head may be so that the replica can answer at it.
+
+    Returns 0 if the call needs the newest head, or reads no rows from the store.
+    """
     limit_s = wanted.bound.limit_s(is_writer_lost)
     return limit_s if limit_s and (wanted.use in OF_ROWS or not is_in_memory(tenant)) else 0.0
 
 
 def no_schema(tenant: str) -> NotFound:
-    """The error for a tenant that never wrote a schema."""
+    """Return the error for a tenant that never wrote a schema."""
     return NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
 
 
@@ -238,44 +268,56 @@ def offer_for(
     is_in_memory: Callable[[TenantHead], object],
     advances_tokens: bool,
 ) -> Offer | None:
-    """The offer to an owner; None if it must not be asked. state: None if this node cannot read the head."""
+    """Return the terms on which to forward a request; None if it must not be forwarded.
+
+    Args:
+        state: The state that this node has chosen; None if it cannot read the head.
+    """
     if state is not None and not state.is_writer_lost:
         head = None if state.is_at_token else state.snapshot
         bound = EXACT if state.age_s is None else wanted.bound
+        # A token that no head confirms has no database for the owner to compare, so it is not forwarded.
         return state.database and Offer(PeerTerms(state.database, head, state.schema_version, bound), state)
     tenant = heads.known(wanted.tenant)
     written_at = heads.written_at(wanted.tenant)
-    if written_at >= heads.read_at:  # the write may have gone to a promoted standby, which the owner doesn't use yet
+    # This node has acknowledged a write since its last head read. That write may have gone to a promoted standby,
+    # which the owner doesn't use yet.
+    if written_at >= heads.read_at:
         return None
+    # The owner's state must be no older than one that this node can answer at from memory. Without such a state, it
+    # must at least show this node's last write.
     own_age_s = state.age_s if state and state.database and tenant and is_in_memory(tenant) else None
     terms = PeerTerms(heads.database, None, "", wanted.bound, advances_tokens)
     return Offer(terms, None, heads.now() - written_at if own_age_s is None else own_age_s)
 
 
 def state_of_answer(offer: Offer, reported: State | None) -> State | None:
-    """The state of an owner's answer, given the one that it reports; None if that is older than the offer accepts."""
+    """Return the state of an owner's answer, given the state that it reports; None if the offer doesn't accept it."""
     if offer.state is not None:
         return offer.state if reported is None else replace(offer.state, snapshot=reported.snapshot)
     return reported if reported is not None and (reported.age_s or 0.0) <= offer.max_age_s else None
 
 
 def has_reached(tenant: TenantHead, terms: PeerTerms, snap_token: str) -> bool:
-    """Whether an owner knows a tenant at the snapshot that the called node has chosen, or at a later one."""
+    """Return whether an owner's head includes the snapshot that the called node has chosen."""
     if tenant.database != terms.database or not terms.schema_version:
         return False
     return tenant.reading.head.includes(terms.head or parse_snap_token(snap_token, terms.database.mark)[0])
 
 
 def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | Missing:
-    """The called node's state, or for a call at the head the owner's later head, at which its cache hits."""
+    """Return the state for a request whose called node has decided it, or what must be read first."""
     tenant = known.tenant
     version = terms.schema_version
     if tenant is None or known.is_writer_lost or not has_reached(tenant, terms, wanted.snap_token):
+        # The called node may just have read the head later, so refuse only after a fresh read.
         if known.is_fresh:
             raise Unavailable("its database is behind the snapshot of the called node")
         return _missing_head(wanted, known)
     snapshot = terms.head or parse_snap_token(wanted.snap_token, terms.database.mark)[0]
     has_same_schema = wanted.schema_version or tenant.schema_version == version
+    # For a call at the head, prefer this node's later head: under steady writes, the cache would miss at the called
+    # node's. That needs the same schema version, no start or end that is due, and data that can be read at this head.
     if terms.head and has_same_schema and not (snapshot.time or known.earlier or tenant.may_be_due(known.now)):
         return State(tenant.database, tenant.reading.head.snapshot, version)
     if expiry := tenant.expiry_of(snapshot):
@@ -287,6 +329,7 @@ def _on_terms(wanted: StateRequest, terms: PeerTerms, known: Known) -> State | M
 
 
 def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = False) -> State | Missing:
+    """Return the state at the tenant's head, or what must be read first."""
     tenant = known.tenant
     is_lost = known.is_writer_lost
     if tenant is None or not (known.is_fresh or tenant.is_within(wanted.bound.limit_s(is_lost), known.now)):
@@ -298,15 +341,22 @@ def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = Fa
         return State(tenant.database, reading.head.snapshot, version, is_token_replaced, age_s, is_lost)
     snapshot = tenant.reading.head.snapshot
     if tenant.is_due:
-        if wanted.use in (TokenUse.PAST, *OF_ROWS):  # rows and the history show a start or an end once it is applied
+        # Stored rows and the history show a start or an end only once it is applied.
+        if wanted.use in (TokenUse.PAST, *OF_ROWS):
             return Missing.ALL_TRANSITIONS
         if not known.has_waited:
             return Missing.TRANSITION
+        # The transition is late. With a time in the snapshot, the store shows due starts and ends as if applied.
         snapshot = snapshot._replace(time=int(tenant.reading.time))
     return State(tenant.database, snapshot, version, is_token_replaced)
 
 
 def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State | Missing:
+    """Return the state for a request with a snap token, or what must be read first.
+
+    Args:
+        advances: Whether the token means "at least as new".
+    """
     use = wanted.use
     tenant = known.tenant
     token, kind = _classify(wanted, known, advances=advances)
@@ -314,9 +364,11 @@ def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State |
         return State(tenant.database, token, wanted.schema_version or tenant.schema_version, is_at_token=True)
     if kind is TokenKind.UNCONFIRMED:
         return _without_head(wanted, known, token, advances=advances)
+    # Applications that moved from Permify still send its tokens. A read of rows ignores them, as checks do.
     is_permify_read = use in OF_ROWS and kind is TokenKind.FOREIGN and is_of_permify(wanted.snap_token)
     if advances or use is TokenUse.QUESTION or kind is TokenKind.OUTDATED or is_permify_read:
         return _at_head(wanted, known, is_token_replaced=kind is not TokenKind.VALID)
+    # The remaining calls need the token's own data, so the head is no substitute.
     if kind is TokenKind.EXPIRED and tenant:
         raise SnapshotExpired(tenant.expiry_of(token))
     error: type[AuthzError]
@@ -332,19 +384,26 @@ def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State |
 
 
 def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Snapshot, TokenKind]:
-    """advances: the token's own rows are not needed, so it is neither outdated nor expired."""
+    """Return the snapshot of a request's token, and how it relates to this database.
+
+    Args:
+        advances: Whether the token's own rows are not needed, so that it is neither outdated nor expired.
+    """
     tenant = known.tenant
     mark = known.database.mark
     token, is_ours = parse_snap_token(wanted.snap_token, mark)
     if not (is_ours or (wanted.use is TokenUse.PAST and is_of_store(wanted.snap_token, mark, accepts_short=True))):
         return token, TokenKind.FOREIGN
+    # An older head cannot judge the token, which may come from a timeline that began after that head.
     if tenant is None or not known.is_fresh:
         return token, TokenKind.UNCONFIRMED
     head = tenant.reading.head
-    if not head.includes(token):  # the horizon may have passed its whole epoch
+    if not head.includes(token):
+        # Behind the horizon the token's whole epoch may have been collected, which does not mean that it was lost.
         return token, TokenKind.LOST if token.covers(head.horizon) else TokenKind.EXPIRED
     if advances:
         return token, TokenKind.VALID
+    # A token must not keep a grant alive that has ended since (docs/adr/0020).
     if tenant.has_times and wanted.use not in _OF_PAST and (token.time or tenant.is_due or tenant.is_outdated(token)):
         return token, TokenKind.OUTDATED
     return token, TokenKind.EXPIRED if tenant.expiry_of(token) else TokenKind.VALID
@@ -354,25 +413,36 @@ def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Sn
 
 
 def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advances: bool) -> State | Missing:
-    """The state for an unconfirmed token. The store or its replica can answer at it, given the schema version."""
+    """Return the state for a token that no fresh head confirms, or what must be read first.
+
+    The store or its replica can answer at such a token, provided that the schema version is known.
+    """
     use = wanted.use
     tenant = known.tenant
     version = wanted.schema_version
     age_s = None
+    # A read of rows needs no schema, and so no head.
     if use not in OF_ROWS:
         if known.is_writer_lost and tenant and tenant.is_within(wanted.bound.outage_s, known.now):
+            # During an outage, a head within the bound supplies the schema version. It also serves a token that means
+            # "at least as new", if it includes that token.
             if advances and (known.earlier or tenant.reading).head.includes(token):
                 return _at_head(wanted, known)
             version = version or tenant.schema_version
             age_s = known.now - tenant.reading.read_at
         elif advances or not (version and known.head_error):
+            # A head is needed to advance the token or to find the version. And even a request that names its version
+            # tries one first, since index and cache serve only confirmed tokens.
             return _missing_head(wanted, known)
     state = State(None, token, version, age_s=age_s, is_writer_lost=skips_writer(wanted, known), is_at_token=True)
     return state if use in _OF_PAST else _unless_timed(wanted, known, state)
 
 
 def _unless_timed(wanted: StateRequest, known: Known, state: State) -> State | Missing:
-    """Only a head tells whether a relationship has started or ended since a token."""
+    """Return the state at an unconfirmed token, unless the call needs a head after all.
+
+    It does if the tenant has timed relationships: only a head shows whether one has started or ended since the token.
+    """
     has_times = (known.tenant and known.tenant.has_times) or known.has_times
     if has_times is None:
         return Missing.TIMES
@@ -382,9 +452,13 @@ def _unless_timed(wanted: StateRequest, known: Known, state: State) -> State | M
 
 
 def _missing_head(wanted: StateRequest, known: Known) -> Missing:
-    """Only a call with no other way to an answer waits for a writer that is lost."""
+    """Return the kind of head read that a request needs, or raise if reading cannot help.
+
+    Only a call without a fallback waits for a lost writer.
+    """
     if known.head_error is not None:
         raise known.head_error
+    # An owner refuses at once, so that the called node can answer instead.
     if wanted.terms is not None and known.is_writer_lost:
         raise Unavailable("it cannot reach the writer")
     has_fallback = wanted.terms or (known.tenant and known.tenant.is_within(wanted.bound.outage_s, known.now))

@@ -22,7 +22,11 @@ _BUSY_PAUSE_S = 0.05  # more tenants may be due than one search returns
 
 
 class Transitions:
-    """Owns the tasks that apply transitions; they end with ``run``. apply_due: see ``VersionReader.apply_due``."""
+    """Owns the tasks that apply transitions, which end when ``run`` ends.
+
+    Args:
+        apply_due: See ``VersionReader.apply_due``.
+    """
 
     def __init__(self, apply_due: Callable[[str], Awaitable[None]]) -> None:
         self._apply_due = apply_due
@@ -30,13 +34,17 @@ class Transitions:
         self._turns = asyncio.Semaphore(_TENANTS_AT_ONCE)
 
     def start(self, tenant: str) -> asyncio.Task[None]:
-        """Return the task that applies what is due in a tenant; start it unless it runs. It logs its failure."""
+        """Return the task that applies what is due in a tenant, starting it unless it is running.
+
+        The task logs a failure instead of raising it.
+        """
         if tenant not in self._tasks:
+            # An empty context, so that the task does not inherit the deadline of the call that starts it.
             self._tasks[tenant] = asyncio.get_running_loop().create_task(self._apply(tenant), context=Context())
         return self._tasks[tenant]
 
     async def run(self, schedule: ScheduleStore) -> None:
-        """Start the tasks of all due tenants at each second of the database's clock. Never ends."""
+        """Start the tasks of all due tenants at each second of the database's clock, until cancelled."""
         pause_s = 1.0
         try:
             while True:
@@ -48,13 +56,14 @@ class Transitions:
             await asyncio.gather(*self._tasks.values(), return_exceptions=True)
 
     async def _start_due(self, schedule: ScheduleStore) -> float:
-        """Return the pause before the next search."""
+        """Start the tasks of the due tenants, and return the pause before the next search."""
         try:
             tenants, now = await schedule.due_tenants()
         except AuthzError as error:
             log.warning("applying starts and ends of relationships failed", error=str(error))
             return 5 * _RETRY_S
         started = [self.start(tenant) for tenant in tenants if tenant not in self._tasks]
+        # Starts and ends are whole seconds, so wake up just after the database's next second.
         return min(_BUSY_PAUSE_S if started else 1.01, 1.01 - now % 1)
 
     async def _apply(self, tenant: str) -> None:
@@ -63,6 +72,7 @@ class Transitions:
                 await self._apply_due(tenant)
         except AuthzError as error:
             log.warning("applying starts and ends of relationships failed", tenant=tenant, error=str(error))
+            # Stay registered during the pause, so that checks don't start a new attempt at once.
             await asyncio.sleep(_RETRY_S)
         finally:
             del self._tasks[tenant]
