@@ -80,7 +80,9 @@ class Batch:
     def note_wait(self, since_s: float) -> None:
         """Count for the current call that it has waited in this batch until now. since_s: by ``perf_counter``."""
         now_s = perf_counter()
-        if now_s - since_s >= NOTED_WAIT_S and (call := current_call()) is not None:
+        if now_s - since_s < NOTED_WAIT_S:
+            return
+        if (call := current_call()) is not None:
             head_s = max(0.0, min(now_s, self.read_until_s) - since_s)
             call.add_wait("head", head_s)
             call.add_wait("queue", now_s - since_s - head_s)
@@ -100,7 +102,8 @@ class Batch:
 
     async def read_head(self, heads: HeadRefresher, bound: StalenessBound) -> None:
         """Errors are ignored: each call then meets the error itself, or falls back to an older head."""
-        self._arrived, self._reader = heads.now(), asyncio.current_task()
+        self._arrived = heads.now()
+        self._reader = asyncio.current_task()
         set_span(self.span)
         try:
             with suppress(Exception):
@@ -109,7 +112,8 @@ class Batch:
             if self._reader is None or self._reader.cancelling():  # otherwise only a shared read was cancelled
                 raise
         finally:
-            self._reader, self.read_until_s = None, perf_counter()
+            self._reader = None
+            self.read_until_s = perf_counter()
             set_span(None)
 
 
@@ -149,7 +153,10 @@ class CheckBatches:
 
     def backlog_s(self, entry: BatchEntry) -> float:
         """How long the first call in the backlog of an entry's flow has waited; 0 if there is none."""
-        if self._backlogs and (flow := entry.flow) and flow in self._backlogs:
+        if not self._backlogs:
+            return 0.0
+        flow = entry.flow
+        if flow and flow in self._backlogs:
             for batch, _ in self._backlogs[flow][0]:
                 return perf_counter() - batch.read_until_s
         return 0.0
@@ -178,13 +185,21 @@ class CheckBatches:
                 if (now_s := perf_counter()) > yield_at_s:
                     await asyncio.sleep(0)
                     yield_at_s = perf_counter() + turns.CHECK_SLICE_S
-                if (backlogs or now_s > until_s) and (flow := entry.flow) and (flow in backlogs or now_s > until_s):
+                is_out_of_time = now_s > until_s
+                # Computing the flow has a cost, so skip it while nothing can be deferred.
+                flow = entry.flow if backlogs or is_out_of_time else None
+                # An entry whose flow has a backlog must not overtake the calls in it.
+                if flow and (is_out_of_time or flow in backlogs):
                     deferred.add(entry)
                     working = self._defer(batch, entry, flow)
                 else:
                     batch.run(entry)
-        if working is not None and (left_s := until_s - perf_counter()) > 0:
-            await asyncio.wait([working], timeout=left_s)  # more head reads would only take time from the backlog
+        if working is None:
+            return
+        left_s = until_s - perf_counter()
+        if left_s > 0:
+            # Hold back the next batch: more head reads would only take time from the backlog.
+            await asyncio.wait([working], timeout=left_s)
 
     def _defer(self, batch: Batch, entry: BatchEntry, flow: FlowKey) -> asyncio.Task[None]:
         if flow not in self._backlogs:

@@ -28,7 +28,9 @@ from ringward.proto.base.v1.service_pb2 import (
 from ringward.proto.ringward.v1.checks_pb2 import DecideResponse, ItemError, ItemResult
 from ringward.telemetry.call_metrics import BulkCounts
 
-_ALLOWED, _DENIED = Verdict.ALLOWED, Verdict.DENIED  # members of an enum are slow to look up
+# Members of an enum are slow to look up.
+_ALLOWED = Verdict.ALLOWED
+_DENIED = Verdict.DENIED
 _VERDICTS = {each: DecideResponse(results=[ItemResult(can=can)]).SerializeToString() for each, can in RESULTS.items()}
 
 

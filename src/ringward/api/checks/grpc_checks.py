@@ -56,7 +56,11 @@ class GrpcChecks:
     def handle(self, call: native.Call, message: bytes) -> None:
         """See ``BatchHandler``."""
         route = self.route
-        if len(message) > SMALL_REQUEST_BYTES or (caller := route.admission.known_caller(call)) is None:
+        caller = None
+        if len(message) <= SMALL_REQUEST_BYTES:
+            caller = route.admission.known_caller(call)
+        if caller is None:
+            # The call needs a task: it may have to wait for memory, authentication or the cluster's rate limit.
             self.transport.start(call, message)
             return
         tenant = ""
@@ -92,17 +96,17 @@ class GrpcChecks:
             bound = staleness_bound_of(calls, admission.staleness)
         except InvalidRequest:
             bound = None  # raised again for each call
-        if (
-            bound is not None
-            and not asks_for_reason(calls)
-            and (caller := admission.known_caller(calls))
-            and self._is_authorized(caller, parts)
-            and not self.route.records.must_see_each(calls, count)
-            and admission.admit_all(count)
-        ):
-            for group in [parts] if bound == EXACT else [[part] for part in parts]:
-                self.transport.groups.add(_ReplayedCalls(self, group, bound=bound, caller=caller))
-            return
+        # A reason travels in a header, which a replayed response lacks.
+        if bound is not None and not asks_for_reason(calls):
+            caller = admission.known_caller(calls)
+            if caller and self._is_authorized(caller, parts):
+                must_see_each = self.route.records.must_see_each(calls, count)
+                # Admit last: it takes slots and tokens, which the calls would take again one by one.
+                if not must_see_each and admission.admit_all(count):
+                    # Only exact calls share a batch across tenants; see batches.py.
+                    for group in [parts] if bound == EXACT else [[part] for part in parts]:
+                        self.transport.groups.add(_ReplayedCalls(self, group, bound=bound, caller=caller))
+                    return
         for part in parts:
             for call, message in part.take():
                 self.handle(call, message)

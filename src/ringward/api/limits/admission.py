@@ -145,7 +145,8 @@ class Admission:
         self._places = places
 
     async def __aenter__(self) -> None:
-        control, (rpc, authorization, tenant, left_s, waited_s) = self._control, self._call
+        control = self._control
+        rpc, authorization, tenant, left_s, waited_s = self._call
         now_s = time.perf_counter()
         self._began_s = now_s - waited_s
         self._deadline_s = inf if left_s is None else now_s + left_s
@@ -286,12 +287,12 @@ class ConcurrencyLimit:
 
     def take(self, rpc: str, tenant: str = "") -> None:
         """Take a place. Raises LimitExceeded at once if all are in use."""
-        if 0 < self.most <= self._taken and self._taken - self.most >= self._contenders.allowance(
-            rpc, tenant, self.most
-        ):
-            self.refused += 1
-            text = f"{rpc} is rejected: this node has {self.most} {self._what} in progress, please retry later"
-            raise LimitExceeded(text, retry_after_s=PLACE_RETRY_S)
+        if 0 < self.most <= self._taken:
+            allowance = self._contenders.allowance(rpc, tenant, self.most)
+            if self._taken - self.most >= allowance:
+                self.refused += 1
+                text = f"{rpc} is rejected: this node has {self.most} {self._what} in progress, please retry later"
+                raise LimitExceeded(text, retry_after_s=PLACE_RETRY_S)
         self._taken += 1
 
     def take_all(self, places: int) -> bool:

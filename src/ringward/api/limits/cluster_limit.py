@@ -116,7 +116,10 @@ class ClusterLimit:
             if self._lease.is_low(now_s):
                 self._is_needed.set()
             return
-        refused_s = self._lease.pause_s(now_s) or await self._answer_from_bucket()
+        # During a pause the bucket is known to be empty, so refuse without asking it.
+        refused_s = self._lease.pause_s(now_s)
+        if not refused_s:
+            refused_s = await self._answer_from_bucket()
         if refused_s:
             self.refused += 1
             text = f"{rpc} is rejected: the cluster accepts {self._per_s} calls per second, please retry later"

@@ -204,7 +204,8 @@ class OverloadControl:
 
     def note_busy(self) -> None:
         """Set ``is_busy`` for a while."""
-        self.is_busy, self._busy_until_s = True, perf_counter() + 2 * _CALM_S
+        self.is_busy = True
+        self._busy_until_s = perf_counter() + 2 * _CALM_S
 
     def refuses(self, key: FlowKey) -> bool:
         """Whether a call that arrives must be refused, with ``OVERLOADED``."""
@@ -269,7 +270,8 @@ class OverloadControl:
         before = flow.limit.most
         flow.limit.observe(now_s, took_s=took_s, waited_s=waited_s, left_s=left_s, in_progress=flow.calls)
         if flow.limit.most < before == inf and now_s - self._logged_at_s >= _LOG_EVERY_S:
-            self._logged_at_s, (tenant, rpc, _) = now_s, flow.key
+            self._logged_at_s = now_s
+            tenant, rpc, _ = flow.key
             log.warning("the node is overloaded and refuses calls", tenant=tenant or "*", method=rpc[1:] or "*")
 
     def _sweep(self, now_s: float) -> None:
