@@ -11,12 +11,12 @@ from ringward.api.services import Services
 from ringward.transport.health import HEALTH_SERVICE
 
 REFLECTION_SERVICES = ("grpc.reflection.v1alpha.ServerReflection", "grpc.reflection.v1.ServerReflection")
-"""Message for message the same."""
+"""Two versions of the service, with identical messages."""
 
 
 @dataclass(frozen=True, slots=True)
 class ApiContext:
-    """What a listener serves, and what every call passes on its way there."""
+    """The services of a listener, and the health, admission and observation that go with them."""
 
     services: Services
     health: Health

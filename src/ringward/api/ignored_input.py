@@ -16,7 +16,7 @@ from ringward.model.history import CHANGE_REASON
 from ringward.model.suggestions import closest_name
 
 MAX_WARNINGS = 100
-"""Different warnings within one period."""
+"""How many distinct warnings are logged within one period."""
 
 _PERIOD_S = 3600.0
 _MAX_CHARACTERS = 100
@@ -28,7 +28,10 @@ log = structlog.get_logger(__name__)
 
 
 class _WarningLog:
-    """Logs each warning once in a period. Thread-safe, because large requests are parsed on threads."""
+    """Logs each warning at most once per period.
+
+    Thread-safe, because large requests are parsed on threads.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -72,7 +75,11 @@ def warn_ignored(call: str, part: str, hint: str, *, name: str = "", known: Iter
 
 
 def warn_of_headers(names: Iterable[str]) -> None:
-    """Log the headers that are meant for Ringward, but that it does not read. names: in lower case."""
+    """Log the headers that look meant for Ringward, but that it does not read.
+
+    Args:
+        names: The names of a request's headers, in lower case.
+    """
     if _harmless_headers.issuperset(names):
         return
     for name in names:
@@ -80,4 +87,5 @@ def warn_of_headers(names: Iterable[str]) -> None:
             hint = f"a node reads only {', '.join(_OWN_HEADERS)}; the tenant and snap token are fields of the request"
             warn_ignored("", "the header", hint, name=name)
         elif len(_harmless_headers) < _MAX_HARMLESS_HEADERS and len(name) <= _MAX_CHARACTERS:
+            # Cache the name for the fast path above. Clients choose the names, so the cache is bounded.
             _harmless_headers.add(name)

@@ -1,1 +1,13 @@
-"""Serves checks in batches that share one read of the head."""
+"""Serves Check, BulkCheck and Decide in batches that share one head read.
+
+The head is read after the calls of a batch have arrived, so an exact answer shows every write that was acknowledged
+before its call. Over REST and the native gRPC transport, a check that is answered from memory or by a peer normally
+needs no asyncio task. This is the hot path: even one more function call per check is measurable.
+
+    batches.py        gathers calls, reads the head once, and runs them; tenants take turns under load
+    batched_call.py   the steps of one call without a task, from admission to the reply
+    check_handler.py  submits a request to the invoker, logs the decisions and encodes the response
+    grpc_checks.py    connects the native gRPC transport, and replays responses to repeated requests
+
+``api/rest/checks.py`` and ``api/rpc/peer_calls.py`` connect REST and forwarded checks. Start at batches.py.
+"""

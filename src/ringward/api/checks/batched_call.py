@@ -1,12 +1,15 @@
 """Serves one Check or BulkCheck call without a task, on any transport.
 
     begin: observe, admit, parse ──▸ wait in a batch ──▸ submit ──▸ reply
-                                                           ├─ of another node ──▸ send ──▸ its answer ──▸ reply
+                                                           ├─ owned by a peer ──▸ send ──▸ its answer ──▸ reply
                                                            └─ needs I/O ──▸ a task awaits the results ──▸ reply
 
-Every step runs in the call's own ``Context``. A call that must wait before it is parsed (for authentication, the
-cluster's rate limit or a large body) has a task from the start, and enters the same batches through ``CheckHandler``.
-The checks that peers forward take the same steps, from the batch on (``rpc/peer_calls.py``).
+A task would cost more than a cached check, so the steps are callbacks. Every step runs in the call's own ``Context``,
+which holds what a task's context would: the caller, the span and the waiting times.
+
+A call that must wait before it is parsed (for authentication, the cluster's rate limit or a large body) has a task from
+the start, and enters the same batches through ``CheckHandler``. The checks that peers forward take the same steps, from
+the batch on (``api/rpc/peer_calls.py``).
 """
 
 from __future__ import annotations
@@ -41,7 +44,11 @@ _CHECK = Role.CHECK  # members of an enum are slow to look up
 
 @dataclass(frozen=True, slots=True)
 class CheckRoute:
-    """What the calls of one RPC on one transport share. rpc: its full name."""
+    """The objects that all calls of one RPC on one transport share.
+
+    Attributes:
+        rpc: The full name of the RPC.
+    """
 
     rpc: str
     handler: CheckHandler
@@ -49,7 +56,8 @@ class CheckRoute:
     records: RpcRecords
 
     def is_overloaded(self, flow: FlowKey, caller: Caller) -> bool:
-        """Whether a call that has arrived must be refused with ``OVERLOADED``; if so, it is counted."""
+        """Return whether an arriving call must be refused with ``OVERLOADED``, and count it if so."""
+        # A caller without the role goes on to admission, which refuses it with PermissionDenied instead.
         if _CHECK in caller.roles and self.admission.overload.refuses(flow):
             self.records.count_refused()
             return True
@@ -57,7 +65,11 @@ class CheckRoute:
 
 
 class BatchedCall(ABC):
-    """A parsed check, from its batch to its reply; a ``BatchEntry``."""
+    """A parsed check on its way from its batch to its reply.
+
+    Implements ``BatchEntry``. Until it ends, it waits for one thing at a time: its batch (``_batch``), a peer
+    (``_sent``), or a task that awaits I/O (``_task``).
+    """
 
     __slots__ = (
         "_batch",
@@ -83,6 +95,7 @@ class BatchedCall(ABC):
 
     def run(self, arrived: float) -> None:
         """See ``BatchEntry``."""
+        # Most calls hardly wait, and skip the accounting of waits and overload.
         if perf_counter() - self._began_s >= NOTED_WAIT_S:
             self._note_wait()
             if self._is_dropped():
@@ -92,14 +105,21 @@ class BatchedCall(ABC):
 
     @abstractmethod
     def _reply(self, results: CheckResults, arrived: float | None) -> None:
-        """Send the response and end the call. arrived: None if the results took I/O. Raises AuthzError."""
+        """Send the response and end the call.
+
+        Args:
+            arrived: See ``BatchEntry.run``; None if the results took I/O.
+
+        Raises:
+            AuthzError: If the results hold an error that the response cannot carry.
+        """
 
     @abstractmethod
     def _fail(self, error: Exception) -> None:
         """Send an error and end the call, unless it has ended."""
 
     def _time_left_s(self) -> float | None:
-        """Seconds until the deadline, at which the transport cancels the call; None without one."""
+        """Return the seconds until the transport cancels the call, or None if it has no deadline."""
         return None
 
     def _enter(self) -> Flow | None:
@@ -111,10 +131,11 @@ class BatchedCall(ABC):
         return False
 
     def _received_message(self) -> bytes | None:
-        """The request as serialized protobuf, if it came as that."""
+        """Return the request as serialized protobuf, or None if it did not arrive in that form."""
         return None
 
     def _open(self, handler: CheckHandler) -> None:
+        """Initialize the state of a call that has not joined a batch yet."""
         self._handler = handler
         self._is_open = True
         self._bound = EXACT
@@ -124,7 +145,8 @@ class BatchedCall(ABC):
         self._task: asyncio.Task[None] | None = None
 
     def _stop(self) -> None:
-        """Stop whatever the call waits for."""
+        """Cancel whatever the call waits for: its batch, a peer or its task."""
+        # _batch stays set after the call has run. Only a call that is still an entry has a wait left to record.
         if self._batch is not None and self in self._batch.entries:
             self._batch.discard(self)
             self._note_wait()
@@ -140,20 +162,25 @@ class BatchedCall(ABC):
         self._context.run(self._batch.note_wait, self._began_s)
 
     def _submit(self, arrived: float | None) -> None:
+        """Submit the request, then reply, forward it to its owner, or start a task for its I/O."""
         try:
             results = self._handler.submit(self._request, arrived, self._bound, self._terms)
             if isinstance(results, PendingResult) and results.peer is not None:
+                # Reuse the client's bytes if the owner takes the same message type: that saves serializing the request.
                 message = self._received_message() if self._handler.is_forwarded_as_it_is(self._request) else None
                 self._sent = results.peer
+                # Wait for the peer with a callback, so that a forwarded check needs no task either.
                 self._sent.send(
                     partial(self._context.run, self._continue, results.after_peer), self._time_left_s(), message
                 )
             else:
                 self._deliver(results, arrived)
         except Exception as error:
+            # No task above this callback would catch the error, and the call would never end.
             self._fail(error)
 
     def _continue(self, after_peer: Callable[[], Checked]) -> None:
+        """Continue after the peer's call has ended, with its answer or else by evaluating on this node."""
         self._sent = None
         try:
             self._deliver(after_peer(), None)
@@ -161,10 +188,12 @@ class BatchedCall(ABC):
             self._fail(error)
 
     def _deliver(self, results: Checked, arrived: float | None) -> None:
+        """Log the results and reply; start a task if the results or the decision log need I/O."""
         results = self._handler.recorded(self._request, results, self._began_s)
         if isinstance(results, CheckResults):
             self._reply(results, arrived)
         else:
+            # The call is about to wait, so it must count in its flow even if the node is not busy.
             self._enter()
             self._task = asyncio.get_running_loop().create_task(self._reply_later(results))
 
@@ -172,11 +201,13 @@ class BatchedCall(ABC):
         try:
             with time_limited(self._time_left_s()):
                 results = await pending
+            # _stop cancels this task one loop iteration late, so the results can arrive after the call has ended.
             if self._is_open:
                 self._reply(results, None)
         except Exception as error:
             self._fail(error)
         except asyncio.CancelledError:
+            # After cancel() this does nothing. If anything else cancelled the task, the client still needs a status.
             self._fail(Unavailable("the call was broken off by the node"))
             raise
         finally:
@@ -184,7 +215,10 @@ class BatchedCall(ABC):
 
 
 class ClientCheck(BatchedCall):
-    """A call of an ``AdmissionControl.known_caller``. A subclass connects it to its transport."""
+    """A client's check whose caller is known without waiting (``AdmissionControl.known_caller``).
+
+    A subclass connects it to its transport. While it is open, the call holds a slot in ``AdmissionControl.calls``.
+    """
 
     __slots__ = ("_caller", "_deadline_s", "_entered", "_head", "_record", "_route")
 
@@ -193,11 +227,14 @@ class ClientCheck(BatchedCall):
     def begin(self, route: CheckRoute, head: CallHead, caller: Caller, tenant: str, waited_s: float = 0.0) -> None:
         """Observe, admit and parse the call, and join a batch.
 
-        tenant: of its flow, while the node is busy. waited_s: since it arrived in the transport.
+        Args:
+            tenant: The tenant of its flow, not validated yet; empty unless the node is busy.
+            waited_s: How long the call has waited in the transport.
         """
         self._route = route
         self._head = head
         self._caller = caller
+        # The call opens only once it is admitted: until then cancel() and _fail() have no slot to release.
         self._is_open = False
         self._context = Context()
         self._context.run(self._begin, tenant, waited_s)
@@ -213,19 +250,26 @@ class ClientCheck(BatchedCall):
         self._record = self._context.run(route.records.split, group, head)
         self._began_s = group.began_s
         self._context.run(self._prepare)
+        # The group passed the rate and concurrency limits, but not overload control, which works per flow.
         if route.admission.overload.is_busy:
             if route.admission.overload.refuses(flow_key(self._request.tenant, route.rpc, self._time_left_s())):
                 self.cancel(OVERLOADED.error)
                 return
             self._enter()
+        # Stay in the group's batch: its head read also covers this call, and join() would wait for another.
         self._batch = batch
         batch.entries[self] = (self._request.tenant,)
 
     def cancel(self, error: AuthzError | None = None) -> None:
-        """End the call now, unless it has ended. error: sent to the client, if given."""
+        """End the call now, unless it has ended.
+
+        Args:
+            error: The error to send to the client. Without one, nothing is sent and the call ends as CANCELLED.
+        """
         if not self._is_open:
             return
         self._stop()
+        # Overload control counts a call with a deadline of 0 as abandoned; see OverloadControl.leave.
         self._deadline_s = 0.0
         if error is None:
             self._context.run(self._end, "CANCELLED")
@@ -234,7 +278,10 @@ class ClientCheck(BatchedCall):
 
     @abstractmethod
     def _read(self) -> CheckRequest:
-        """Parse and validate the request. Raises AuthzError."""
+        """Parse and validate the request.
+
+        Raises AuthzError.
+        """
 
     @abstractmethod
     def _send(self, response: bytes, headers: Metadata) -> None:
@@ -249,7 +296,10 @@ class ClientCheck(BatchedCall):
         """Remove the ended call from its transport."""
 
     def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
-        """Keep a response that came from the cache without I/O and has no headers, if the transport replays them."""
+        """Cache a response for replay, if the transport supports that.
+
+        Called only for a response without headers that came from the check cache without I/O.
+        """
 
     def _enter(self) -> Flow:
         if self._entered is None:
@@ -263,6 +313,7 @@ class ClientCheck(BatchedCall):
     def _is_dropped(self) -> bool:
         flow = self._enter()
         if is_dropped := self._route.admission.overload.drops(flow, self._record.began_s, self._deadline_s):
+            # A dropped call counts as abandoned, like a cancelled one.
             self._deadline_s = 0.0
         return is_dropped
 
@@ -271,6 +322,7 @@ class ClientCheck(BatchedCall):
         self._record = route.records.begin(self._head)
         self._began_s = self._record.began_s
         if waited_s >= NOTED_WAIT_S:
+            # The record covers the wait in the transport too. _began_s does not, or the batch would count it again.
             self._record.began_s -= waited_s
             note_queue_wait(waited_s)
             route.admission.overload.note_busy()
@@ -278,7 +330,9 @@ class ClientCheck(BatchedCall):
             route.admission.admit(route.rpc, self._caller, tenant)
         except AuthzError as error:
             if isinstance(error, LimitExceeded):
-                route.admission.overload.note_busy()  # the limits are fair only if they know the tenants
+                # The limits are fair only if they know the tenants, which are read only while the node is busy.
+                route.admission.overload.note_busy()
+            # Not _fail(): the call never took a slot, so it must not release one.
             self._send_error(error, self._record)
             self._release()
             self._record.end("")
@@ -288,12 +342,14 @@ class ClientCheck(BatchedCall):
         except Exception as error:
             self._fail(error)
         else:
+            # Counting every check in its flow is measurably slow, so an idle node counts only those that wait.
             if route.admission.overload.is_busy:
                 self._enter()
             self._batch = route.handler.batches.join(self, (self._request.tenant,), self._bound)
 
     def _prepare(self) -> None:
         """Read the headers and the request of an admitted call."""
+        # Open first: the steps below can raise, and _fail() releases the slot only of an open call.
         self._open(self._route.handler)
         self._entered = None
         set_caller(self._caller)
@@ -310,6 +366,8 @@ class ClientCheck(BatchedCall):
         headers = staleness_headers(results.state)
         if results.reasons:
             headers = (*headers, *reason_headers(self._head))
+        # A replay sends only the bytes, so a response with headers cannot be replayed. Nor can one that took I/O
+        # (arrived is None): the tenant's revision may have changed since its state was chosen.
         if arrived is not None and not headers and results.cached and all(results.cached):
             self._remember(response, results, arrived)
         self._send(response, headers)
@@ -321,10 +379,16 @@ class ClientCheck(BatchedCall):
             self._end("")
 
     def _end(self, code: str) -> None:
+        """Release the call's slot, leave its flow and end its record.
+
+        Args:
+            code: The name of the gRPC status; empty if ``_send_error`` has put it in the record.
+        """
         self._is_open = False
         admission = self._route.admission
         admission.calls.give_back()
         if self._entered is None:
+            # The call never waited. An increment is cheaper than adding its zero wait to the histogram now.
             admission.overload.unentered += 1
         else:
             admission.overload.leave(self._entered, self._record.began_s, self._deadline_s)

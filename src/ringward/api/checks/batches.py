@@ -47,26 +47,37 @@ class HeadRefresher(Protocol):
     """Reads the head for a batch; see ``Invoker``."""
 
     def now(self) -> float:
-        """The time by the clock of head reads."""
+        """Return the current time on the clock that head reads use."""
 
     async def refresh(self, tenants: Collection[str], bound: StalenessBound, /) -> None:
         """Read the head, unless the bound accepts a known one."""
 
 
 class BatchEntry(Protocol):
-    """One or more calls that wait for the head. flow: None for calls that cost too little to go into a backlog."""
+    """One or more calls that wait for a head read.
+
+    Attributes:
+        flow: The flow whose backlog takes the entry; None for calls that are too cheap to defer.
+    """
 
     @property
     def flow(self) -> FlowKey | None: ...  # noqa: D102
 
     def run(self, arrived: float) -> None:
-        """Continue after the head read, even if it failed. arrived: a time between the call's arrival and the read."""
+        """Continue after the head read, even if it failed.
+
+        Args:
+            arrived: A time between the call's arrival and the start of the read, by ``HeadRefresher.now``.
+        """
 
 
 class Batch:
     """Calls that wait for the same head read.
 
-    entries: in order of arrival, each with its tenants. span: of a traced entry, whose trace shows the read.
+    Attributes:
+        entries: The waiting entries in order of arrival, each with its tenants.
+        span: The span of a traced entry, whose trace shows the read.
+        read_until_s: When the head read ended, by ``perf_counter``; infinite until then.
     """
 
     __slots__ = ("_arrived", "_reader", "entries", "read_until_s", "span")
@@ -78,7 +89,11 @@ class Batch:
         self._reader: asyncio.Task[None] | None = None
 
     def note_wait(self, since_s: float) -> None:
-        """Count for the current call that it has waited in this batch until now. since_s: by ``perf_counter``."""
+        """Add the time in this batch to the current call's waits, split into head read and queue.
+
+        Args:
+            since_s: When the call joined, by ``perf_counter``.
+        """
         now_s = perf_counter()
         if now_s - since_s < NOTED_WAIT_S:
             return
@@ -88,7 +103,10 @@ class Batch:
             call.add_wait("queue", now_s - since_s - head_s)
 
     def discard(self, entry: BatchEntry) -> None:
-        """Remove an entry that may still wait. Removing the last one cancels the head read."""
+        """Remove an entry if it still waits.
+
+        Removing the last one cancels the head read.
+        """
         if self.entries.pop(entry, None) is not None and not self.entries and self._reader is not None:
             self._reader.cancel()
 
@@ -97,11 +115,15 @@ class Batch:
         if self.entries.pop(entry, None) is not None:
             try:
                 entry.run(self._arrived)
-            except Exception:  # a bug must not leave the other entries waiting
+            except Exception:
+                # A bug in one entry must not leave the others waiting.
                 log.exception("a call failed in its batch")
 
     async def read_head(self, heads: HeadRefresher, bound: StalenessBound) -> None:
-        """Errors are ignored: each call then meets the error itself, or falls back to an older head."""
+        """Read the head for the tenants of all entries.
+
+        Errors are ignored: each call then gets the error itself, or falls back to an older head.
+        """
         self._arrived = heads.now()
         self._reader = asyncio.current_task()
         set_span(self.span)
@@ -109,7 +131,8 @@ class Batch:
             with suppress(Exception):
                 await heads.refresh(set().union(*self.entries.values()), bound)
         except asyncio.CancelledError:
-            if self._reader is None or self._reader.cancelling():  # otherwise only a shared read was cancelled
+            # Unless this task is being cancelled, only a shared read was, and the entries must still run.
+            if self._reader is None or self._reader.cancelling():
                 raise
         finally:
             self._reader = None
@@ -118,7 +141,10 @@ class Batch:
 
 
 class CheckBatches:
-    """The batches of a node. The task of a batch or a backlog ends with its last entry."""
+    """The batches and backlogs of a node.
+
+    The task of a batch or a backlog ends with its last entry.
+    """
 
     def __init__(self, heads: HeadRefresher) -> None:
         self._heads = heads
@@ -127,7 +153,11 @@ class CheckBatches:
         self._backlogs: dict[FlowKey, tuple[deque[tuple[Batch, BatchEntry]], asyncio.Task[None]]] = {}
 
     def join(self, entry: BatchEntry, tenants: tuple[str] | list[str], bound: StalenessBound) -> Batch:
-        """Add an entry to the next batch of its lane. tenants: exactly one, unless the bound is exact."""
+        """Add an entry to the next batch of its lane, and return that batch.
+
+        Args:
+            tenants: The tenants of the entry; exactly one, unless the bound is exact.
+        """
         lane = _EXACT_LANE if bound == EXACT else (bound, tenants[0])
         batch = self._gathering.get(lane)
         if batch is None:
@@ -141,7 +171,11 @@ class CheckBatches:
         return batch
 
     async def run(self, tenant: str, work: Callable[[float], T]) -> T:
-        """Do work in a batch, for a call that has a task. work: takes ``arrived``, see ``BatchEntry``."""
+        """Run ``work`` in a batch and return its result, for a call that has a task.
+
+        Args:
+            work: Called after the head read with ``arrived``; see ``BatchEntry.run``.
+        """
         entry = _WaitingTask(flow_key(tenant, "", time_left_s()), work)
         since_s = perf_counter()
         batch = self.join(entry, (tenant,), staleness_bound())
@@ -152,7 +186,7 @@ class CheckBatches:
             batch.note_wait(since_s)
 
     def backlog_s(self, entry: BatchEntry) -> float:
-        """How long the first call in the backlog of an entry's flow has waited; 0 if there is none."""
+        """Return how long the oldest call in the backlog of an entry's flow has waited, or 0 if there is none."""
         if not self._backlogs:
             return 0.0
         flow = entry.flow
@@ -162,10 +196,12 @@ class CheckBatches:
         return 0.0
 
     def _start(self, lane: _Lane) -> None:
+        # A batch serves many calls, so it must not inherit the context of the call that happens to start it.
         self._running[lane] = asyncio.get_running_loop().create_task(self._run(lane), context=Context())
 
     async def _run(self, lane: _Lane) -> None:
         try:
+            # Stop gathering before the read starts: a call that arrives later needs a later head.
             if (batch := self._gathering.pop(lane)).entries:
                 await batch.read_head(self._heads, bound=lane[0])
                 await self._run_entries(batch)
@@ -175,12 +211,14 @@ class CheckBatches:
                 self._start(lane)
 
     async def _run_entries(self, batch: Batch) -> None:
+        """Run the entries of a batch for ``BATCH_S``, and move the rest into backlogs."""
         backlogs = self._backlogs
         deferred = set[BatchEntry]()
         working = None
         yield_at_s = batch.read_until_s + turns.CHECK_SLICE_S
         until_s = batch.read_until_s + turns.BATCH_S
-        while entries := [each for each in batch.entries if each not in deferred]:  # a group may add its single calls
+        # Look again after each pass: a group of replayed calls may add its single calls while it runs.
+        while entries := [each for each in batch.entries if each not in deferred]:
             for entry in entries:
                 if (now_s := perf_counter()) > yield_at_s:
                     await asyncio.sleep(0)
@@ -202,6 +240,7 @@ class CheckBatches:
             await asyncio.wait([working], timeout=left_s)
 
     def _defer(self, batch: Batch, entry: BatchEntry, flow: FlowKey) -> asyncio.Task[None]:
+        """Append an entry to the backlog of its flow, and return the task that runs the backlog."""
         if flow not in self._backlogs:
             self._backlogs[flow] = deque(), asyncio.create_task(self._run_backlog(flow))
         waiting, task = self._backlogs[flow]
@@ -212,6 +251,7 @@ class CheckBatches:
         waiting, _ = self._backlogs[flow]
         try:
             while waiting:
+                # Wait for the turn of this flow's tenant.
                 with as_check(flow[0]):
                     await give_way()
                 until_s = perf_counter() + turns.CHECK_SLICE_S
@@ -224,7 +264,7 @@ class CheckBatches:
 
 
 class _WaitingTask(Generic[T]):
-    """A ``BatchEntry`` that works in the context of a task, and then wakes it."""
+    """A ``BatchEntry`` that runs its work in a copy of a task's context, and then wakes the task."""
 
     def __init__(self, flow: FlowKey, work: Callable[[float], T]) -> None:
         self.flow = flow
@@ -239,5 +279,7 @@ class _WaitingTask(Generic[T]):
                 result.set_result(self._context.run(self._work, arrived))
             except Exception as error:
                 result.set_exception(error)
-                result.exception()  # marks it as retrieved: the task may be cancelled before it wakes
-                del self.result, result  # the error refers to this frame
+                # Mark the exception as retrieved: the task may be cancelled before it wakes.
+                result.exception()
+                # Break a reference cycle: the future holds the error, whose traceback holds this frame.
+                del self.result, result

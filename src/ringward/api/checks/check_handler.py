@@ -40,40 +40,56 @@ class CheckPipeline(Protocol):
     def submit(
         self, request: CheckRequest, arrived: float | None, bound: StalenessBound, terms: PeerTerms | None
     ) -> Checked:
-        """Answer at once, unless that takes I/O. Raises AuthzError."""
+        """Return the results, or a ``PendingResult`` if they need I/O.
+
+        Raises AuthzError.
+        """
 
     def revision(self, tenant: str, arrived: float) -> object | None:
-        """An object that is replaced whenever an answer may change; None if no head was read after ``arrived``."""
+        """Return an object that is replaced whenever an answer of the tenant may change.
+
+        Returns None if no head was read after ``arrived``.
+        """
 
     def count_replayed(self, requests: Sequence[CheckRequest]) -> None:
-        """Count requests whose responses were sent again."""
+        """Count requests whose responses were replayed."""
 
 
 class CheckRecorder(Protocol):
-    """Writes checks to the decision log. began_s: when the call began, by ``perf_counter``."""
+    """Writes checks to the decision log.
+
+    In all methods, ``began_s`` is the start of the call by ``perf_counter``.
+    """
 
     def has_room_for(self, checks: int) -> bool:
-        """True if this many checks can be recorded without waiting."""
+        """Return whether this many checks can be recorded without waiting."""
 
     async def record(
         self, method: str, request: CheckRequest, outcome: CheckResults | AuthzError, began_s: float
     ) -> None:
-        """Record a request of the current call. Raises Unavailable if a durable log cannot commit it."""
+        """Record a request of the current call.
+
+        Raises Unavailable if a durable log cannot commit it.
+        """
 
     def try_record(self, method: str, request: CheckRequest, results: CheckResults, began_s: float) -> bool:
-        """Record without waiting; False, and nothing is recorded, if it might have to wait."""
+        """Record a request if that needs no waiting, and return whether it was recorded."""
 
     def record_cached(
         self, request: CheckRequest, results: CheckResults, *, call: CallHead, caller: Caller, began_s: float
     ) -> bool:
-        """Like ``try_record``, for a Check whose response is sent again."""
+        """Record a Check whose response is replayed, like ``try_record``."""
 
 
 class CheckHandler:
-    """The handler of Check. form: see ``services.takes``. recorder: of the decision log.
+    """The handler of Check.
 
-    bulks: where the items of bulk calls are counted, if calls are measured.
     A call that has a task awaits the handler like any other. A ``BatchedCall`` takes the same steps without one.
+
+    Args:
+        form: Converts the message to a request; see ``services.takes``.
+        recorder: The decision log, if there is one.
+        bulks: Counts the items of bulk calls, if calls are measured.
     """
 
     method: ClassVar[str] = "Check"
@@ -96,16 +112,22 @@ class CheckHandler:
         self._bulks = bulks
 
     async def __call__(self, request: CheckRequest) -> Message:
-        """Wait in a batch, then answer. Raises AuthzError."""
+        """Wait in a batch, then return the response.
+
+        Raises AuthzError.
+        """
         return self.response_type.FromString(self.encode(await self.results(request, perf_counter())))
 
     async def results(self, request: CheckRequest, began_s: float, arrived: float | None = None) -> CheckResults:
-        """``submit`` and ``recorded`` for a call that has a task. began_s: by ``perf_counter``.
+        """Submit a request and return its logged results, for a call that has a task.
 
-        arrived: given if the call has waited in a batch already.
+        Args:
+            began_s: When the call began, by ``perf_counter``.
+            arrived: Given if the call has already waited in a batch; see ``BatchEntry.run``.
         """
         if self.recorder is not None:
-            set_wants_reasons(True)  # the batch works in a copy of this context
+            # submit() sets this too, but the batch runs it in a copy of this context.
+            set_wants_reasons(True)
         submit = partial(self.submit, request, bound=staleness_bound())
         outcome = await self.batches.run(request.tenant, submit) if arrived is None else submit(arrived)
         results = await completed(self.recorded(request, outcome, began_s))
@@ -115,7 +137,10 @@ class CheckHandler:
     def submit(
         self, request: CheckRequest, arrived: float | None, bound: StalenessBound, terms: PeerTerms | None = None
     ) -> Checked:
-        """As ``CheckPipeline.submit``. With a decision log, an error is pending until it is ``recorded``."""
+        """Submit a request to the pipeline; see ``CheckPipeline.submit``.
+
+        With a decision log, an error is returned as a pending result, so that ``recorded`` logs it before it is raised.
+        """
         if self.recorder is None:
             return self.pipeline.submit(request, arrived, bound, terms)
         set_wants_reasons(True)
@@ -125,7 +150,10 @@ class CheckHandler:
             return PendingResult(partial(_raise, [error]))
 
     def recorded(self, request: CheckRequest, outcome: Checked, began_s: float) -> Checked:
-        """The results once they are in the decision log, if there is one."""
+        """Write the outcome to the decision log, if there is one.
+
+        Returns the results, or a pending result if they or the log need waiting for.
+        """
         if self.recorder is None or (
             isinstance(outcome, CheckResults) and self.recorder.try_record(self.method, request, outcome, began_s)
         ):
@@ -133,11 +161,17 @@ class CheckHandler:
         return PendingResult(partial(self._record_later, request, outcome, began_s))
 
     def is_forwarded_as_it_is(self, request: CheckRequest) -> bool:
-        """Whether a request travels to its owner as a message of this RPC; several questions go as a BulkCheck."""
+        """Return whether a request is forwarded to its owner as a message of this RPC.
+
+        One question is forwarded as a Check, and several as a BulkCheck.
+        """
         return (len(request.questions) > 1) is isinstance(self, BulkCheckHandler)
 
     def encode(self, results: CheckResults) -> bytes:
-        """The serialized response. Raises the error that kept the question from being decided."""
+        """Return the serialized response.
+
+        Raises the error that kept the question from being decided, if there is one.
+        """
         (answer,) = results.answers
         if results.reasons:
             note_reason(results.reasons[0])
@@ -173,10 +207,10 @@ class BulkCheckHandler(CheckHandler):
     is_replayable = False
 
     def encode(self, results: CheckResults) -> bytes:
-        """The serialized response.
+        """Return the serialized response.
 
-        It has no room for an item's error, so an item that cannot be decided is DENIED with a count of 1. What fails
-        all items (storage, an unknown schema) fails the call.
+        It has no field for an item's error, so an item that cannot be decided is DENIED with a count of 1. An error
+        that affects all items (storage, an unknown schema) fails the call.
         """
         self.count_items(results)
         items = []
@@ -194,7 +228,7 @@ class DecideHandler(BulkCheckHandler):
     response_type = DecideResponse
 
     def encode(self, results: CheckResults) -> bytes:
-        """The serialized response, with the error of each item that cannot be decided."""
+        """Return the serialized response, with the error of each item that cannot be decided."""
         self.count_items(results)
         outcomes = (answer.outcome for answer in results.answers)
         return b"".join(_encoded_error(each) if isinstance(each, AuthzError) else _VERDICTS[each] for each in outcomes)
@@ -207,7 +241,8 @@ def _encoded_error(error: AuthzError) -> bytes:
 
 
 async def _raise(errors: list[AuthzError]) -> CheckResults:
-    raise errors.pop()  # no frame of its traceback may refer to the error
+    # Pop it, so that no frame of its traceback refers to the error: that would be a reference cycle.
+    raise errors.pop()
 
 
 @lru_cache(1_000)

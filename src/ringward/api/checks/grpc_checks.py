@@ -41,7 +41,11 @@ _GROUP_HEADERS = ("authorization", MAX_STALENESS, REASON)  # equal for all calls
 
 
 class GrpcChecks:
-    """The ``BatchHandler`` of one RPC. read: parses and validates a request."""
+    """The ``BatchHandler`` of one RPC.
+
+    Args:
+        read: Parses and validates a request.
+    """
 
     def __init__(self, route: CheckRoute, read: Callable[[bytes], ParsedRequest], transport: NativeTransport) -> None:
         self.route = route
@@ -64,6 +68,7 @@ class GrpcChecks:
             self.transport.start(call, message)
             return
         tenant = ""
+        # Finding the tenant takes an extra parse, which only a busy node needs.
         if route.admission.overload.is_busy:
             tenant, _, _ = flow = flow_of(route.rpc, caller, tenant_in(message), call.time_left_s())
             if route.is_overloaded(flow, caller):
@@ -74,7 +79,10 @@ class GrpcChecks:
         _GrpcCheck(self, call, message).begin(route, call, caller, tenant, call.waited_s())
 
     def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
-        """See ``BatchHandler``. Calls with equal headers form one group, whatever their tenants."""
+        """Begin repeated calls; see ``BatchHandler``.
+
+        Calls with equal headers form one group, whatever their tenants.
+        """
         groups: dict[tuple[str | None, ...], list[native.KnownCalls]] = {}
         for calls in arrived:
             groups.setdefault(tuple(map(calls.header, self._group_headers)), []).append(calls)
@@ -82,13 +90,14 @@ class GrpcChecks:
             self._begin_group(parts)
 
     def _send_refusals(self) -> None:
-        """Together, so that the transport's thread wakes once."""
+        """Send all queued refusals together, so that the transport's thread wakes only once."""
         code = StatusCode.RESOURCE_EXHAUSTED.value[0]
         details = details_of(OVERLOADED)
         while self._refused:
             self._refused.pop().fail(code, OVERLOADED.text, details, OVERLOADED.retry_after_ms)
 
     def _begin_group(self, parts: Sequence[native.KnownCalls]) -> None:
+        """Admit repeated calls with equal headers as a group, or else handle them one by one."""
         admission = self.route.admission
         calls = parts[0]
         count = sum(map(len, parts))
@@ -112,7 +121,10 @@ class GrpcChecks:
                 self.handle(call, message)
 
     def _is_authorized(self, caller: Caller, parts: Sequence[native.KnownCalls]) -> bool:
-        """Responses are remembered by request alone, so the caller of a replay is checked like any other."""
+        """Return whether the caller has the role for this RPC, and may use the tenants of all parts.
+
+        Responses are cached by request alone, so the caller of a replay must be checked like any other.
+        """
         try:
             authorize(caller, self.route.rpc)
             for calls in parts:
@@ -162,12 +174,19 @@ class _GrpcCheck(ClientCheck):
         if answers is None or len(self._message) > MAX_BYTES_REMEMBERED:
             return
         if (revision := handler.pipeline.revision(request.tenant, arrived)) is not None:
+            # A replay is not parsed, so keep what counting it and the decision log need.
             mark = request if handler.recorder is None else (request, results)
             answers.put(self._message, response, request.tenant, revision, mark)
 
 
 class _ReplayedCalls:
-    """Admitted calls with remembered responses; a ``BatchEntry`` and a ``CallGroup``. parts: one for each tenant."""
+    """Admitted calls whose responses may be replayed.
+
+    Implements ``BatchEntry`` and ``CallGroup``.
+
+    Attributes:
+        parts: The calls, in one part for each tenant.
+    """
 
     __slots__ = ("_batch", "_caller", "_checks", "_record", "parts")
 
@@ -189,6 +208,7 @@ class _ReplayedCalls:
         try:
             self._replay(arrived)
         finally:
+            # The calls that were not replayed continue as ordinary checks.
             self.split()
             self._checks.transport.release_known()
 
@@ -203,7 +223,10 @@ class _ReplayedCalls:
         checks.transport.groups.discard(self)
 
     def _hold_others(self) -> None:
-        """During the head read later repeated calls could only wait, so they need not wake the event loop."""
+        """Have the transport hold back further repeated calls.
+
+        During the head read they could only wait, so they need not wake the event loop.
+        """
         if waiting := sum(map(len, self.parts)):
             self._checks.transport.hold_known(waiting)
 
@@ -214,7 +237,8 @@ class _ReplayedCalls:
         # All revisions first: the first reply wakes the transport's thread, which should find the others too.
         revisions = [pipeline.revision(calls.tenant, arrived) for calls in self.parts]
         requests = []
-        for calls, revision in zip(self.parts, revisions, strict=True):  # no response is remembered for None
+        # A revision of None replays nothing, since no response is cached for it.
+        for calls, revision in zip(self.parts, revisions, strict=True):
             if recorder is None:
                 requests += calls.reply(revision)
             elif recorder.has_room_for(len(calls)):
@@ -232,7 +256,10 @@ class _ReplayedCalls:
             pipeline.count_replayed(requests)
 
     def _end_late(self, requests: Sequence[CheckRequest]) -> None:
-        """The first of the calls stands for all in the log of slow calls."""
+        """End replayed calls that have waited noticeably.
+
+        The first of them stands for all in the log of slow calls.
+        """
         set_call(CurrentCall(None, None))
         note_origin(requests[0].tenant, self._caller.name)
         self._batch.note_wait(self._record.began_s)

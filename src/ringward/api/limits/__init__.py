@@ -1,1 +1,14 @@
-"""Admits calls, and bounds their rate, time and memory."""
+"""Admits calls, and bounds their rate, time and memory.
+
+A call is admitted or refused before its request is parsed. The rate and concurrency limits refuse instead of queueing,
+and say when to retry; only large messages wait, for memory.
+
+    admission.py       authentication, roles, and the node's rate and concurrency limits
+    overload.py        refuses the checks and lookups of tenants whose calls queue for too long
+    cluster_limit.py   the rate limit that all nodes share through Redis
+    request_memory.py  the memory of large requests
+    send_budget.py     the memory of large streamed responses
+    time_limits.py     deadlines, and cancellation when the node stops
+
+Start at admission.py.
+"""

@@ -31,7 +31,7 @@ from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.proto.served import SERVICE_FILES
 
 PLACE_RETRY_S = 1.0
-_ONE = 1 - 1e-6  # whoever waits as long as told must not fail by what floats round off
+_ONE = 1 - 1e-6  # one token, less rounding: a client that retries after the advised time must get in
 _MAX_TENANT_CHARACTERS = 128
 _SHED_RPCS = frozenset(
     {"/base.v1.Permission/Expand", *(rpc for rpc, needs in REQUIREMENTS.items() if needs.role is Role.CHECK)}
@@ -40,10 +40,14 @@ _SHED_RPCS = frozenset(
 
 
 class CallOrigin(NamedTuple):
-    """What a transport knows of a call before it reads the request.
+    """What a transport knows of a call before it parses the request.
 
-    rpc: the full name of the RPC, of reflection too. authorization: the header or metadata of that name, if given.
-    tenant: not validated yet. left_s: until the deadline. waited_s: since it arrived in the transport.
+    Attributes:
+        rpc: The full name of the RPC; it may be that of reflection.
+        authorization: The header or metadata of that name, if given.
+        tenant: The tenant, not validated yet.
+        left_s: The time until the deadline.
+        waited_s: How long the call has waited in the transport.
     """
 
     rpc: str
@@ -54,24 +58,34 @@ class CallOrigin(NamedTuple):
 
 
 def tenant_in(message: bytes) -> str:
-    """The first field of a serialized request, which is the tenant if it has one; empty if that is no text."""
+    """Return the first field of a serialized request, which is the tenant if the request has one.
+
+    Returns an empty string if that field is not text.
+    """
     try:
+        # StringValue has only a string field with the number 1, so the other fields are not decoded.
         return StringValue.FromString(message).value
     except DecodeError:
         return ""
 
 
 def flow_of(rpc: str, caller: Caller, tenant: str, left_s: float | None) -> FlowKey:
-    """The flow of a call. One that will be refused for its tenant does not count against that tenant."""
+    """Return the flow of a call.
+
+    A call that will be refused for its tenant does not count against that tenant.
+    """
     is_usable = len(tenant) <= _MAX_TENANT_CHARACTERS and (caller.tenants.is_all or tenant in caller.tenants)
     return flow_key(tenant if is_usable else "", rpc, left_s)
 
 
 class AdmissionControl:
-    """Authenticates and limits calls, except those of health: a load balancer has no key, and must reach a busy node.
+    """Authenticates and limits calls.
 
-    staleness: how old answers may be for calls that do not say it. unauthenticated: how many calls were refused for a
-    missing or invalid token.
+    Health checks are exempt: a load balancer has no key, and must reach a busy node.
+
+    Attributes:
+        staleness: The staleness bound of calls that do not state one.
+        unauthenticated: How many calls were refused for a missing or invalid token.
     """
 
     def __init__(
@@ -98,20 +112,21 @@ class AdmissionControl:
         return f"<AdmissionControl {self.authenticator} {self.bucket} {self.calls} {self.streams}>"
 
     def admitted(self, call: CallOrigin) -> Admission:
-        """A context that holds the call's place while it lasts. Entering it raises the AuthzError that turns it away:
+        """Return a context manager that admits the call, and holds its slot until it exits.
 
-        Unauthenticated, PermissionDenied, LimitExceeded, or Unavailable if it cannot be known now who the caller is.
+        Entering it raises Unauthenticated, PermissionDenied or LimitExceeded, or Unavailable if the caller cannot be
+        authenticated right now.
         """
         return Admission(call, self, self.places_of(call.rpc))
 
     def places_of(self, rpc: str) -> ConcurrencyLimit:
-        """Where calls of an RPC have their places."""
+        """Return the concurrency limit that applies to an RPC."""
         return self.streams if rpc in self._streaming else self.calls
 
     def admit(self, rpc: str, caller: Caller, tenant: str = "") -> None:
-        """Admit a check of a ``known_caller`` that ``overload`` accepts; its place in ``calls`` must be given back.
+        """Admit a check of a ``known_caller`` that ``overload`` accepts.
 
-        Raises PermissionDenied or LimitExceeded.
+        The check takes a slot in ``calls``, which must be released. Raises PermissionDenied or LimitExceeded.
         """
         authorize(caller, rpc)
         if self.bucket.per_s > 0:
@@ -119,7 +134,7 @@ class AdmissionControl:
         self.calls.take(rpc, tenant)
 
     def admit_all(self, calls: int) -> bool:
-        """Apply the limits to several authorized calls; False, and none is admitted, if there is no room for all."""
+        """Admit several authorized calls, either all or none, and return whether they were admitted."""
         if not self.calls.take_all(calls):
             return False
         if self.bucket.take_all(calls):
@@ -128,7 +143,10 @@ class AdmissionControl:
         return False
 
     def known_caller(self, call: CallHead) -> Caller | None:
-        """The caller, if admission needs no waiting: its token is known to be valid, and all limits are local."""
+        """Return the caller if admission needs no waiting, else None.
+
+        It needs none if the token is known to be valid, and all limits are local.
+        """
         if self.cluster_limit is not None:
             return None
         return self._anonymous or self.authenticator.known(call.header("authorization"))
@@ -176,7 +194,10 @@ class Admission:
             self._control.overload.leave(self._flow, self._began_s, 0.0 if is_given_up else self._deadline_s)
 
     async def _take_of_cluster(self, limit: ClusterLimit) -> None:
-        """What the cluster turns away has not come, as far as this node's own limit goes."""
+        """Take a token of the cluster's rate limit.
+
+        If that fails, the node's own token is returned, so that the call does not count against the node's limit.
+        """
         try:
             await limit.take(self._call.rpc)
         except BaseException:
@@ -185,7 +206,10 @@ class Admission:
 
 
 def _streaming_rpcs() -> frozenset[str]:
-    """What holds its place for long: the contract's streams. Reflection is asked in passing and counts as a call."""
+    """Return the contract's streaming RPCs, which hold their slots for long.
+
+    Reflection is short-lived, and counts as a call.
+    """
     return frozenset(
         f"/{service.full_name}/{method.name}"
         for file in SERVICE_FILES
@@ -196,9 +220,10 @@ def _streaming_rpcs() -> frozenset[str]:
 
 
 class _Contenders:
-    """Counts the calls that have recently found a limit used up, by RPC and tenant.
+    """Counts the calls that have recently hit a limit, by RPC and tenant.
 
-    Those with few such calls may exceed the limit by a tenth. So a flood shuts out neither writes nor other tenants.
+    An RPC and tenant with few such calls may exceed the limit by a tenth. So a flood shuts out neither writes nor other
+    tenants.
     """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
@@ -210,6 +235,7 @@ class _Contenders:
     def allowance(self, rpc: str, tenant: str, limit: int) -> int:
         """Count a call, and return by how much it may exceed the limit."""
         if seconds := int(self._clock() - self._halved_at_s):
+            # Halve all counts for each second that has passed. The unary plus drops those that reach zero.
             self._counts = +Counter({key: count >> seconds for key, count in self._counts.items()})
             self._most >>= seconds
             self._halved_at_s += seconds
@@ -219,9 +245,10 @@ class _Contenders:
 
 
 class TokenBucket:
-    """``per_s`` tokens, refilled at ``per_s`` a second; each call takes one.
+    """A bucket of ``per_s`` tokens that refills at ``per_s`` a second; each call takes one.
 
-    refused: how many calls found none.
+    Attributes:
+        refused: How many calls found no token.
     """
 
     def __init__(self, per_s: int, clock: Callable[[], float] = time.monotonic) -> None:
@@ -236,7 +263,10 @@ class TokenBucket:
         return f"<TokenBucket {self._tokens:.0f} of {self.per_s}>"
 
     def take(self, rpc: str, tenant: str = "") -> None:
-        """Take a token. Raises LimitExceeded, saying when the next one is there, if there is none."""
+        """Take a token.
+
+        Raises LimitExceeded, with the time until the next token, if there is none.
+        """
         if self.per_s <= 0:
             return
         tokens = self._refill()
@@ -247,7 +277,7 @@ class TokenBucket:
         self._tokens = tokens - 1
 
     def take_all(self, tokens: int) -> bool:
-        """Take so many tokens; False, and none is taken, if there are fewer."""
+        """Take this many tokens, either all or none, and return whether they were taken."""
         if self.per_s <= 0:
             return True
         if self._refill() < tokens:
@@ -256,11 +286,11 @@ class TokenBucket:
         return True
 
     def give_back(self) -> None:
-        """Give back a token taken before, for a call that was turned away elsewhere."""
+        """Return the token of a call that another limit has refused."""
         self._tokens = min(self.per_s, self._tokens + 1)
 
     def _refill(self) -> float:
-        """Add what has flowed in since the last time; how many tokens there are now."""
+        """Add the tokens that have accrued since the last refill, and return the new total."""
         now_s = self._clock()
         self._tokens = min(self.per_s, self._tokens + (now_s - self._counted_at_s) * self.per_s)
         self._counted_at_s = now_s
@@ -268,7 +298,15 @@ class TokenBucket:
 
 
 class ConcurrencyLimit:
-    """Room for ``most`` calls at once; who takes a place gives it back. refused: how many calls found none."""
+    """Limits the number of concurrent calls; each takes a slot, and must release it.
+
+    Args:
+        most: The number of slots; 0 or less means no limit.
+        what: What is limited, as a plural for messages.
+
+    Attributes:
+        refused: How many calls found no slot.
+    """
 
     def __init__(self, most: int, what: str) -> None:
         self.most = most
@@ -282,11 +320,14 @@ class ConcurrencyLimit:
 
     @property
     def taken(self) -> int:
-        """How many are in use now."""
+        """The number of slots in use."""
         return self._taken
 
     def take(self, rpc: str, tenant: str = "") -> None:
-        """Take a place. Raises LimitExceeded at once if all are in use."""
+        """Take a slot.
+
+        Raises LimitExceeded at once if all are in use.
+        """
         if 0 < self.most <= self._taken:
             allowance = self._contenders.allowance(rpc, tenant, self.most)
             if self._taken - self.most >= allowance:
@@ -296,12 +337,12 @@ class ConcurrencyLimit:
         self._taken += 1
 
     def take_all(self, places: int) -> bool:
-        """Take so many places; False, and none is taken, if there are fewer."""
+        """Take this many slots, either all or none, and return whether they were taken."""
         if 0 < self.most < self._taken + places:
             return False
         self._taken += places
         return True
 
     def give_back(self, places: int = 1) -> None:
-        """Give back places taken before."""
+        """Release slots."""
         self._taken -= places

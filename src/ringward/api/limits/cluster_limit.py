@@ -47,8 +47,8 @@ _CONNECT_S = 1.0
 _FIRST_PAUSE_S = 1.0
 _MAX_PAUSE_S = 30.0
 
-# KEYS: the bucket. ARGV: tokens per second, which is also how many it holds; how many are wanted. Time is Redis' own;
-# should it go backwards, none has passed. A bucket that has not been asked until it is full is as good as none.
+# KEYS: the bucket. ARGV: tokens per second, which is also the capacity; how many are wanted. The clock is that of
+# Redis; if it goes backwards, no time has passed. The key expires once the bucket is full: a missing one counts as full.
 _LEASE_SCRIPT = """
 local time = redis.call('TIME')
 local now = tonumber(time[1]) + tonumber(time[2]) / 1000000
@@ -68,15 +68,23 @@ class SharedTokens(Protocol):
     """A bucket of tokens that all nodes lease from."""
 
     async def lease(self, tokens: int, *, within_s: float) -> LeasedTokens:
-        """Lease up to so many tokens; 0 only tests the connection. Raises Unavailable, also after ``within_s``."""
+        """Lease up to this many tokens; 0 only tests the connection.
+
+        Raises Unavailable on a failure, or after ``within_s``.
+        """
 
 
 class ClusterLimit:
-    """Admits a call if the cluster has a token for it. ``keep_filled`` must run beside.
+    """Admits a call if the cluster has a token for it.
 
-    refused: how many calls were rejected because the cluster had no token.
-    trip_s: the time limit of a request to the bucket; no call waits longer than twice that.
-    pause_s: the first pause before a bucket that didn't answer is tried again; it doubles up to half a minute.
+    ``keep_filled`` must run in the background.
+
+    Args:
+        trip_s: The timeout of a request to the bucket; no call waits longer than twice that.
+        pause_s: The first backoff after the bucket has failed to answer; it doubles up to half a minute.
+
+    Attributes:
+        refused: How many calls were rejected because the cluster had no token.
     """
 
     def __init__(
@@ -94,7 +102,8 @@ class ClusterLimit:
         self._trip_s = trip_s
         self._backoff = Backoff(pause_s, _MAX_PAUSE_S, jitter=(0.75, 1.25))
         self._lease = TokenLease(per_s, clock())
-        self._waiting: deque[asyncio.Future[float]] = deque()  # each is told for how long it is refused, 0 for not
+        # Each future gets the seconds after which its call may retry, or 0 if the call is admitted.
+        self._waiting: deque[asyncio.Future[float]] = deque()
         self._is_needed = asyncio.Event()
         self._is_away = True
         self.refused = 0
@@ -104,12 +113,16 @@ class ClusterLimit:
 
     @property
     def is_away(self) -> bool:
-        """Whether the shared bucket doesn't answer, so that each node limits calls by itself."""
+        """Whether the shared bucket is unreachable, so that each node limits calls by itself."""
         return self._is_away
 
     async def take(self, rpc: str) -> None:
-        """Take a token. Raises LimitExceeded, saying when the next one may be there, if the cluster has none."""
+        """Take a token.
+
+        Raises LimitExceeded, with the time until the next token may be available, if the cluster has none.
+        """
         if self._is_away:
+            # Fail open: the call has passed this node's own limit.
             return
         now_s = self._clock()
         if self._lease.ask(now_s):
@@ -126,7 +139,10 @@ class ClusterLimit:
             raise LimitExceeded(text, retry_after_s=refused_s)
 
     async def connect(self) -> None:
-        """Try the shared bucket once, so that the first calls count too. If it fails, ``keep_filled`` tries again."""
+        """Try the shared bucket once, so that the limit applies to the first calls too.
+
+        If that fails, ``keep_filled`` retries.
+        """
         with suppress(Unavailable):
             await self._tokens.lease(0, within_s=_CONNECT_S)
             self._is_away = False
@@ -145,7 +161,10 @@ class ClusterLimit:
                 self._release_waiting()
 
     async def _answer_from_bucket(self) -> float:
-        """Wait for a token. Seconds until the next one if the bucket has none, else 0."""
+        """Wait for a token from the shared bucket.
+
+        Returns 0 if the call is admitted, else the seconds until the next token.
+        """
         waiter: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         self._waiting.append(waiter)
         self._is_needed.set()
@@ -162,7 +181,10 @@ class ClusterLimit:
         self._hand_out()
 
     def _hand_out(self) -> None:
-        """Give tokens to waiting calls, in order. Calls that arrived during the request may need another one."""
+        """Give tokens to the waiting calls, in order of arrival.
+
+        Calls that arrived during the request to the bucket may need another request.
+        """
         now_s = self._clock()
         while self._waiting:
             if self._waiting[0].done():  # it has been cancelled
@@ -182,7 +204,10 @@ class ClusterLimit:
         self._waiting.clear()
 
     async def _wait_for_bucket(self) -> None:
-        """Return when the bucket answers again. Logs only a second failure."""
+        """Retry with backoff until the bucket answers again.
+
+        The failure that led here is not logged; only a further one is.
+        """
         is_reported = False
         for retries in count():
             try:
@@ -200,7 +225,7 @@ class ClusterLimit:
 
 @asynccontextmanager
 async def opened_cluster_limit(settings: LimitSettings) -> AsyncIterator[ClusterLimit | None]:
-    """The limit all nodes share while the context lasts; None if there is none."""
+    """Yield the rate limit that all nodes share, or None if none is configured."""
     if settings.shared_in is None or settings.calls_per_s <= 0:
         yield None
         return
@@ -211,14 +236,19 @@ async def opened_cluster_limit(settings: LimitSettings) -> AsyncIterator[Cluster
 
 
 class LeasedTokens(NamedTuple):
-    """tokens: how many were given, perhaps fewer than asked for. next_in_s: when there will be one to give."""
+    """The result of a lease.
+
+    Attributes:
+        tokens: How many were granted, perhaps fewer than requested.
+        next_in_s: The time until the bucket has another.
+    """
 
     tokens: int
     next_in_s: float
 
 
 class RedisTokens:
-    """``per_s`` tokens, refilled at ``per_s`` a second, for all who lease from the same Redis and cluster."""
+    """A token bucket in Redis that the nodes of a cluster share; it holds and refills ``per_s`` a second."""
 
     def __init__(self, server: RedisServer, redis: Redis, per_s: int) -> None:
         self._server = server
@@ -229,21 +259,27 @@ class RedisTokens:
         return f"<RedisTokens {self._per_s} per second in {self._server}>"
 
     async def lease(self, tokens: int, *, within_s: float) -> LeasedTokens:
-        """So many tokens or as many as there are, in one trip. Raises Unavailable, also if late."""
+        """Lease up to this many tokens, in one round trip.
+
+        Raises Unavailable on a failure, or after ``within_s``.
+        """
         async with self._server.request(within_s):
             given, next_in_s = await self._script((self._server.key("rate-limit"),), (self._per_s, tokens))
             return LeasedTokens(int(given), float(next_in_s))
 
 
 class TokenLease:
-    """The tokens leased and not used yet. Times are those of the caller's monotonic clock.
+    """The tokens that this node has leased and not used yet.
 
-    per_s: how many tokens flow into the shared bucket.
+    Times are those of the caller's monotonic clock.
+
+    Args:
+        per_s: The refill rate of the shared bucket.
     """
 
     def __init__(self, per_s: int, now_s: float) -> None:
         self._per_s = per_s
-        self._batches: deque[tuple[float, int]] = deque()  # when they end, and how many; the oldest first
+        self._batches: deque[tuple[float, int]] = deque()  # expiry time and number of tokens, oldest first
         self._tokens = 0
         self._asked = 0
         self._last_lease_at_s = now_s
@@ -254,12 +290,12 @@ class TokenLease:
         return f"<TokenLease {self._tokens} tokens, {self._demand_per_s:.0f} asked for per second>"
 
     def ask(self, now_s: float) -> bool:
-        """Take a token for a new call. False if there is none."""
+        """Count a new call as demand, take a token for it, and return whether there was one."""
         self._asked += 1
         return self.take(now_s)
 
     def take(self, now_s: float) -> bool:
-        """Take a token for a call that is counted already. False if there is none."""
+        """Take a token for a call that is already counted, and return whether there was one."""
         batches = self._batches
         while batches and batches[0][0] <= now_s:
             self._tokens -= batches.popleft()[1]
@@ -274,15 +310,18 @@ class TokenLease:
         return True
 
     def is_low(self, now_s: float) -> bool:
-        """Whether to lease more before the tokens run out."""
+        """Return whether to lease more tokens before they run out."""
         return self._tokens < self._ahead() / 2 and not self.pause_s(now_s)
 
     def pause_s(self, now_s: float) -> float:
-        """Seconds until the shared bucket may be asked again; until then, calls without a token are rejected."""
+        """Return the seconds until the shared bucket may be asked again.
+
+        Until then, calls without a token are rejected.
+        """
         return max(0.0, self._pauses_until_s - now_s)
 
     def tokens_to_lease(self, waiting: int, now_s: float) -> int:
-        """How many tokens to lease now for waiting calls and the expected demand; counts the demand anew."""
+        """Update the estimate of demand, and return how many tokens to lease for it and for the waiting calls."""
         elapsed_s = now_s - self._last_lease_at_s
         remembered = max(0.0, 1 - elapsed_s / AHEAD_S)
         self._demand_per_s = self._demand_per_s * remembered + self._asked / max(elapsed_s, AHEAD_S)
@@ -291,10 +330,12 @@ class TokenLease:
         return waiting + max(0, self._ahead() - self._tokens)
 
     def add_leased(self, tokens: int, *, asked: int, leased_at_s: float, next_in_s: float, now_s: float) -> None:
-        """Add tokens that the shared bucket gave.
+        """Add tokens that the shared bucket has granted.
 
-        leased_at_s: when they were requested: the lease counts from then. next_in_s: when the shared bucket
-        will have another.
+        Args:
+            asked: How many were requested. Getting fewer starts a pause.
+            leased_at_s: When they were requested; the lease counts from then.
+            next_in_s: The time until the shared bucket has another.
         """
         if tokens:
             self._batches.append((leased_at_s + LEASE_S, tokens))

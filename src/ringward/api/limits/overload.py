@@ -60,7 +60,11 @@ FlowKey = tuple[str, str, bool]
 
 
 def flow_key(tenant: str, rpc: str, left_s: float | None) -> FlowKey:
-    """The flow of a call. left_s: until its deadline."""
+    """Return the flow of a call.
+
+    Args:
+        left_s: The time until the call's deadline; None if it has none.
+    """
     return tenant, rpc, left_s is not None and left_s < TIGHT_DEADLINE_S
 
 
@@ -68,8 +72,9 @@ def flow_key(tenant: str, rpc: str, left_s: float | None) -> FlowKey:
 class _LoadWindow:
     """Sums over the calls that have ended since ``from_s``.
 
-    missed_s: the waits of those that missed their deadlines, or nearly. wanted_s: how long the answered ones would have
-    taken under the right limit.
+    Attributes:
+        missed_s: The waits of the calls that missed their deadlines, or nearly did.
+        wanted_s: How long the answered calls would have taken under the right limit.
     """
 
     from_s: float
@@ -82,10 +87,15 @@ class _LoadWindow:
 
 
 class QueueLimit:
-    """Decides how many calls may be in progress, while calls wait. least: the lowest limit.
+    """Decides how many calls of a flow may be in progress, while its calls queue.
 
-    most, since_s: the limit and its beginning; infinite without overload. until_s: after this time, what it has seen
-    says nothing about the present.
+    Args:
+        least: The lowest limit.
+
+    Attributes:
+        most: The limit; infinite without overload.
+        since_s: When the limit began; infinite without overload.
+        until_s: When this object expires, since its observations no longer describe the present.
     """
 
     def __init__(self, now_s: float, *, least: int) -> None:
@@ -98,21 +108,30 @@ class QueueLimit:
         self._first_peak = self._peak = 0
 
     def refuses(self, now_s: float) -> bool:
-        """Whether a call beyond ``most`` is refused."""
+        """Return whether a call beyond the limit is refused; each refusal extends the limit's life."""
         if now_s > self.until_s:
             return False
         self.until_s = now_s + _CALM_S
         return True
 
     def observe(self, now_s: float, *, took_s: float, waited_s: float, left_s: float, in_progress: int) -> None:
-        """Record a call that has ended. left_s: until its deadline; 0 if it was given up."""
+        """Record a call that has ended, and set or adjust the limit.
+
+        Args:
+            took_s: The whole duration of the call.
+            waited_s: The part of that which it spent queueing.
+            left_s: The time that was left until its deadline; 0 if it was abandoned.
+            in_progress: The number of the flow's calls in progress.
+        """
         window = self._window
         window.calls += 1
         window.took_s += took_s
         window.waited_s += waited_s
         if left_s:
+            # Allow a call that is slow by itself its own duration and a margin: no limit would shorten that.
             window.wanted_s += max(1.25 * (took_s - waited_s), self._target_s(now_s, timeout_s=took_s + left_s))
         is_overloaded = False
+        # The first sign of overload: the queue keeps growing.
         if self.most == inf and waited_s >= NOTED_WAIT_S:
             self.until_s = now_s + max(_CALM_S, 2 * took_s)
             self._note_lateness(now_s, took_s=took_s, waited_s=waited_s, left_s=left_s)
@@ -121,13 +140,17 @@ class QueueLimit:
             if timeout_s < TIGHT_DEADLINE_S and left_s:
                 is_overloaded = growing_s >= max(_WINDOW_S, timeout_s / 2) and waited_s >= timeout_s / 3
             else:
-                arriving_s = self.last_arrival_s - self._growing_since_s  # a burst grows while it is read, too
+                # A burst also grows while it is being read, so count only the time in which calls kept arriving.
+                arriving_s = self.last_arrival_s - self._growing_since_s
                 is_overloaded = min(growing_s, arriving_s) >= _MAX_GROWING_S and waited_s >= _LONG_WAIT_S
         if now_s - window.from_s >= _WINDOW_S:
             self._window = _LoadWindow(now_s)
-            fitting = max(self._least, window.wanted_s / (now_s - window.from_s))  # Little's law
-            if fitting > self._fitting or window.took_s > window.wanted_s:  # else there were only fewer calls
+            # Little's law: calls in progress = throughput * latency.
+            fitting = max(self._least, window.wanted_s / (now_s - window.from_s))
+            # Lower the estimate only if calls were too slow. Otherwise there were just fewer of them.
+            if fitting > self._fitting or window.took_s > window.wanted_s:
                 self._fitting = (self._fitting + fitting) / 2
+            # The second sign of overload: much of the waiting is spent on calls that miss their deadlines.
             is_overloaded |= window.waited_s > window.calls * NOTED_WAIT_S and window.missed_s > window.waited_s / 4
             if not window.has_late_call:
                 self._late_since_s = inf
@@ -139,11 +162,15 @@ class QueueLimit:
             self.since_s = now_s
 
     def _target_s(self, now_s: float, *, timeout_s: float) -> float:
+        """Return the latency to aim for, which is raised periodically to test whether the limit is still needed."""
         is_raised = now_s > self.since_s and (now_s - self.since_s) % _RAISED_EVERY_S > _RAISED_EVERY_S - _RAISED_FOR_S
         return min(timeout_s / 2, 2 * _LONG_WAIT_S if is_raised else TARGET_S)
 
     def _note_lateness(self, now_s: float, *, took_s: float, waited_s: float, left_s: float) -> None:
-        """A call is late if it has waited for half of its time, and misses its deadline at two thirds."""
+        """Record whether a call was late, or missed its deadline.
+
+        A call is late if it has waited for half of its time, and counts as missed at two thirds.
+        """
         if left_s < (margin_s := min(waited_s, _LONG_WAIT_S)):
             self._window.has_late_call = True
             self._late_since_s = min(self._late_since_s, now_s)
@@ -152,7 +179,10 @@ class QueueLimit:
                 self._window.missed_s += waited_s
 
     def _growing_s(self, now_s: float, in_progress: int) -> float:
-        """For how long the queue has grown without a break, if it has just grown by a tenth and has doubled; else 0."""
+        """Return for how long the queue has grown without a break.
+
+        Returns 0 unless it has just grown by a tenth, and has doubled in all.
+        """
         if now_s - self._grown_at_s > max(2 * _WINDOW_S, (self._grown_at_s - self._growing_since_s) / 2):
             self._growing_since_s = self._grown_at_s = now_s
             self._first_peak = self._peak = in_progress
@@ -166,7 +196,13 @@ class QueueLimit:
 
 
 class Flow:
-    """calls: in progress. shared: counts and limits them too, while they are few. limit: None while none waits."""
+    """The calls of one tenant to one method.
+
+    Attributes:
+        calls: How many are in progress.
+        shared: The flow that also counts and limits them while they are few; None once this flow has its own limit.
+        limit: None while no call waits.
+    """
 
     __slots__ = ("calls", "key", "limit", "shared")
 
@@ -178,10 +214,13 @@ class Flow:
 
 
 class OverloadControl:
-    """The flows of a node. refused: how many calls were.
+    """Tracks the flows of a node, and refuses the calls of those that overload it.
 
-    is_busy: calls have recently waited or met a limit. Otherwise a check need not ``enter`` until it waits itself,
-    which saves a twentieth of its cost. unentered: how many have ended like that, and are not in ``waits_s`` yet.
+    Attributes:
+        refused: How many calls were refused.
+        is_busy: Whether calls have recently waited or hit a limit. Otherwise a check need not ``enter`` until it waits
+            itself, which saves a twentieth of its cost.
+        unentered: How many checks have ended without entering, and are not in ``waits_s`` yet.
     """
 
     def __init__(self) -> None:
@@ -208,7 +247,7 @@ class OverloadControl:
         self._busy_until_s = perf_counter() + 2 * _CALM_S
 
     def refuses(self, key: FlowKey) -> bool:
-        """Whether a call that arrives must be refused, with ``OVERLOADED``."""
+        """Return whether an arriving call must be refused with ``OVERLOADED``, and count it if so."""
         flow = self._flows.get(key)
         flow = self._shared if flow is None else flow.shared or flow
         if flow.limit is None or flow.calls < flow.limit.most or not flow.limit.refuses(perf_counter()):
@@ -217,7 +256,11 @@ class OverloadControl:
         return True
 
     def enter(self, key: FlowKey, began_s: float) -> Flow:
-        """Count an admitted call until ``leave``. began_s: its arrival in the transport."""
+        """Count an admitted call in its flow until ``leave``.
+
+        Args:
+            began_s: When the call arrived in the transport.
+        """
         flow = self._flows.get(key)
         if flow is None:
             flow = self._flows[key] = Flow(key, self._shared)
@@ -225,6 +268,7 @@ class OverloadControl:
             if flow.calls < _SHARING_CALLS:
                 flow.shared.calls += 1
             else:
+                # The flow has outgrown the shared limit, and takes its calls out of the shared count.
                 flow.shared.calls -= flow.calls
                 flow.shared = None
         flow.calls += 1
@@ -233,7 +277,7 @@ class OverloadControl:
         return flow
 
     def drops(self, flow: Flow, began_s: float, deadline_s: float) -> bool:
-        """Whether a call whose turn has come is refused after all: it is late, and was admitted before the limit."""
+        """Return whether to refuse a call whose turn has come: it is late, and was admitted before the limit began."""
         limit = (flow.shared or flow).limit
         now_s = perf_counter()
         if limit and began_s < limit.since_s < inf and now_s - began_s > min(_LONG_WAIT_S, deadline_s - now_s):
@@ -242,7 +286,10 @@ class OverloadControl:
         return False
 
     def leave(self, flow: Flow, began_s: float, deadline_s: float) -> None:
-        """End the current call. Times are by ``perf_counter``; the deadline of a call that was given up is 0."""
+        """Remove the current call from its flow, and record how long it waited.
+
+        Times are by ``perf_counter``. The deadline of an abandoned call is 0.
+        """
         limited = flow.shared or flow
         now_s = perf_counter()
         self.is_busy = now_s < self._busy_until_s
@@ -258,6 +305,7 @@ class OverloadControl:
 
     def _observe(self, flow: Flow, now_s: float, *, took_s: float, left_s: float) -> None:
         call = current_call()
+        # Waits for the database and for peers do not count, since refusing calls would not shorten them.
         waited_s = call.waits_s().get("queue", 0.0) if call and took_s >= NOTED_WAIT_S else 0.0
         self._waits_s.observe(waited_s)
         if flow.limit is None or now_s > flow.limit.until_s:

@@ -22,7 +22,11 @@ _RETRY_S = 1.0
 
 
 class RequestBudget:
-    """The budget of one node. refused: how many requests found no room."""
+    """The memory that one node allows for large requests.
+
+    Attributes:
+        refused: How many requests found no room.
+    """
 
     def __init__(self, max_bytes: int) -> None:
         self.max_received = max_bytes * 2 // 3
@@ -36,13 +40,22 @@ class RequestBudget:
         return f"<RequestBudget {self._received} received, {self._parsed} parsed, {len(self._waiting)} waiting>"
 
     def take_received(self, size: int, *, held: int) -> None:
-        """Count more bytes of a request that holds some already. Raises LimitExceeded; one alone always has room."""
+        """Count further received bytes of a request.
+
+        Raises LimitExceeded if they exceed the budget, unless this is the only large request.
+
+        Args:
+            held: The bytes that are already counted for this request.
+        """
         if self._received > held and self._received + size > self.max_received:
             raise self._refusal()
         self._received += size
 
     async def take_parsed(self, size: int) -> None:
-        """Wait for room. Raises LimitExceeded if that takes too long. A request above the budget runs alone."""
+        """Wait for room to parse a request.
+
+        A request that is larger than the budget runs alone. Raises LimitExceeded if the wait takes too long.
+        """
         granted = asyncio.get_running_loop().create_future()
         self._waiting.append((size, granted))
         self._grant()
@@ -50,13 +63,15 @@ class RequestBudget:
             async with asyncio.timeout(_MAX_WAIT_S):
                 await granted
         except BaseException as error:
+            # The room may have been granted just before the cancellation. If not, releasing 0 still lets the requests
+            # behind this one go on.
             self.release(parsed=0 if granted.cancelled() else size)
             if isinstance(error, TimeoutError):
                 raise self._refusal() from None
             raise
 
     def release(self, *, received: int = 0, parsed: int = 0) -> None:
-        """Give back what was taken."""
+        """Release bytes, and grant room to the waiting requests that now fit."""
         self._received -= received
         self._parsed -= parsed
         self._grant()
@@ -94,14 +109,20 @@ class Reservation:
             self._memory.release(received=self._received, parsed=self._parsed)
 
     def receive(self, size: int) -> None:
-        """Count a piece of the request that has arrived. Raises LimitExceeded if there is no room for it."""
+        """Count a piece of the request that has arrived.
+
+        Raises LimitExceeded if there is no room for it.
+        """
         self._size += size
         if self._size > SMALL_REQUEST_BYTES:
             self._memory.take_received(self._size - self._received, held=self._received)
             self._received = self._size
 
     async def wait_to_parse(self) -> None:
-        """Wait until the complete request may be parsed. Raises LimitExceeded."""
+        """Wait until the complete request may be parsed.
+
+        Raises LimitExceeded if that takes too long.
+        """
         if self._received:
             await self._memory.take_parsed(self._received * _EXPANSION)
             self._parsed = self._received * _EXPANSION

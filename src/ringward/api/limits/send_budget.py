@@ -22,7 +22,10 @@ PATIENCE_S = 0.5
 
 
 class SendBudget:
-    """The budget of one node. Tenants take turns, and the streams of a tenant get room in order of arrival."""
+    """The memory that one node allows for large streamed responses.
+
+    Tenants take turns, and the streams of a tenant get room in order of arrival.
+    """
 
     def __init__(self) -> None:
         self._taken_bytes = 0
@@ -32,18 +35,23 @@ class SendBudget:
         return f"<SendBudget {self._taken_bytes} taken, {len(self._waiting)} tenants waiting>"
 
     async def take(self, tenant: str, size_bytes: int) -> None:
-        """Wait for room. What is larger than the budget gets it alone."""
+        """Wait for room.
+
+        A message that is larger than the budget gets it alone.
+        """
         granted = asyncio.get_running_loop().create_future()
         self._waiting.setdefault(tenant, deque()).append((size_bytes, granted))
         self._grant()
         try:
             await granted
         except asyncio.CancelledError:
+            # The room may have been granted just before the cancellation. If not, releasing 0 still lets the streams
+            # behind this one go on.
             self.release(0 if granted.cancelled() else size_bytes)
             raise
 
     def release(self, size_bytes: int) -> None:
-        """Give back what was taken."""
+        """Release room, and grant it to the waiting streams that now fit."""
         self._taken_bytes -= size_bytes
         self._grant()
 
@@ -63,7 +71,10 @@ class SendBudget:
 
 
 class StreamAllowance:
-    """What one stream has of the budget. It never waits while it has any, so streams cannot deadlock."""
+    """One stream's share of the budget.
+
+    A stream never waits for room while it holds some, so streams cannot deadlock.
+    """
 
     def __init__(self, budget: SendBudget, tenant: str) -> None:
         self._budget = budget
@@ -78,25 +89,30 @@ class StreamAllowance:
             self._size_bytes = size_bytes
 
     def shrink(self, size_bytes: int) -> None:
-        """Keep at most this much."""
+        """Release all room beyond this size."""
         if (spare_bytes := self._size_bytes - size_bytes) > 0:
             self._size_bytes = size_bytes
             self._budget.release(spare_bytes)
 
     def release(self) -> None:
-        """Give back all of it."""
+        """Release all room."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
         self.shrink(0)
 
     def release_soon(self) -> None:
-        """Give back all of it after ``PATIENCE_S`` at the latest."""
+        """Release all room after ``PATIENCE_S`` at the latest."""
         self._timer = asyncio.get_running_loop().call_later(PATIENCE_S, self.release)
 
 
 class LargeResponse:
-    """A serialized response that has room. kind: its type. raw: empty once it is handed over."""
+    """A serialized response that holds room in the budget.
+
+    Attributes:
+        kind: The type of the message.
+        raw: The serialized message; empty after ``hand_over``.
+    """
 
     def __init__(self, kind: type[Message], raw: bytes, room: StreamAllowance) -> None:
         self.kind = kind
@@ -105,7 +121,10 @@ class LargeResponse:
         room.shrink(len(raw))
 
     def hand_over(self) -> bytes:
-        """Return the bytes and forget them, when only the client is left to wait for. Called once."""
+        """Return the bytes, and drop this object's reference to them.
+
+        Call it once, when only the client is left to wait for.
+        """
         raw = self.raw
         self.raw = b""
         self._room.release_soon()

@@ -16,9 +16,9 @@ _UNIT_S = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
 
 
 def parse_timeout(text: str) -> float:
-    """Seconds in a ``Grpc-Timeout`` header: up to eight digits and a unit. Raises InvalidRequest for anything else.
+    """Return the seconds in a ``Grpc-Timeout`` header, which has up to eight digits and a unit.
 
-    Source: gRPC over HTTP2, "Timeout".
+    Raises InvalidRequest for anything else. Source: gRPC over HTTP2, "Timeout".
     """
     found = _TIMEOUT.fullmatch(text)
     if found is None:
@@ -27,7 +27,7 @@ def parse_timeout(text: str) -> float:
 
 
 def timed_out() -> DeadlineExceeded:
-    """The error of a call whose ``Grpc-Timeout`` has passed."""
+    """Return the error for a call whose ``Grpc-Timeout`` has passed."""
     return DeadlineExceeded("the time given by Grpc-Timeout ran out")
 
 
@@ -39,14 +39,18 @@ class Cancellable(Protocol):
 
 
 class TimeLimit:
-    """The time one call has. reason: what ends the call when its time is over."""
+    """The timeout of one call.
+
+    Attributes:
+        reason: The error that ends the call when the timeout expires.
+    """
 
     def __init__(self, timeout_s: float | None) -> None:
         self.timeout = asyncio.timeout(timeout_s)
         self.reason: AuthzError = timed_out()
 
     def cancel(self, reason: AuthzError) -> None:
-        """End the call now, for this reason. Does nothing if its time is over already."""
+        """End the call now with this error, unless its timeout has already expired."""
         if not self.timeout.expired():
             self.reason = reason
             self.timeout.reschedule(asyncio.get_running_loop().time())
@@ -61,7 +65,10 @@ class TimeLimit:
 
 
 class TimeLimits:
-    """The limits of all calls that run. A call without a task adds itself to ``running``, unless ``is_over``."""
+    """The time limits of all running calls.
+
+    A call without a task adds itself to ``running``, unless ``is_over``.
+    """
 
     def __init__(self) -> None:
         self.running: set[Cancellable] = set()
@@ -72,9 +79,12 @@ class TimeLimits:
 
     @asynccontextmanager
     async def limited(self, timeout_s: float | None) -> AsyncIterator[TimeLimit]:
-        """Limit what runs in the context. Raises DeadlineExceeded, or the reason for which it was ended before.
+        """Limit the time of the block.
 
-        timeout_s: None for a call that may take as long as it wants.
+        Raises DeadlineExceeded, or the error with which the call was cancelled.
+
+        Args:
+            timeout_s: None for a call without a deadline.
         """
         if self.is_over:
             raise _stopping()
@@ -86,6 +96,7 @@ class TimeLimits:
                     yield limit
         except TimeoutError as error:
             if not limit.timeout.expired():
+                # This TimeoutError comes from the block itself, not from the call's deadline.
                 raise
             raise limit.reason from error
         finally:
@@ -93,7 +104,7 @@ class TimeLimits:
             limit.release()
 
     def end_all(self) -> None:
-        """End what runs and what still begins, since the node stops."""
+        """Cancel all running calls and refuse new ones, because the node is stopping."""
         self.is_over = True
         for limit in tuple(self.running):
             limit.cancel(_stopping())

@@ -1,6 +1,6 @@
-"""The one place that every call passes from its beginning to its end, whatever brought it and however it ends.
+"""Notifies observers of the start and the end of every call, whatever its transport and its outcome.
 
-Metrics and traces look on from here: they see calls that were turned away, streams, and calls whose client has left.
+Metrics and traces hook in here, so they also see refused calls, streams, and calls whose client has left.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from grpc import StatusCode
 from ringward.model.current_call import CurrentCall, RequestIds, set_call
 
 Ended = Callable[[str, Exception | None, float], None]
-"""Called once when a call has ended: the name of its gRPC status, ``OK`` too, what it failed with, the seconds it took.
+"""Called once at the end of a call, with the name of its gRPC status (``OK`` too), its error, and its seconds.
 
 A call whose client has left, or that was cut off when the node stopped, ends as ``CANCELLED`` and without an error.
 """
 
 
 class EdgeTransport(Enum):
-    """What brought a call."""
+    """The transport over which a call arrived."""
 
     GRPC = "grpc"
     HTTP = "http"
@@ -34,50 +34,65 @@ class CallHead(Protocol):
     """What is known of a call when it begins."""
 
     def header(self, name: str) -> str | None:
-        """A header or value of metadata, by its name in small letters."""
+        """Return a header or a metadata value, by its name in lower case."""
 
 
 class RpcObserver(Protocol):
-    """Looks on at the calls of one RPC that come by one transport. Must not raise; each call waits for it.
+    """Observes the calls of one RPC on one transport.
 
-    An observer whose ``began`` only sets context variables says so with ``only_sets_context = True``.
+    Its methods must not raise, and each call waits for them. An observer whose ``began`` only sets context variables
+    declares that with ``only_sets_context = True``.
     """
 
     def began(self, call: CallHead) -> Ended | None:
-        """A call has come, and nothing of it was looked at yet; gives what is to be called at its end, if anything.
+        """Observe the start of a call, before any processing, and return a callback for its end, if one is needed.
 
-        What this sets in the context holds for all that is done for the call. The end is reported in that context too.
+        Context variables that this sets hold for all work on the call. The callback runs in that context too.
         """
 
 
 class GroupObserver(Protocol):
-    """What an ``RpcObserver`` may also be, so that many calls can be answered as one.
+    """An optional extension of ``RpcObserver`` that lets many calls be observed as one group.
 
-    tells_apart: the header by which it treats calls differently, if there is one.
+    Attributes:
+        tells_apart: The header by which the observer treats calls differently, if there is one.
     """
 
     @property
     def tells_apart(self) -> str | None: ...  # noqa: D102
 
     def wants_each(self, call: CallHead, calls: int) -> bool:
-        """True if it has to see each of so many calls. Then each ``began``, else they ``began_together``, at once."""
+        """Return whether the observer must see each of these calls separately.
+
+        Right after this, either ``began`` is called for each of them, or ``began_together`` for all.
+        """
 
     def began_together(self, calls: int) -> Ended | None:
-        """So many calls have come. What this gives is called at the end of each that is not ``answered_together``."""
+        """Observe the start of a group of calls.
+
+        Returns a callback for the end of each call that is not reported to ``answered_together``.
+        """
 
     def answered_together(self, calls: int, taken_s: float) -> None:
-        """So many of them were answered at once, each after this time."""
+        """Record that this many calls of the group were answered at once, each after ``taken_s``."""
 
 
 class CallObserver(Protocol):
-    """Looks on at calls."""
+    """Creates the observer of each RPC."""
 
     def of(self, transport: EdgeTransport, rpc: str) -> RpcObserver:
-        """Who looks on at an RPC, given by its full name, ``/base.v1.Permission/Check``; asked once for each."""
+        """Return the observer of an RPC; called once for each.
+
+        Args:
+            rpc: The full name, such as ``/base.v1.Permission/Check``.
+        """
 
 
 class CallIds:
-    """Lets all that is done for a call know its id. Fulfils ``CallObserver`` and ``RpcObserver``."""
+    """Makes the request id available to all work on a call.
+
+    Implements ``CallObserver`` and ``RpcObserver``.
+    """
 
     only_sets_context = True
 
@@ -89,12 +104,12 @@ class CallIds:
         return self
 
     def began(self, call: CallHead) -> None:
-        """See ``RpcObserver``; a call that has ended needs its id no longer, and its task neither."""
+        """Set the current call in the context; nothing needs undoing at its end."""
         set_call(CurrentCall(call, self._makes))
 
 
 class Observation:
-    """Everybody who looks on, the outermost first: who is told first of a beginning is told last of the end."""
+    """All observers of a node, the outermost first: the first to see a call's start is the last to see its end."""
 
     def __init__(self, *observers: CallObserver) -> None:
         self._observers = observers
@@ -103,16 +118,20 @@ class Observation:
         return f"<Observation by {len(self._observers)}>"
 
     def of(self, transport: EdgeTransport, rpc: str) -> Callable[[CallHead], CallRecord]:
-        """What makes a record of each call of an RPC, when it begins."""
+        """Return a function that starts the record of a call to this RPC."""
         return partial(CallRecord, tuple(observer.of(transport, rpc).began for observer in self._observers))
 
     def records_of(self, transport: EdgeTransport, rpc: str) -> RpcRecords:
-        """The same for an RPC whose calls may also begin in groups."""
+        """Return the record factory of an RPC whose calls may also begin in groups."""
         return RpcRecords([observer.of(transport, rpc) for observer in self._observers])
 
 
 class RpcRecords:
-    """Makes the records of an RPC's calls. begin: makes the record of a single call."""
+    """Creates the records of an RPC's calls, singly or in groups.
+
+    Attributes:
+        begin: Starts the record of a single call.
+    """
 
     def __init__(self, observers: Sequence[RpcObserver]) -> None:
         self.begin = partial(CallRecord, tuple(observer.began for observer in observers))
@@ -122,31 +141,41 @@ class RpcRecords:
         self.may_begin_together = all(hasattr(each, "began_together") for each in others)
         """False if an observer has to see each call."""
         self.tell_apart = tuple(name for each in others if (name := getattr(each, "tells_apart", None)))
-        """Headers by which calls that begin together must not differ."""
+        """The headers in which the calls of a group must be equal."""
 
     def must_see_each(self, call: CallHead, calls: int) -> bool:
-        """True if each of so many calls, alike in their headers, has to ``begin`` by itself, at once."""
+        """Return whether calls with equal headers must each ``begin`` separately.
+
+        The calls must begin right after this, singly or together: an observer may keep its decisions for them.
+        """
         return any(observer.wants_each(call, calls) for observer in self._groups)
 
     def begin_together(self, calls: int) -> GroupRecord:
-        """The record of so many calls that have come together."""
+        """Start the record of a group of calls."""
         return GroupRecord(self._groups, calls)
 
     def count_refused(self) -> None:
-        """Count a call that was refused for overload. It has no record, which would cost more than the refusal."""
+        """Count a call that was refused for overload.
+
+        It gets no record, which would cost more than the refusal.
+        """
         for observer in self._groups if self.may_begin_together else ():
             if ended := observer.began_together(1):
                 ended("RESOURCE_EXHAUSTED", None, 0.0)
 
     def split(self, group: GroupRecord, call: CallHead) -> CallRecord:
-        """The record of a call that leaves its group and continues in the current context."""
+        """Return the record of a call that leaves its group and continues in the current context."""
         for begin in self._only_context:
             begin(call)
         return group.of_one(call)
 
 
 class GroupRecord:
-    """Calls that came together, and of which most are answered together. began_s: when made."""
+    """The record of calls that began together, most of which are also answered together.
+
+    Attributes:
+        began_s: When the record was created, by ``perf_counter``.
+    """
 
     __slots__ = ("_endings", "_observers", "began_s")
 
@@ -156,19 +185,26 @@ class GroupRecord:
         self._endings = [observer.began_together(calls) for observer in observers]
 
     def answered(self, calls: int) -> None:
-        """So many of the calls were answered."""
+        """Record this many successful calls."""
         taken_s = perf_counter() - self.began_s
         for observer in self._observers:
             observer.answered_together(calls, taken_s)
 
     def of_one(self, call: CallHead) -> CallRecord:
-        """The record of one of the calls that goes on by itself."""
+        """Return the record of a call that continues alone."""
+        # The observers have already seen this call begin, so only hand their callbacks to the new record.
         begins = [lambda _call, ended=ended: ended for ended in self._endings]
         return CallRecord(begins, call, self.began_s)
 
 
 class CallRecord:
-    """One call, as a context that lasts as long as it. A class, and no list: each takes 0.5 µs. began_s: when made."""
+    """The record of one call: a context manager that notifies the observers of its start and its end.
+
+    It is a class rather than a generator, and chains tuples rather than filling a list: each of those costs 0.5 µs.
+
+    Attributes:
+        began_s: When the call began, by ``perf_counter``; by default when the record was created.
+    """
 
     __slots__ = ("_code", "_error", "_observers_left", "began_s")
 
@@ -193,10 +229,14 @@ class CallRecord:
         self.end("OK" if kind is None else "CANCELLED")
 
     def end(self, code: str) -> None:
-        """The call has ended with this status, unless it ``failed`` with another one. Once for a call."""
+        """Report the end of the call with this status, unless ``failed`` has set another.
+
+        Call it once for each call.
+        """
         left = self._observers_left
         error = self._error
-        self._error = None  # the error's frames refer to this record: together they would stay in memory
+        # Break a reference cycle: the frames of the error's traceback refer to this record.
+        self._error = None
         if left is None:
             return
         code = self._code or code
@@ -212,4 +252,4 @@ class CallRecord:
 
 
 _ObserversLeft = tuple[Ended, "_ObserversLeft | None"]
-"""Who is to be told of the end, and who after that."""
+"""A linked list of the callbacks for the end of a call."""

@@ -20,7 +20,12 @@ WINDOW_S = 10.0
 
 
 class SlowCalls:
-    """Fulfils ``CallObserver``. slow_s: from when on a call is logged. streams: RPCs whose clients set the pace."""
+    """A ``CallObserver`` that logs slow calls.
+
+    Args:
+        slow_s: The duration from which a call is logged.
+        streams: The RPCs that are never logged, since their clients set the pace.
+    """
 
     def __init__(self, slow_s: float, streams: Container[str], clock: Callable[[], float] = monotonic) -> None:
         self._slow_s = slow_s
@@ -34,7 +39,7 @@ class SlowCalls:
 
 
 class _SlowCallsOfRpc:
-    """Fulfils ``RpcObserver`` and ``GroupObserver``."""
+    """Implements ``RpcObserver`` and ``GroupObserver``."""
 
     tells_apart = None
 

@@ -1,4 +1,7 @@
-"""Begins a trace for each call that is to be traced. Spans name the entity, permission and subject of a request."""
+"""Starts a trace for each sampled call.
+
+Spans name the entity, permission and subject of a request.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ if TYPE_CHECKING:
     from ringward.telemetry.tracing import Sampling
 
 OUR_FAULT = frozenset({"UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"})
-"""Statuses by which a span counts as failed; others are the client's. Source: OpenTelemetry conventions for gRPC."""
+"""Statuses that mark a span as failed; others are client errors. Source: OpenTelemetry conventions for gRPC."""
 
 
 class Traces(Protocol):
@@ -29,11 +32,11 @@ class Traces(Protocol):
         """Which calls are traced."""
 
     def begin(self, name: str, sampled: Sampled, *, tracestate: str) -> Span:
-        """The first span of a trace in this process."""
+        """Start the first span of a trace in this process."""
 
 
 class CallTraces:
-    """Begins a span for each call that is to be traced; fulfils ``CallObserver``."""
+    """A ``CallObserver`` that starts a span for each sampled call."""
 
     def __init__(self, traces: Traces) -> None:
         self._traces = traces
@@ -44,7 +47,7 @@ class CallTraces:
 
 
 class RpcTraces:
-    """The calls of one RPC; fulfils ``RpcObserver`` and ``GroupObserver``."""
+    """Traces the calls of one RPC; implements ``RpcObserver`` and ``GroupObserver``."""
 
     tells_apart = "traceparent"
 
@@ -63,17 +66,18 @@ class RpcTraces:
 
     def began(self, call: CallHead) -> Ended | None:
         """See ``RpcObserver``."""
+        # Use the decisions of wants_each(): sampling those calls again would distort the sampling rate.
         sampled = self._decided.pop() if self._decided else self._decide(call.header("traceparent"))
         return None if sampled is None else self._traced(call, sampled)
 
     def wants_each(self, call: CallHead, calls: int) -> bool:
-        """See ``GroupObserver``. True if one of them is traced."""
+        """Sample the calls, and return whether any of them is traced; see ``GroupObserver``."""
         traceparent = call.header("traceparent")
         self._decided = [self._decide(traceparent) for _ in range(calls)]
         return any(sampled is not None for sampled in self._decided)
 
     def began_together(self, _calls: int) -> None:
-        """See ``GroupObserver``. None of them is traced."""
+        """Discard the sampling decisions, since no call of a group is traced; see ``GroupObserver``."""
         self._decided.clear()
 
     def answered_together(self, _calls: int, _taken_s: float) -> None:
@@ -106,9 +110,10 @@ def _given_id(call: CurrentCall | None) -> str:
 
 
 def describe(span: Span, request: object) -> None:
-    """Note what a request is about; a field it does not have, or leaves empty, is left out.
+    """Add a request's tenant, entity, permission and subject to a span, as far as it has them.
 
-    request: a message, or what its handler takes.
+    Args:
+        request: A message, or the argument of its handler.
     """
     if isinstance(request, PageOf):
         request = request.of

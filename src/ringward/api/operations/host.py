@@ -19,11 +19,15 @@ from ringward.api.rest.server import HttpServer
 from ringward.api.settings import OperationsSettings
 
 ShowMetrics = Callable[[str], Awaitable[tuple[bytes, str]]]
-"""The metrics in a format that an Accept header allows, and the media type of it."""
+"""Returns the metrics in a format that an Accept header allows, and its media type."""
 
 
 class OperationsHost(HttpServer):
-    """The HTTP server for metrics and health. show: gives the metrics."""
+    """The HTTP server for metrics and health.
+
+    Args:
+        show: Renders the metrics.
+    """
 
     def __init__(self, health: Health, show: ShowMetrics, settings: OperationsSettings, *, host: str) -> None:
         async def metrics(request: Request) -> Response:

@@ -84,7 +84,7 @@ class ProfilerHost(HttpServer):
         )
 
     async def stop(self, grace_s: float, end_requests: Callable[[], None] = lambda: None) -> None:
-        """See ``HttpServer``. What is being measured ends now."""
+        """End the running profile now, then stop; see ``HttpServer``."""
         self._is_over.set()
         await super().stop(grace_s, end_requests)
 
@@ -118,7 +118,7 @@ class ProfilerHost(HttpServer):
         return _file(body, "application/octet-stream", "heap.pb.gz")
 
     async def _wait(self, request: Request, seconds: int) -> None:
-        """Until the time is over, the client has left, or the node stops."""
+        """Wait until the time is over, the client has left, or the node stops."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds), asyncio.TaskGroup() as group:
                 ends = {group.create_task(_left(request)), group.create_task(self._is_over.wait())}
@@ -141,7 +141,7 @@ async def _show_index(_request: Request) -> Response:
 
 
 async def _show_command(_request: Request) -> Response:
-    """The words of the command between NULs, as Go tells them; values may be secrets."""
+    """Return the program and its flags, separated by NULs as in Go; values are left out, as they may be secrets."""
     words = [word.partition("=")[0] for word in sys.argv if word.startswith("-")]
     return PlainTextResponse("\0".join([sys.argv[0], *words]))
 
@@ -156,14 +156,14 @@ def _file(body: bytes | str, media_type: str, name: str) -> Response:
 
 
 class TokenGuard:
-    """Asks for a token before an application is: ``Bearer TOKEN``, or ``Basic`` with it as the password of anybody."""
+    """ASGI middleware that requires a token: ``Bearer TOKEN``, or ``Basic`` with the token as any user's password."""
 
     def __init__(self, app: ASGIApp, token: str) -> None:
         self._app = app
         self._token = token.encode()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Ask the application, or refuse."""
+        """Pass the request on to the application, or refuse it with 401."""
         shown = _shown(Headers(scope=scope).get("authorization", ""))
         if hmac.compare_digest(shown, self._token):
             await self._app(scope, receive, send)
@@ -173,7 +173,7 @@ class TokenGuard:
 
 
 def _shown(authorization: str) -> bytes:
-    """The token a header shows; empty if it shows none."""
+    """Return the token in an Authorization header, or empty bytes if it has none."""
     scheme, _, credentials = authorization.partition(" ")
     if scheme.lower() == "bearer":
         return credentials.strip().encode()

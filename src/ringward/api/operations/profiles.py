@@ -27,7 +27,11 @@ from ringward.proto.pprof.profile_pb2 import Function, Line, Location, Profile, 
 
 
 class SourceLine(NamedTuple):
-    """Where a stack passes: a line of a function. first_line: of the function, 0 if that is not known."""
+    """One frame of a stack: a line in a function.
+
+    Attributes:
+        first_line: The first line of the function; 0 if that is not known.
+    """
 
     function: str
     file: str
@@ -44,14 +48,14 @@ class SampleType(NamedTuple):
 
 _APART_S = 0.002
 _CPU = SampleType("cpu", "nanoseconds")
-_STACK_DEPTH = 32  # calls of a stack, the innermost
+_STACK_DEPTH = 32  # the innermost frames that are kept of a stack
 _SPACE = SampleType("inuse_space", "bytes")
 _MAX_AWAITED = 100
 
 
 @contextmanager
 def sampled_stacks() -> Iterator[Profiler]:
-    """Samples this thread while the context lasts; it makes the thread some percent slower."""
+    """Sample this thread's stack during the block, which slows the thread by a few percent."""
     profiler = Profiler(interval=_APART_S, async_mode="disabled")
     profiler.start()
     try:
@@ -61,7 +65,7 @@ def sampled_stacks() -> Iterator[Profiler]:
 
 
 def cpu_as_pprof(session: Session) -> bytes:
-    """A profile for ``go tool pprof``: how many samples a stack had, and how long it took."""
+    """Return a CPU profile for ``go tool pprof``, with the samples and the time of each stack."""
     counts: Counter[tuple[str, ...]] = Counter()
     times_s: defaultdict[tuple[str, ...], float] = defaultdict(float)
     for frames, time_s in session.frame_records:
@@ -81,18 +85,18 @@ def cpu_as_pprof(session: Session) -> bytes:
 
 
 def cpu_as_speedscope(session: Session) -> str:
-    """A profile for https://www.speedscope.app, with the order in which things happened."""
+    """Return a CPU profile for https://www.speedscope.app, in chronological order."""
     text: str = SpeedscopeRenderer().render(session)
     return text
 
 
 def cpu_as_text(session: Session) -> str:
-    """A tree for people."""
+    """Return a CPU profile as a human-readable tree."""
     return ConsoleRenderer(unicode=True, color=False, show_all=True).render(session)
 
 
 def _source_line(frame: str) -> SourceLine:
-    """What pyinstrument writes of a frame: name, file and first line between NULs, then attributes behind SOHs."""
+    """Parse a frame of pyinstrument: name, file and first line separated by NULs, then attributes after SOHs."""
     identifier, *attributes = frame.split("\x01")
     name, file, first_line = identifier.split("\0")
     told = {attribute[:1]: attribute[1:] for attribute in attributes}
@@ -102,7 +106,7 @@ def _source_line(frame: str) -> SourceLine:
 
 @contextmanager
 def traced_allocations() -> Iterator[None]:
-    """Traces what is allocated while the context lasts, unless that is done already."""
+    """Trace allocations during the block, unless tracing is already on."""
     if tracemalloc.is_tracing():
         yield
         return
@@ -114,7 +118,7 @@ def traced_allocations() -> Iterator[None]:
 
 
 def heap_as_pprof(snapshot: tracemalloc.Snapshot) -> bytes:
-    """A profile for ``go tool pprof``: how many blocks are held, and how large they are together."""
+    """Return a heap profile for ``go tool pprof``, with the number and total size of each stack's live blocks."""
     writer = ProfileWriter(SampleType("inuse_objects", "count"), _SPACE)
     for found in snapshot.statistics("traceback"):
         stack = [
@@ -125,7 +129,10 @@ def heap_as_pprof(snapshot: tracemalloc.Snapshot) -> bytes:
 
 
 def describe_tasks() -> str:
-    """Tasks that stand at the same place are told once, most of them first; then each thread."""
+    """Return the stacks of all tasks, then those of all threads.
+
+    Tasks with the same stack are listed once, the largest group first.
+    """
     places: dict[tuple[str, ...], list[str]] = defaultdict(list)
     for task in asyncio.all_tasks():
         places[tuple(_awaited(task.get_coro()))].append(task.get_name())
@@ -134,7 +141,7 @@ def describe_tasks() -> str:
         lines += ["", f"{min(names)}{_others(len(names) - 1)}", *(f"    {place}" for place in stack)]
     lines += ["", f"{threading.active_count()} threads"]
     for thread in threading.enumerate():
-        frame = sys._current_frames().get(thread.ident or 0)  # noqa: SLF001 - the way there is
+        frame = sys._current_frames().get(thread.ident or 0)  # noqa: SLF001 - there is no public API for it
         lines += ["", thread.name, *(f"    {place}" for place in _called(frame))]
     return "\n".join(lines) + "\n"
 
@@ -144,7 +151,7 @@ def _others(count: int) -> str:
 
 
 def _awaited(awaitable: Any) -> Iterator[str]:
-    """Where a coroutine waits, the outermost first: coroutines, generators and asynchronous generators in a chain."""
+    """Yield the positions in a chain of awaiting coroutines and generators, the outermost first."""
     for _ in range(_MAX_AWAITED):
         frame = _first(awaitable, "cr_frame", "gi_frame", "ag_frame")
         if frame is None:
@@ -158,7 +165,7 @@ def _first(thing: object, *names: str) -> Any:
 
 
 def _called(frame: FrameType | None) -> Iterator[str]:
-    """Where a thread is, the innermost first."""
+    """Yield the positions in a thread's stack, the innermost first."""
     while frame is not None:
         yield _position(frame)
         frame = frame.f_back
@@ -170,9 +177,12 @@ def _position(frame: FrameType) -> str:
 
 
 class ProfileWriter:
-    """Writes a profile in the format of pprof. Source: github.com/google/pprof, proto/profile.proto.
+    """Writes a profile in the format of pprof.
 
-    kinds: of the values that each stack has, the one people want to see last.
+    Source: github.com/google/pprof, proto/profile.proto.
+
+    Args:
+        kinds: The types of the values that each stack has. Put the one to show by default last.
     """
 
     def __init__(self, *kinds: SampleType) -> None:
@@ -185,18 +195,18 @@ class ProfileWriter:
         return f"<ProfileWriter {len(self._profile.sample)} stacks>"
 
     def add(self, stack: Sequence[SourceLine], *values: int) -> None:
-        """Add a stack, the innermost place first, with a value of each kind."""
+        """Add a stack, the innermost frame first, with a value of each kind."""
         self._profile.sample.append(Sample(location_id=[self._location(place) for place in stack], value=values))
 
     def times(self, *, began_ns: int, taken_ns: int, kind: SampleType, period: int) -> None:
-        """When it was made, and how far samples lie apart: so many of a kind."""
+        """Set the profile's start, its duration, and its sampling period in units of ``kind``."""
         self._profile.time_nanos = began_ns
         self._profile.duration_nanos = taken_ns
         self._profile.period_type.CopyFrom(self._value_type(kind))
         self._profile.period = period
 
     def written(self) -> bytes:
-        """The whole profile."""
+        """Return the profile, serialized and gzipped."""
         profile = Profile()
         profile.CopyFrom(self._profile)
         profile.string_table.extend(self._texts)
