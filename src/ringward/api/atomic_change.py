@@ -108,7 +108,8 @@ async def ensure_can_match(
     async for record in schema_versions(schemas, tenant):
         if any(all(name in record.text for name in _names_in(where)) for where, _ in faults):  # spares compiling
             older = await asyncio.to_thread(compile_schema, record.text)
-            if not (faults := [(where, fault) for where, fault in faults if _mismatch(older, where)]):
+            faults = [(where, fault) for where, fault in faults if _mismatch(older, where)]
+            if not faults:
                 return
     raise faults[0][1]
 
@@ -142,7 +143,9 @@ def _admit_subject(schema: CompiledSchema, where: DataFilter) -> None:
     ids = (where.subject_id,) if isinstance(where, RelationTuple) else where.subject_ids or (WILDCARD,)
     types = {where.subject_type, *([f"{where.subject_type}:{WILDCARD}"] if WILDCARD in ids else [])}
     relations = {target.relation for target in targets if target.type in types}
-    if not (where.subject_relation in relations if is_exact or where.subject_relation else relations):
+    # An empty subject relation means "none" in a tuple, but "any" in a filter.
+    can_match = where.subject_relation in relations if is_exact or where.subject_relation else bool(relations)
+    if not can_match:
         taken = ", ".join(dict.fromkeys("#".join(filter(None, target)) for target in targets))
         message = f"filter {filter_text(where)!r} cannot match: the relation takes {taken}"
         raise NotFound(message, ErrorCode.SUBJECT_TYPE_NOT_FOUND)

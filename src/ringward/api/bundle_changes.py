@@ -190,7 +190,9 @@ def _read_member(
 
     An id may have the sign of the end too, so that is looked for behind the separator.
     """
-    if (parts := template.cut(separator)) and (ends := parts[1].cut(end)):
+    parts = template.cut(separator)
+    ends = parts[1].cut(end) if parts else None
+    if parts and ends:
         entity = _read_entity(parts[0], arguments)
         name = ends[0].fill(arguments)
         rest = ends[1]

@@ -91,11 +91,13 @@ def _rule(rule: Rule) -> pb.RuleDefinition:
 def _permission(name: str, rewrite: Rewrite) -> pb.PermissionDefinition:
     """Operations have two children, as in Permify; where that nests too deep, a chain is one operation."""
     is_binary = depth_of(rewrite, is_binary=True) <= _MAX_DEPTH
-    if not is_binary and (depth := depth_of(rewrite, is_binary=False)) > _MAX_DEPTH:
-        raise LimitExceeded(
-            f"permission {name!r} nests {depth} operations, and its compiled form can hold {_MAX_DEPTH}; "
-            "split it into several permissions"
-        )
+    if not is_binary:
+        depth = depth_of(rewrite, is_binary=False)
+        if depth > _MAX_DEPTH:
+            raise LimitExceeded(
+                f"permission {name!r} nests {depth} operations, and its compiled form can hold {_MAX_DEPTH}; "
+                "split it into several permissions"
+            )
     return pb.PermissionDefinition(name=name, child=_child(rewrite, is_binary=is_binary))
 
 

@@ -274,7 +274,8 @@ class SharedSerializer:
     def __call__(self, message: Message) -> bytes:
         """The bytes of a message."""
         if message is not self._last:
-            self._last, self._raw = message, message.SerializeToString()
+            self._raw = message.SerializeToString()
+            self._last = message
         return self._raw
 
     def shared(self, raw: bytes) -> bytes:

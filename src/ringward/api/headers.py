@@ -81,8 +81,10 @@ def staleness_bound() -> StalenessBound:
 
 def note_state(state: State) -> None:
     """Note for ``staleness_headers`` at which state the present call was answered; of several, the oldest counts."""
-    if state.age_s is not None and (current := _staleness.get()) is not None:
-        current.age_s = max(current.age_s or 0.0, state.age_s)
+    if state.age_s is not None:
+        current = _staleness.get()
+        if current is not None:
+            current.age_s = max(current.age_s or 0.0, state.age_s)
     if state.is_token_replaced:
         _is_token_replaced.set(True)
 
