@@ -4,12 +4,12 @@ from __future__ import annotations
 
 
 def wanted_address(host: str, port: int) -> str:
-    """``host:port`` to listen on; no host means every interface."""
+    """Return the ``host:port`` to listen on; an empty host means every interface."""
     return f"{_bracketed(host) or '[::]'}:{port}"
 
 
 def local_address(host: str, port: int) -> str:
-    """``host:port`` where clients on this machine reach a listener of that host."""
+    """Return the ``host:port`` at which clients on this machine reach a listener on that host."""
     return f"{_bracketed(host) or '127.0.0.1'}:{port}"
 
 

@@ -26,16 +26,22 @@ from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 
 
 def precondition_from_proto(message: pb.Precondition) -> Precondition:
-    """Return the precondition. Raises as ``filter_from_proto``."""
+    """Convert a precondition.
+
+    Raises as ``filter_from_proto``.
+    """
     must_exist = message.HasField("must_exist")
     return Precondition(filter_from_proto(message.must_exist if must_exist else message.must_not_exist), must_exist)
 
 
 def filter_from_proto(message: pb.DataFilter, *, needs_id: bool = True) -> DataFilter:
-    """Return the filter. Raises InvalidRequest (VALIDATION) unless it names entities or subjects by type and id.
+    """Convert a filter, which must name entities or subjects by type and id.
 
-    Such a filter cannot match a whole tenant, and a store finds its rows through an index. Without ``needs_id`` it only
-    has to restrict something.
+    Such a filter cannot match a whole tenant, and a store finds its rows through an index. Raises InvalidRequest
+    (VALIDATION) for a broader one.
+
+    Args:
+        needs_id: If false, the filter only has to restrict something.
     """
     if message.HasField("tuple"):
         return tuple_from_proto(message.tuple)
@@ -81,6 +87,7 @@ def admit_filter(schema: CompiledSchema, where: DataFilter) -> None:
 
     if where.entity_type:
         require("entity type", where.entity_type, schema.entities, ErrorCode.ENTITY_DEFINITION_NOT_FOUND)
+    # Without an entity type, a name is valid if any type declares it.
     entities = [schema.entities[where.entity_type]] if where.entity_type else schema.entities.values()
     if isinstance(where, AttributeFilter):
         attributes = {name for entity in entities for name in entity.attributes}
@@ -94,6 +101,7 @@ def admit_filter(schema: CompiledSchema, where: DataFilter) -> None:
         require("subject type", where.subject_type, schema.entities, ErrorCode.SUBJECT_TYPE_NOT_FOUND)
     if where.subject_relation:
         subjects = [schema.entities[where.subject_type]] if where.subject_type else schema.entities.values()
+        # The relation of a subject, as in group:1#member, may also be a permission.
         members = {name for entity in subjects for name in (*entity.relations, *entity.permissions)}
         require("subject relation", where.subject_relation, members, ErrorCode.RELATION_DEFINITION_NOT_FOUND)
 
@@ -101,12 +109,14 @@ def admit_filter(schema: CompiledSchema, where: DataFilter) -> None:
 async def ensure_can_match(
     schemas: SchemaStore, tenant: str, schema: CompiledSchema, filters: Iterable[DataFilter]
 ) -> None:
-    """Raise NotFound for a filter that matches nothing that a schema, or any other version of the tenant, admits."""
+    """Raise NotFound for a filter that cannot match under this schema or any other version of the tenant's."""
     faults = [(where, fault) for where in filters if (fault := _mismatch(schema, where))]
     if not faults:
         return
+    # Rows that were written under another version may still be stored, so a filter may name them.
     async for record in schema_versions(schemas, tenant):
-        if any(all(name in record.text for name in _names_in(where)) for where, _ in faults):  # spares compiling
+        # Compile only a version whose text has all names of one of the filters.
+        if any(all(name in record.text for name in _names_in(where)) for where, _ in faults):
             older = await asyncio.to_thread(compile_schema, record.text)
             faults = [(where, fault) for where, fault in faults if _mismatch(older, where)]
             if not faults:
@@ -140,6 +150,7 @@ def _admit_subject(schema: CompiledSchema, where: DataFilter) -> None:
         for target in entity.targets_with_wildcards(where.relation)
     ]
     is_exact = isinstance(where, RelationTuple)
+    # A filter without subject ids also matches the wildcard.
     ids = (where.subject_id,) if isinstance(where, RelationTuple) else where.subject_ids or (WILDCARD,)
     types = {where.subject_type, *([f"{where.subject_type}:{WILDCARD}"] if WILDCARD in ids else [])}
     relations = {target.relation for target in targets if target.type in types}

@@ -1,16 +1,16 @@
 """Turns a bundle and its arguments into the tuples and attributes it writes and deletes.
 
-A template is cut at its separators first (``:``, ``#``, ``@``, ``$``, ``|``, and the commas of a list), and its parts
-are filled then. So an argument is one plain value, whatever signs it has: in ``user:{{.uid}}`` it is an id, in
-``string[]:{{.tag}}`` one element.
+A template is first split at its separators (``:``, ``#``, ``@``, ``$``, ``|``, and the commas of a list), and only then
+are its parts filled. So an argument is one plain value, whatever characters it has: in ``user:{{.uid}}`` it is an id,
+in ``string[]:{{.tag}}`` one element.
 
-Only where a template has no separator must an argument bring it, as part of a whole: a subject such as
+Only where a template lacks a separator must an argument supply it, as part of a larger value: a subject such as
 ``group:1#member`` for ``doc:{{.id}}#viewer@{{.who}}``, or a whole tuple for ``{{.row}}``.
 
 Of Go's template language ``{{.name}}`` is understood, also with spaces and trim markers (``{{- .name -}}``), and
 nothing else: no functions, conditionals or comments. A value is not escaped, and never read as a template itself.
 
-What comes out must keep the rules of the contract for a Data.Write.
+The results must pass the contract's validation rules for a Data.Write.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ from ringward.model.tuples import ELLIPSIS_RELATION, EntityRef, RelationTuple, S
 from ringward.storage.base import Bundle, BundleOperation, Changeset
 
 MAX_FILLED_CHARACTERS = 4 * 1024 * 1024
-"""How much text one run may make: what one message can carry. Without it a value that stands in many places would
-let a small request fill the memory of a node."""
+"""How much text one run may produce: what one message can carry. Without this limit, an argument that is used many
+times would let a small request fill the memory of a node."""
 
 _OPENING = "{{"
 _CLOSING = "}}"
@@ -44,10 +44,15 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class _TextField(Generic[T]):
-    """A sort of text. trim: drops the blanks that are no part of it.
+    """The syntax of one kind of template: a tuple or an attribute.
 
-    separators: those a template may have, in order. Either all are there, and ids may have more of them, or some are
-    left to the values.
+    Attributes:
+        written: The syntax as error messages show it.
+        trim: Strips the whitespace that is not part of the text.
+        separators: Matches the valid sequences of a template's separators. Either all are present, and ids may contain
+            more of them, or some are left to the arguments.
+        no_separator: Matches any other character.
+        read: Fills a template with arguments, and parses the result.
     """
 
     written: str
@@ -58,9 +63,9 @@ class _TextField(Generic[T]):
 
 
 def check_bundle(bundle: Bundle) -> None:
-    """Return if the bundle can be run, given the right arguments.
+    """Validate that the bundle can be run, given the right arguments.
 
-    Raises InvalidRequest (ALREADY_EXIST) for a text that stands twice in one list of one operation, and InvalidRequest
+    Raises InvalidRequest (ALREADY_EXIST) for a text that appears twice in one list of one operation, and InvalidRequest
     (VALIDATION) for a bundle without a name and for a text that no argument can make a tuple or an attribute.
     """
     if not bundle.name:
@@ -74,15 +79,19 @@ def check_bundle(bundle: Bundle) -> None:
 
 
 def count_changes(bundle: Bundle) -> int:
-    """How many tuples and attributes the bundle writes and deletes."""
+    """Return how many tuples and attributes the bundle writes and deletes."""
     return sum(1 for _ in _texts(bundle))
 
 
 def changes_of(bundle: Bundle, arguments: Mapping[str, str]) -> list[Changeset]:
-    """What the bundle changes, one Changeset for each operation. Arguments it does not declare may be given too.
+    """Return the changes of a run of the bundle, one Changeset for each operation.
 
-    Raises InvalidRequest: MISSING_ARGUMENT for a declared argument that is not given, VALIDATION, quoting the result,
-    for a text that is no tuple or attribute once it is filled. Raises LimitExceeded for MAX_FILLED_CHARACTERS.
+    Arguments that the bundle does not declare may be given too.
+
+    Raises:
+        InvalidRequest: MISSING_ARGUMENT for a declared argument that is not given; VALIDATION, quoting the result, for
+            a text that is not a tuple or an attribute once it is filled.
+        LimitExceeded: If the filled texts would exceed MAX_FILLED_CHARACTERS.
     """
     with _named(bundle):
         missing = [name for name in bundle.arguments if name not in arguments]
@@ -96,7 +105,7 @@ def changes_of(bundle: Bundle, arguments: Mapping[str, str]) -> list[Changeset]:
 
 
 def mistyped_lists(bundle: Bundle) -> Iterator[str]:
-    """How each list in a valid bundle that looks mistyped is read, with the names of arguments as their values."""
+    """Yield how each list that looks mistyped in a valid bundle is parsed, with arguments' names as their values."""
     for text in chain.from_iterable(operation.attributes_write for operation in bundle.operations):
         if listed := text.partition("|string[]:")[2]:
             template = Template.parse(listed)
@@ -106,7 +115,10 @@ def mistyped_lists(bundle: Bundle) -> Iterator[str]:
 
 
 def mistyped_results(changesets: Sequence[Changeset]) -> Iterator[str]:
-    """As ``mistyped_lists`` for a run, where an argument may bring a comma. Words are masked: they may be personal."""
+    """Yield the lists that look mistyped in the results of a run, where an argument may contain a comma.
+
+    Words are masked, since they may be personal data.
+    """
     for attribute in chain.from_iterable(changes.attributes_written for changes in changesets):
         items = attribute.value.value
         if isinstance(items, tuple) and (attribute.value.mistyped_list() or any("," in str(item) for item in items)):
@@ -122,7 +134,7 @@ def _texts(bundle: Bundle) -> Iterator[str]:
 
 
 def _changeset(operation: BundleOperation, arguments: Mapping[str, str]) -> Changeset:
-    """One operation; the value of an attribute to delete is there for the form only."""
+    """Return the changes of one operation; the value of an attribute to delete is parsed, but ignored."""
     deleted = _read_list(operation.attributes_delete, _ATTRIBUTE, arguments)
     return Changeset(
         tuples_written=_read_list(operation.relationships_write, _TUPLE, arguments),
@@ -141,6 +153,7 @@ def _check_list(name: str, texts: Sequence[str], form: _TextField[T]) -> None:
         template = Template.parse(text)
         if not form.separators.fullmatch(form.no_separator.sub("", "".join(template.literals))):
             raise InvalidRequest(f"{name}: expected {form.written}, got {clipped(text)}", ErrorCode.VALIDATION)
+        # A text without placeholders can be validated completely now.
         if not template.names:
             _read(text, form, {})
 
@@ -186,9 +199,10 @@ def _read_attribute(template: Template, arguments: Mapping[str, str]) -> Attribu
 def _read_member(
     template: Template, separator: str, end: str, arguments: Mapping[str, str]
 ) -> tuple[EntityRef, str, Template] | None:
-    """The entity and the name in ``type:id#relation@…`` or ``type:id$name|…``, and what follows; None without an end.
+    """Return the entity, the name and the rest of ``type:id#relation@…`` or ``type:id$name|…``.
 
-    An id may have the sign of the end too, so that is looked for behind the separator.
+    Returns None if the template has no ``end``. An id may contain that character too, so it is searched for after the
+    separator first.
     """
     parts = template.cut(separator)
     ends = parts[1].cut(end) if parts else None
@@ -197,6 +211,7 @@ def _read_member(
         name = ends[0].fill(arguments)
         rest = ends[1]
     elif parts := template.cut(end):
+        # The template lacks the separator, so an argument must supply it.
         owner, _, name = parts[0].fill(arguments).partition(separator)
         entity = EntityRef.parse(owner)
         rest = parts[1]
@@ -214,7 +229,8 @@ def _read_subject(template: Template, arguments: Mapping[str, str]) -> SubjectRe
             return SubjectRef.parse(template.fill(arguments))
         return SubjectRef(*_read_entity(template, arguments))
     relation = parts[1].fill(arguments)
-    if not relation:  # the set of a group's members must not become the group
+    if not relation:
+        # An empty argument must not turn a group's members into the group itself.
         raise InvalidRequest("the relation of the subject is empty")
     return SubjectRef(*_read_entity(parts[0], arguments), "" if relation == ELLIPSIS_RELATION else relation)
 
@@ -227,7 +243,7 @@ def _read_entity(template: Template, arguments: Mapping[str, str]) -> EntityRef:
 
 
 def _read_value(kind: Template, value: Template, arguments: Mapping[str, str]) -> AttributeValue:
-    """A list without any text is empty."""
+    """Parse an attribute's value; an empty text gives an empty list for an array type."""
     read_kind = AttributeKind.parse(kind.fill(arguments))
     text = value.fill(arguments)
     if not read_kind.is_array:
@@ -237,7 +253,7 @@ def _read_value(kind: Template, value: Template, arguments: Mapping[str, str]) -
 
 @contextmanager
 def _named(bundle: Bundle) -> Iterator[None]:
-    """Errors say which bundle they are about."""
+    """Prefix the errors of the block with the bundle's name."""
     try:
         yield
     except (InvalidRequest, LimitExceeded) as error:
@@ -262,14 +278,17 @@ _ATTRIBUTE = _TextField(
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """A text in its parts: a literal, a name, a literal, … There is always one literal more than names."""
+    """A parsed template: literals that alternate with the names of placeholders, starting and ending with a literal."""
 
     literals: tuple[str, ...]
     names: tuple[str, ...]
 
     @classmethod
     def parse(cls, text: str) -> Template:
-        """Read a template. Raises InvalidRequest (VALIDATION), quoting the part that is not understood."""
+        """Parse a template.
+
+        Raises InvalidRequest (VALIDATION), quoting the part that is not understood.
+        """
         first, *others = text.split(_OPENING)
         literals = [first]
         names = []
@@ -278,22 +297,23 @@ class Template:
             if not closing:
                 raise _refusal(f"{{{{ is not closed in {clipped(text)}")
             names.append(_name_in(action))
+            # Go's trim markers, {{- and -}}, remove the whitespace beside the placeholder.
             if action.startswith("-"):
                 literals[-1] = literals[-1].rstrip(_BLANKS)
             literals.append(literal.lstrip(_BLANKS) if action.endswith("-") else literal)
         return cls(tuple(literals), tuple(names))
 
     def size(self, arguments: Mapping[str, str]) -> int:
-        """How many characters ``fill`` would give."""
+        """Return how many characters ``fill`` would produce."""
         return sum(map(len, self.literals)) + sum(len(arguments.get(name, "")) for name in self.names)
 
     def fill(self, arguments: Mapping[str, str]) -> str:
-        """The text with its places filled; a name without an argument leaves nothing."""
+        """Return the text with its placeholders filled; one without an argument becomes empty."""
         values = (arguments.get(name, "") for name in self.names)
         return "".join(chain.from_iterable(zip_longest(self.literals, values, fillvalue="")))
 
     def cut(self, separator: str) -> tuple[Template, Template] | None:
-        """What stands before and after the first separator of the text itself; None if it has none."""
+        """Split at the first separator in the literals; return None if they have none."""
         for number, literal in enumerate(self.literals):
             before, found, after = literal.partition(separator)
             if found:
@@ -304,7 +324,7 @@ class Template:
         return None
 
     def split(self, separator: str) -> Iterator[Template]:
-        """The parts between all separators of the text itself."""
+        """Yield the parts between all separators in the literals."""
         rest: Template | None = self
         while rest is not None:
             part, rest = rest.cut(separator) or (rest, None)
@@ -312,7 +332,10 @@ class Template:
 
 
 def clipped(text: str, limit: int = 200) -> str:
-    """The text quoted for a message, cut where it is long: a message travels in headers, which have little room."""
+    """Quote a text for an error message, and truncate it if it is long.
+
+    Messages travel in headers, which have little room.
+    """
     return repr(text) if len(text) <= limit else f"{text[:limit]!r}…"
 
 

@@ -43,7 +43,10 @@ _ATTRIBUTE_TYPES = {
 
 
 def schema_to_proto(schema: CompiledSchema) -> pb.SchemaDefinition:
-    """The whole schema as one message. Raises LimitExceeded for a permission that nests too deep for one."""
+    """Convert a whole schema to one message.
+
+    Raises LimitExceeded for a permission that nests too deep for protobuf.
+    """
     return pb.SchemaDefinition(
         entity_definitions={name: _entity(entity) for name, entity in schema.entities.items()},
         rule_definitions={name: _rule(rule) for name, rule in schema.rules.items()},
@@ -89,7 +92,10 @@ def _rule(rule: Rule) -> pb.RuleDefinition:
 
 
 def _permission(name: str, rewrite: Rewrite) -> pb.PermissionDefinition:
-    """Operations have two children, as in Permify; where that nests too deep, a chain is one operation."""
+    """Convert a permission.
+
+    Operations have two children, as in Permify. Where that would nest too deep, a chain becomes one operation.
+    """
     is_binary = depth_of(rewrite, is_binary=True) <= _MAX_DEPTH
     if not is_binary:
         depth = depth_of(rewrite, is_binary=False)

@@ -46,7 +46,7 @@ _MAX_TENANTS_NAMED = 10  # of up to 129 bytes each
 
 
 class EdgeStatus(NamedTuple):
-    """How an error looks from outside: the gRPC code and the HTTP status."""
+    """The gRPC code and the HTTP status of an error."""
 
     grpc: StatusCode
     http: int
@@ -76,10 +76,10 @@ STATUSES: dict[type[AuthzError], EdgeStatus] = {
 
 
 def status_of(error: AuthzError) -> EdgeStatus:
-    """The status of an error: by its type, nearest ancestor first, unless its code belongs to a client's mistake.
+    """Return the status of an error: by its code if that marks a client error, else by its nearest listed type.
 
-    The contract derives the status from the code's number, and some of its codes say 404 for what is a mistake in the
-    request (SUBJECT_TYPE_NOT_FOUND, ATTRIBUTE_TYPE_MISMATCH). Who is not known stays unknown whatever the number: the
+    The contract derives the status from the code's number, so some mistakes in a request give 404
+    (SUBJECT_TYPE_NOT_FOUND, ATTRIBUTE_TYPE_MISMATCH). Unauthenticated keeps its status whatever the number: the
     contract sends INVALID_KEY, 2022, as 401.
     """
     if error.code is not None and error.code // 1000 in (2, 4) and not isinstance(error, Unauthenticated):
@@ -88,12 +88,15 @@ def status_of(error: AuthzError) -> EdgeStatus:
 
 
 def code_of(error: Exception) -> StatusCode:
-    """The gRPC code a call fails with, whatever it fails with: what is no error of ours is a bug, and INTERNAL."""
+    """Return the gRPC code for any exception; one that is not an AuthzError is a bug, and gives INTERNAL."""
     return status_of(error).grpc if isinstance(error, AuthzError) else StatusCode.INTERNAL
 
 
 def message_of(error: AuthzError) -> str:
-    """The status message. Schema errors keep their ``line:col: text`` form."""
+    """Return the status message of an error.
+
+    Schema errors keep their ``line:col: text`` form.
+    """
     if isinstance(error, InvalidSchema):
         return shorten(str(error))
     if error.code is None:
@@ -102,9 +105,9 @@ def message_of(error: AuthzError) -> str:
 
 
 def explanation_of(error: AuthzError) -> str:
-    """What a person needs to mend the request; several lines for a schema error.
+    """Return the text that a person needs to fix the request; several lines for a schema error.
 
-    A failing store is the operator's to mend: its text names files, and goes to the log only.
+    The text of a storage failure is for the operator: it names files, and goes only to the log.
     """
     if isinstance(error, StorageFailed):
         return "the store failed; the log of the node says why"
@@ -112,25 +115,26 @@ def explanation_of(error: AuthzError) -> str:
 
 
 def reason_of(error: AuthzError) -> str:
-    """The name by which a program tells errors apart: the code, or else the class."""
+    """Return the machine-readable name of an error: that of its code, or else of its class."""
     return error.code.wire_name if error.code is not None else type(error).__name__
 
 
 def shorten(text: str) -> str:
-    """The text, its middle left out if it is longer than a client takes in trailing metadata (8 KiB in all)."""
+    """Cut the middle out of a long text, since clients accept only 8 KiB of trailing metadata in all."""
     if len(text) <= _MAX_EXPLAINED:
         return text
     return f"{text[: _MAX_EXPLAINED // 2]} … {text[-_MAX_EXPLAINED // 2 :]}"
 
 
 def rich_status(error: AuthzError) -> Status:
-    """The google.rpc.Status of an error: its explanation as an ErrorInfo and, where waiting helps, a RetryInfo."""
+    """Return the google.rpc.Status of an error, with an ErrorInfo and, where waiting helps, a RetryInfo."""
     info = ErrorInfo(
         reason=reason_of(error),
         domain=ERROR_DOMAIN,
         metadata={"explanation": shorten(explanation_of(error))},
     )
-    if status_of(error) is NOT_FOUND:  # without a code, clients match the explanation, which may quote the request
+    if status_of(error) is NOT_FOUND:
+        # Without a code, clients would match the explanation, which may quote the request.
         info.metadata["code"] = "OUTSIDE_SCHEMA" if isinstance(error, OutsideSchema) else "OTHER"
     if isinstance(error, PermissionDenied) and error.tenants:
         ids_first = sorted(error.tenants, key=lambda pattern: (pattern.endswith("*"), pattern))
@@ -147,19 +151,22 @@ def rich_status(error: AuthzError) -> Status:
 
 
 class LimitRefusal(NamedTuple):
-    """A LimitExceeded as the key of a cache: building its status would cost half as much as answering a check."""
+    """A LimitExceeded in hashable form, so that its status can be cached.
+
+    Building the status would cost half as much as answering a check.
+    """
 
     text: str
     retry_after_ms: int
 
     @property
     def error(self) -> LimitExceeded:
-        """An equal error."""
+        """The equivalent error."""
         return LimitExceeded(self.text, retry_after_s=self.retry_after_ms / 1000)
 
 
 def refusal_of(error: Exception) -> LimitRefusal | None:
-    """None unless the error is that of a limit, after which the call may be retried."""
+    """Return the refusal for a LimitExceeded that says when to retry and has no code, else None."""
     if type(error) is LimitExceeded and error.retry_after_s is not None and error.code is None:
         return LimitRefusal(shorten(str(error)), ceil(error.retry_after_s * 1000))
     return None
@@ -167,13 +174,16 @@ def refusal_of(error: Exception) -> LimitRefusal | None:
 
 @lru_cache(256)
 def details_of(refusal: LimitRefusal) -> bytes:
-    """The serialized google.rpc.Status."""
+    """Return the serialized google.rpc.Status of a refusal."""
     serialized: bytes = rich_status(refusal.error).SerializeToString()
     return serialized
 
 
 def fail_call(rpc: str, call: ServerCall, record: CallRecord, error: Exception) -> None:
-    """End a gRPC call with the status of an error. A bug is logged: its traceback is not for clients."""
+    """End a gRPC call with the status of an error.
+
+    A bug is logged, and its traceback is not sent to the client.
+    """
     if refusal := refusal_of(error):
         record.failed(StatusCode.RESOURCE_EXHAUSTED, error)
         call.fail(StatusCode.RESOURCE_EXHAUSTED, refusal.text, details_of(refusal), refusal.retry_after_ms)
@@ -194,13 +204,13 @@ def fail_call(rpc: str, call: ServerCall, record: CallRecord, error: Exception) 
 
 
 def status_of_bug() -> Status:
-    """The status for an unexpected exception, with the request id under which the log has the details."""
+    """Return the status for an unexpected exception, with the request id under which the log has the details."""
     number: int = StatusCode.INTERNAL.value[0]
     return Status(code=number, message="internal error", details=_where_to_look())
 
 
 def _where_to_look() -> list[PackedAny]:
-    """The id by which the log names the call, as a RequestInfo."""
+    """Return the current request id as a RequestInfo detail, if there is one."""
     call = current_call()
     return [_packed(RequestInfo(request_id=call.request_id))] if call and call.request_id else []
 

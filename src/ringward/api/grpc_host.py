@@ -1,7 +1,7 @@
 """Serves the API over gRPC: each endpoint as a method, with health and reflection beside them.
 
-Every call is observed, admitted and given its deadline here, and an error becomes the status it ends with. Which
-transport carries it makes no difference.
+Every call is observed, admitted and given its deadline here, and errors become statuses. This works the same on the
+native transport and on grpcio.
 """
 
 from __future__ import annotations
@@ -44,19 +44,19 @@ from ringward.transport.fair_limit import FairLimit
 from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService
 
 CALLS_PER_CONNECTION = 1_024
-"""At once; more wait at the client. What is not admitted yet is bounded by nothing else."""
+"""Concurrent calls; more wait at the client. This is the only bound on calls that are not admitted yet."""
 
 MAX_WAITING_STREAMS = 10_000
 """Open calls of health and reflection, which the limits for calls leave out."""
 
 _METADATA_BYTES = 32 * 1024  # tokens of issuers that list a caller's groups are longer than gRPC's 8 KiB
 _CONNECTIONS = 20_000
-_PING_S = 60.0  # a client that is gone without a word gives its streams back this soon, not in two hours
+_PING_S = 60.0  # frees the streams of a client that has vanished this soon, not after two hours
 _PONG_S = 20.0
 
 
 def client_bounds(max_message_bytes: int, *, age_s: float = math.inf, age_grace_s: float = math.inf) -> TransportLimits:
-    """The limits for connections and calls of clients; see ``TransportLimits`` for the arguments."""
+    """Return the limits for clients' connections and calls; see ``TransportLimits`` for the arguments."""
     return TransportLimits(
         message_bytes=max_message_bytes,
         metadata_bytes=_METADATA_BYTES,
@@ -114,7 +114,10 @@ class GrpcHost:
         return self._listener.refused
 
     async def start(self) -> None:
-        """Listen. Raises Unavailable, naming the address, if that is not possible."""
+        """Start listening.
+
+        Raises Unavailable, naming the address, if that is not possible.
+        """
         self._port = await self._listener.listen(wanted_address(self._host, self._wanted_port))
 
     async def stop(self, grace_s: float) -> None:
@@ -151,10 +154,10 @@ class GrpcHost:
         return Method(name, handler.handle, batched=partial(GrpcChecks, route, endpoint.reader.of_bytes))
 
     def _open_method(self, name: str, handle: Handle, kind: MethodKind) -> Method:
-        """A method of health or reflection.
+        """Return a method of health or reflection.
 
-        Requests are small. Calls wait most of the time, so they take no place among the others, and end as soon as the
-        node stops.
+        Their requests are small. Their calls wait most of the time, so they have a limit of their own, and end as soon
+        as the node stops.
         """
 
         async def handle_limited(call: ServerCall) -> None:
@@ -165,7 +168,10 @@ class GrpcHost:
 
     @asynccontextmanager
     async def _place_of(self, connection: str) -> AsyncIterator[None]:
-        """Raises LimitExceeded if there are too many open calls, and Unavailable when the node stops."""
+        """Hold a slot for a call of health or reflection.
+
+        Raises LimitExceeded if there are too many open calls, and Unavailable when the node stops.
+        """
         with self._waiting.place(connection):
             async with self._waiting_limits.limited(None):
                 yield
@@ -194,19 +200,21 @@ class UnaryHandler:
         self._admission = admission
 
     async def handle(self, call: ServerCall) -> None:
-        """Handle a call. Raises nothing but cancellation."""
+        """Handle a call; only cancellation is raised."""
         with self._observe(call) as record:
             try:
                 raw = call.take_message() or b""
                 record.began_s -= call.waited_s()
                 async with _admitted(self._rpc, self._admission, call, raw):
                     want_reason(call)
-                    if self._writes:  # listing the metadata would slow checks and lookups down
+                    # Only for writes: listing the metadata would slow down checks and lookups.
+                    if self._writes:
                         warn_of_headers(call.metadata())
                     bound = staleness_bound_of(call, self._admission.staleness)
                     with time_limited(call.time_left_s()), Reservation(self._admission.memory) as reservation:
                         await _reserve(raw, reservation)
-                        if bound == EXACT:  # as for most calls, which are spared the context
+                        # Most calls are exact, and skip the cost of the context manager.
+                        if bound == EXACT:
                             response = await self._answer(raw)
                             metadata = staleness_headers()
                         else:
@@ -224,13 +232,16 @@ def _admitted(rpc: str, admission: AdmissionControl, call: ServerCall, raw: byte
 
 
 async def _reserve(raw: bytes, reservation: Reservation) -> None:
-    """Wait until there is memory to parse a request. Raises LimitExceeded."""
+    """Wait until there is memory to parse a request.
+
+    Raises LimitExceeded if there is none.
+    """
     reservation.receive(len(raw))
     await reservation.wait_to_parse()
 
 
 def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:
-    """The handler of an RPC with a stream of responses."""
+    """Return the handler of a server-streaming RPC."""
     serialize = SharedSerializer()
 
     async def handle(call: ServerCall) -> None:
@@ -247,7 +258,7 @@ def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:
 
 
 class _GrpcResponses:
-    """Fulfils ``ResponseStream``."""
+    """Implements ``ResponseStream``."""
 
     def __init__(self, call: ServerCall, serialize: SharedSerializer) -> None:
         self._call = call
@@ -262,9 +273,9 @@ class _GrpcResponses:
 
 
 class SharedSerializer:
-    """Serializes a response once that goes to many streams: they send it right after each other.
+    """Serializes a response only once when many streams send it one after another.
 
-    A message of 1000 changes takes 0.2 ms, with 1000 watchers a fifth of a second for each transaction.
+    A message of 1000 changes takes 0.2 ms, which with 1000 watchers would be a fifth of a second for each transaction.
     """
 
     def __init__(self) -> None:
@@ -272,14 +283,14 @@ class SharedSerializer:
         self._raw = self._last_large = b""
 
     def __call__(self, message: Message) -> bytes:
-        """The bytes of a message."""
+        """Return the serialized message."""
         if message is not self._last:
             self._raw = message.SerializeToString()
             self._last = message
         return self._raw
 
     def shared(self, raw: bytes) -> bytes:
-        """One object for equal bytes in a row, since grpcio keeps it until the client has read them."""
+        """Return one shared object for consecutive equal bytes, since grpcio keeps each until its client has read it."""
         if raw != self._last_large:
             self._last_large = raw
         return self._last_large

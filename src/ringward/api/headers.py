@@ -1,7 +1,7 @@
-"""Reads what a client asks for in the headers of a call, and writes what the headers of its answer tell.
+"""Reads the staleness and reason headers of a call, and writes those of its response.
 
-That is how old an answer may be and how old it is, and what decided a check. The same names serve gRPC metadata and
-HTTP headers.
+They say how old an answer may be, how old it is, and what decided a check. The same names serve gRPC metadata and HTTP
+headers.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from ringward.model.history import CHANGE_REASON
 from ringward.transport.calls import Metadata
 
 MAX_STALENESS = "ringward-max-staleness"
-"""What a client sends: seconds, as in ``5``, ``0.5`` or ``5s``; 0 asks for an exact answer whatever the default is."""
+"""In a request: seconds, as in ``5``, ``0.5`` or ``5s``; 0 asks for an exact answer whatever the default is."""
 
 STALENESS = "ringward-staleness"
-"""What it is told, in seconds, if the answer was given at a head that was not read for the call."""
+"""In a response: the age in seconds, if the answer was given at a head that was not read for the call."""
 
 SNAP_TOKEN = "ringward-snap-token"  # noqa: S105 - a header
 """``replaced`` if the call's snap token is too old or of another database: it was answered at the newest state."""
@@ -44,9 +44,9 @@ _MAX_CHARACTERS = 4_000  # of a reason: clients take 8 KiB of metadata in all
 
 
 def staleness_bound_of(call: CallHead, default: StalenessBound) -> StalenessBound:
-    """What a call accepts: what its header says, in an outage too, else the default.
+    """Return the staleness bound in a call's header, which also applies in an outage, or else the default.
 
-    Raises InvalidRequest for a header that is no number of seconds.
+    Raises InvalidRequest for a header that is not a number of seconds.
     """
     text = call.header(MAX_STALENESS)
     return default if text is None else _parse(text.strip())
@@ -74,13 +74,16 @@ _is_token_replaced: ContextVar[bool] = ContextVar("is_token_replaced", default=F
 
 
 def staleness_bound() -> StalenessBound:
-    """What the present call accepts."""
+    """Return the staleness bound of the current call."""
     current = _staleness.get()
     return EXACT if current is None else current.bound
 
 
 def note_state(state: State) -> None:
-    """Note for ``staleness_headers`` at which state the present call was answered; of several, the oldest counts."""
+    """Record the state at which the current call was answered, for ``staleness_headers``.
+
+    Of several states, the oldest counts.
+    """
     if state.age_s is not None:
         current = _staleness.get()
         if current is not None:
@@ -90,7 +93,11 @@ def note_state(state: State) -> None:
 
 
 def staleness_headers(state: State | None = None) -> Metadata:
-    """The headers of an answer at a state, by default the noted one; none for the state that was asked for."""
+    """Return the headers that report a stale answer or a replaced snap token, if either applies.
+
+    Args:
+        state: The state of the answer; by default the one that ``note_state`` has recorded.
+    """
     aged = state or _staleness.get()
     age_s = None if aged is None else aged.age_s
     headers = () if age_s is None else ((STALENESS, f"{math.ceil(age_s * 1000) / 1000:.3f}"),)
@@ -110,11 +117,11 @@ def _parse(text: str) -> StalenessBound:
 _told: ContextVar[Reason | None] = ContextVar("told_reason", default=None)
 
 note_reason = _told.set
-"""Note what decided the check of the present call; None if that is not known."""
+"""Record what decided the check of the current call; None if that is not known."""
 
 
 def asks_for_reason(call: CallHead) -> bool:
-    """True if a call asks for the reason of its answer."""
+    """Return whether a call asks for the reason of its answer."""
     if not (text := call.header(REASON)):
         return False
     text = text.strip().lower()
@@ -125,16 +132,19 @@ def asks_for_reason(call: CallHead) -> bool:
 
 
 def want_reason(call: CallHead) -> None:
-    """Have the reason found for the present call, if it asks for it. Raises PermissionDenied if it may not."""
+    """Turn on reasons for the current call, if it asks for them.
+
+    Raises PermissionDenied if the caller lacks the role insight.
+    """
     if asks_for_reason(call):
         current_caller().require_role(Role.INSIGHT, f"the header {REASON}")
         set_wants_reasons(True)
 
 
 def reason_headers(call: CallHead) -> Metadata:
-    """The header with the reason, if the call asks for it: a JSON list of texts, ASCII.
+    """Return the header with the reason, if the call asks for it.
 
-    The last are left out if it would be too long.
+    Its value is a JSON list of texts, in ASCII. The last texts are dropped if it would be too long.
     """
     reason = _told.get()
     if reason is None or not asks_for_reason(call):

@@ -1,6 +1,6 @@
-"""Says whether a node is ready: once it has come all the way, and as long as its store answers.
+"""Reports whether a node is ready: once it has started up, and as long as its store answers.
 
-Where older answers may be given while the store cannot be reached, the node stays ready meanwhile, and says so.
+A node that may give stale answers while its store is unreachable stays ready, and reports that it is degraded.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ ReadWarning = Callable[[], str]
 """What an operator should look into although the node takes requests; empty if there is nothing."""
 
 PATIENCE_S = 5.0
-"""For the store to answer a ping. One behind a network that swallows packets would not for half a minute, and longer
-than this nobody waits for an answer that a check needs first."""
+"""The timeout of a ping. Behind a network that drops packets a ping would hang for half a minute, and no client waits
+longer than this for a check."""
 
 DEGRADED_PATIENCE_S = 0.5
-"""The same where the node can do without: probes give up after a second, and would take it for dead."""
+"""The timeout where the node can answer without its store: probes give up after a second, and would count it as dead."""
 
 
 class NodeStatus(Enum):
-    """How it stands with a node, in words for people that tell nothing of what only its log should say.
+    """The status of a node; its values are public texts, without the details that belong in the log.
 
-    The way of a node is OPENING, JOINING and WARMING_UP if it is one of a cluster, SERVING, LEAVING. DEGRADED: the
-    store cannot be reached, and the node gives older answers.
+    A node goes through OPENING, then JOINING and WARMING_UP if it is in a cluster, then SERVING and LEAVING. DEGRADED
+    means that the store is unreachable, and the node gives stale answers.
     """
 
     OPENING = "opening the store"
@@ -51,14 +51,19 @@ class NodeStatus(Enum):
 
     @property
     def is_ready(self) -> bool:
-        """True if calls may be sent to the node."""
+        """Whether calls may be sent to the node."""
         return self in (NodeStatus.SERVING, NodeStatus.DEGRADED)
 
 
 class Health:
-    """How it stands with a node now. ping: of its store; without it, the node is still on its way.
+    """Tracks the status of a node.
 
-    ping_s: how long the store took to answer when last it was asked, or how long it was waited for.
+    Args:
+        ping: Pings the store. Without it the node is still starting, until ``serve`` is called.
+        patience_s: The timeout of a ping.
+
+    Attributes:
+        ping_s: How long the last ping took to succeed or fail.
     """
 
     def __init__(self, ping: Ping | None = None, *, patience_s: float = PATIENCE_S) -> None:
@@ -76,19 +81,19 @@ class Health:
         return f"<Health {self._stage.value}>"
 
     def reach(self, stage: NodeStatus) -> None:
-        """The node has come so far on its way, which has no way back."""
+        """Move the node to a stage of its life cycle, unless it is already leaving."""
         if self._stage is not NodeStatus.LEAVING:
             self._stage = stage
 
     def serve(self, ping: Ping, known_age_s: KnownAge | None = None, read_warning: ReadWarning | None = None) -> None:
-        """The node serves: from now on it is ready whenever its store is, or it may give older answers."""
+        """Mark the node as serving: it is now ready whenever its store answers, or it may give stale answers."""
         self._ping = ping
         self._known_age_s = known_age_s or _nothing_known
         self._read_warning = read_warning or _no_warning
         self.reach(NodeStatus.SERVING)
 
     def leave(self) -> None:
-        """From now on not ready, whatever the store says."""
+        """Mark the node as leaving: it is never ready again, whatever the state of the store."""
         self.reach(NodeStatus.LEAVING)
 
     @property
@@ -103,27 +108,34 @@ class Health:
 
     @property
     def last_seen(self) -> NodeStatus:
-        """How it stood when last somebody looked; nobody waits for this."""
+        """The status as of the last ping; reading it never waits."""
         return self._found if self._stage is NodeStatus.SERVING else self._stage
 
     def describe(self, status: NodeStatus) -> str:
-        """Return the text of a status. It names a read-only store, which metrics count as unreachable."""
+        """Return the text of a status.
+
+        The text names a read-only store, which metrics count as unreachable.
+        """
         return status.value.replace("does not answer", "is read-only") if self._is_read_only else status.value
 
     async def standing(self) -> NodeStatus:
-        """How it stands. SERVING only if the store has answered just now; who asks meanwhile shares the answer."""
+        """Ping the store, and return the node's status.
+
+        Concurrent callers share one ping. A node that is starting or leaving does not ping.
+        """
         stage = self._stage
         if stage is not NodeStatus.SERVING or self._ping is None:
             return stage
         found = await self._flights.join("ping", partial(self._look, self._ping))
+        # The node may have begun to leave during the ping.
         return NodeStatus.LEAVING if self.is_leaving() else found
 
     async def is_serving(self) -> bool:
-        """True if the node takes requests, and its store works or can be done without."""
+        """Return whether the node takes requests, and its store works or stale answers can be given."""
         return (await self.standing()).is_ready
 
     def is_leaving(self) -> bool:
-        """True once the node is told to stop."""
+        """Return whether the node has been asked to stop."""
         return self._stage is NodeStatus.LEAVING
 
     async def _look(self, ping: Ping) -> NodeStatus:
@@ -148,7 +160,7 @@ class Health:
         return NodeStatus.UNREACHABLE if self._known_age_s() is None else NodeStatus.DEGRADED
 
     def _note(self, found: NodeStatus, reason: str) -> None:
-        """Log what has changed, once: clients are not told the reason."""
+        """Store the status, and log it if it has changed; only the log gets the reason."""
         if found is not self._found and found is NodeStatus.SERVING:
             log.info("the store answers again, the node is ready")
         elif found is not self._found:
@@ -162,4 +174,4 @@ def _no_warning() -> str:
 
 
 def _nothing_known() -> None:
-    """A node that gives no answers without its store."""
+    """Return None: the default ``KnownAge``, for a node that gives no answers without its store."""

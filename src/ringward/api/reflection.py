@@ -23,19 +23,19 @@ IDLE_S = 60.0
 class Reflection:
     """Handles reflection streams for the services of these names.
 
-    A stream is admitted like any call when it opens. From then on it mostly waits, so it does not keep the place of a
-    call, and ends after IDLE_S without a request.
+    A stream is admitted like any call when it opens. From then on it mostly waits, so it releases its slot at once, and
+    ends after IDLE_S without a request.
     """
 
     def __init__(self, names: Sequence[str], admission: AdmissionControl) -> None:
-        # Any: the library has no types for the asynchronous one
+        # Typed as Any, since the library has no types for its asynchronous servicer.
         self._servicer: Any = reflection.aio.ReflectionServicer(names, pool=_Symbols())
         self._admission = admission
 
     def handler(self, rpc: str) -> Handle:
-        """The handler of the service's method, under one of its names.
+        """Return the handler of the reflection method, under one of its full names.
 
-        It raises as ``AdmissionControl.admitted``, and InvalidRequest.
+        The handler raises as ``AdmissionControl.admitted``, and InvalidRequest.
         """
 
         async def handle(call: ServerCall) -> None:
@@ -67,9 +67,9 @@ async def _requests(call: ServerCall) -> AsyncGenerator[Message]:
 
 
 class _Symbols:
-    """The descriptors there are. Methods are found by name as well, which the library's own pool does not do.
+    """The default descriptor pool, extended to find methods by name.
 
-    ghz asks for them, and servers in other languages answer.
+    The library's own pool does not find them. ghz asks for them, and servers in other languages answer.
     """
 
     def __init__(self) -> None:
@@ -79,7 +79,10 @@ class _Symbols:
         return getattr(self._pool, name)
 
     def FindFileContainingSymbol(self, symbol: str) -> FileDescriptor:  # noqa: N802 - the pool's name
-        """The file in which a type, a member of one, a service or a method is. Raises KeyError."""
+        """Return the file that defines a type, a member of one, a service or a method.
+
+        Raises KeyError if there is none.
+        """
         try:
             return self._pool.FindFileContainingSymbol(symbol)
         except KeyError:

@@ -30,10 +30,10 @@ from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.spans import current_span
 from ringward.text.value_forms import usable_memory_bytes
 
-# Parsed requests of an RPC. One usually takes 1 kB, so they get a hundredth of the memory at most.
+# Cached requests per RPC. A parsed one usually takes 1 kB, so they get a hundredth of the memory at most.
 REMEMBERED = min(10_000, usable_memory_bytes() // 100_000)
-MAX_BYTES_REMEMBERED = 512  # of one that is remembered; larger ones bring contexts along, which hardly come again
-MAX_BYTES_AT_ONCE = 16 * 1024  # read without a thread, in five milliseconds at most
+MAX_BYTES_REMEMBERED = 512  # of a cached request; larger ones carry contexts, which rarely repeat
+MAX_BYTES_AT_ONCE = 16 * 1024  # parsed on the event loop, in five milliseconds at most
 _VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add", "Erase")
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -45,7 +45,11 @@ Form = Callable[[Any], Any]
 
 @dataclass(frozen=True, slots=True)
 class Rpc:
-    """One RPC of the contract. ``name`` is its full gRPC name, ``/base.v1.Permission/Check``."""
+    """One RPC of the contract.
+
+    Attributes:
+        name: The full gRPC name, such as ``/base.v1.Permission/Check``.
+    """
 
     name: str
     descriptor: MethodDescriptor
@@ -53,16 +57,19 @@ class Rpc:
 
     @classmethod
     def of(cls, method: MethodDescriptor) -> Rpc:
-        """The RPC a descriptor describes."""
+        """Return the RPC of a method descriptor."""
         return cls(f"/{method.containing_service.full_name}/{method.name}", method, GetMessageClass(method.input_type))
 
     @property
     def writes(self) -> bool:
-        """True if a request changes what is stored."""
+        """Whether a request changes what is stored."""
         return self.descriptor.name.startswith(_VERBS_OF_WRITES)
 
     def parse(self, raw: bytes) -> Message:
-        """The request in its wire form. Raises InvalidRequest if the bytes are not one."""
+        """Parse a serialized request.
+
+        Raises InvalidRequest if the bytes are not such a message.
+        """
         try:
             return self.request_type.FromString(raw)
         except DecodeError as error:
@@ -75,7 +82,7 @@ class _Taking(Protocol):
 
 
 def takes(form: Form) -> Callable[[F], F]:
-    """Declares that a handler takes the result of ``form`` instead of the message."""
+    """Return a decorator which declares that a handler takes the result of ``form`` instead of the message."""
 
     def marked(handler: F) -> F:
         cast("_Taking", handler).form = form
@@ -85,7 +92,12 @@ def takes(form: Form) -> Callable[[F], F]:
 
 
 class ParsedRequest(NamedTuple):
-    """A valid request. tenant: None if its RPC names none. argument: what its handler takes."""
+    """A valid request.
+
+    Attributes:
+        tenant: None if the RPC names no tenant.
+        argument: What the handler takes.
+    """
 
     tenant: str | None
     argument: Any
@@ -105,13 +117,19 @@ class RequestReader:
         self._known = lru_cache(REMEMBERED)(self._read)
 
     def of_bytes(self, raw: bytes) -> ParsedRequest:
-        """Raises InvalidRequest for bytes that are not a valid request."""
+        """Parse and validate a serialized request.
+
+        Raises InvalidRequest if it is not valid.
+        """
         if self._form is None or len(raw) > MAX_BYTES_REMEMBERED:
             return self._read(raw)
         return self._known(raw)
 
     def of_message(self, message: Message) -> ParsedRequest:
-        """The same for a parsed message."""
+        """Validate a parsed request, and convert it for the handler.
+
+        Raises InvalidRequest if it is not valid.
+        """
         check_fields(message)
         tenant = getattr(message, self._tenant_field) if self._tenant_field else None
         return ParsedRequest(tenant, message if self._form is None else self._form(message))
@@ -121,14 +139,15 @@ class RequestReader:
 
 
 async def parsed_off_loop(given: T, form: Callable[[T], R], size_bytes: int) -> R:
-    """The result of ``form`` for (a part of) a request, computed on a thread if it is large. Raises as ``form``."""
+    """Apply ``form`` to a request or a part of one, on a thread if it is large."""
     return form(given) if size_bytes <= MAX_BYTES_AT_ONCE else await asyncio.to_thread(form, given)
 
 
 class UnaryEndpoint:
     """An RPC with one response.
 
-    handler: takes the message, or the result of its declared conversion (``takes``).
+    Args:
+        handler: Takes the message, or the result of its declared conversion (``takes``).
     """
 
     def __init__(self, rpc: Rpc, handler: Callable[[Any], Awaitable[Message]]) -> None:
@@ -137,11 +156,14 @@ class UnaryEndpoint:
         self.reader = RequestReader(rpc, handler)
 
     async def answer(self, request: Message) -> Message:
-        """Validate, then answer. Raises AuthzError, and nothing else but bugs and cancellation."""
+        """Validate a request, and return the handler's response.
+
+        Raises AuthzError; any other exception but cancellation is a bug.
+        """
         return await self.handler(_accept(await parsed_off_loop(request, self.reader.of_message, request.ByteSize())))
 
     async def answer_bytes(self, raw: bytes) -> Message:
-        """The same for a request in its wire form."""
+        """Answer a serialized request, like ``answer``."""
         return await self.handler(_accept(await parsed_off_loop(raw, self.reader.of_bytes, len(raw))))
 
 
@@ -154,14 +176,20 @@ class StreamEndpoint:
         self._reader = RequestReader(rpc, handler)
 
     async def pour(self, request: Message, stream: ResponseStream) -> None:
-        """Validate, then send all responses. Raises as ``UnaryEndpoint.answer`` and ``streams.pour``."""
+        """Validate a request, then send all responses.
+
+        Raises as ``UnaryEndpoint.answer`` and ``streams.pour``.
+        """
         argument = _accept(await parsed_off_loop(request, self._reader.of_message, request.ByteSize()))
         async with aclosing(self.handler(argument)) as responses:
             await pour(responses, stream)
 
 
 def _accept(request: ParsedRequest) -> Any:
-    """Return the handler's argument. Raises PermissionDenied if the caller may not use the request's tenant."""
+    """Check that the caller may use the request's tenant, and return the handler's argument.
+
+    Raises PermissionDenied if not.
+    """
     if (span := current_span()) is not None:
         describe(span, request.argument)
     caller = current_caller()
@@ -182,7 +210,10 @@ class Services:
 
     @classmethod
     def of(cls, handlers: Mapping[str, object]) -> Services:
-        """The endpoints of some services, given by service name; an RPC without a handler is not served."""
+        """Build the endpoints from handler objects, given by service name.
+
+        An RPC without a handler is not served.
+        """
         described = {name: service for file in SERVICE_FILES for name, service in file.services_by_name.items()}
         found = (found for name, service in handlers.items() for found in endpoints_of(described[name], service))
         return cls({endpoint.rpc.name: endpoint for endpoint in found})
@@ -200,7 +231,7 @@ class Services:
 
 
 def endpoints_of(service: ServiceDescriptor, handlers: object) -> Iterator[Endpoint]:
-    """The endpoints of one service: each RPC is answered by the method that is named like it."""
+    """Yield the endpoints of one service; each RPC is handled by the attribute with its name in snake case."""
     for method in service.methods:
         name = _handler_name(method)
         handler = getattr(handlers, name, None)

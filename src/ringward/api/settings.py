@@ -1,4 +1,7 @@
-"""Settings of the listeners, authentication and limits; ``config/loading.py`` fills them. No repr shows a key."""
+"""Defines the settings of the listeners, authentication and limits.
+
+``config/loading.py`` fills them. No repr shows a key.
+"""
 
 from __future__ import annotations
 
@@ -22,12 +25,16 @@ HTTP_IDLE_TIMEOUT_S = 620.0
 
 @dataclass(frozen=True, slots=True)
 class RestSettings:
-    """Where REST is served and to which web pages; port 0 picks a free one.
+    """Settings of the REST listener.
 
-    cors_origins: origins like ``https://app.example.com`` whose pages may call, ``https://*.example.com`` for all
-    subdomains, ``*`` for all there are. cors_headers: the request headers that those pages may send.
-    public_url: where clients reach the server, for AuthZEN's discovery document; empty if that is not known.
-    console: whether ``/console`` is served. idle_timeout_s: how long a connection stays open between requests.
+    Attributes:
+        port: 0 picks a free one.
+        cors_origins: The origins whose pages may call, such as ``https://app.example.com``; ``https://*.example.com``
+            for all subdomains, ``*`` for any origin.
+        cors_headers: The request headers that those pages may send.
+        public_url: Where clients reach the server, for AuthZEN's discovery document; empty if that is not known.
+        console: Whether ``/console`` is served.
+        idle_timeout_s: How long a connection stays open between requests.
     """
 
     port: int = 3476
@@ -40,14 +47,23 @@ class RestSettings:
 
 @dataclass(frozen=True, slots=True)
 class OperationsSettings:
-    """Where metrics and health are served; port 0 picks a free one. Whoever can connect may read them."""
+    """Settings of the listener for metrics and health, which anyone who can connect may read.
+
+    Attributes:
+        port: 0 picks a free one.
+    """
 
     port: int = 9464
 
 
 @dataclass(frozen=True, slots=True)
 class ProfilerSettings:
-    """Where profiles are served; port 0 picks a free one. token: opens it; without one it listens on loopback only."""
+    """Settings of the listener for profiles.
+
+    Attributes:
+        port: 0 picks a free one.
+        token: The token that clients must send. Without one, the profiler listens on loopback only.
+    """
 
     port: int = 6060
     token: str = field(default="", repr=False)
@@ -55,7 +71,12 @@ class ProfilerSettings:
 
 @dataclass(frozen=True, slots=True)
 class KeyFileSettings:
-    """A file of named keys. cluster_key: no key in the file may equal it. check_interval_s: how soon changes apply."""
+    """Settings of a file of named keys.
+
+    Attributes:
+        cluster_key: The key of the cluster, which no key in the file may equal.
+        check_interval_s: How often the file is checked for changes.
+    """
 
     path: Path
     cluster_key: str = field(default="", repr=False)
@@ -72,22 +93,26 @@ class PresharedSettings:
 
 @dataclass(frozen=True, slots=True)
 class OidcSettings:
-    """An OpenID Connect issuer whose tokens are accepted.
+    """Settings of an OpenID Connect issuer whose tokens are accepted.
 
-    issuer: its URL, exactly as in the tokens. audience: what the tokens' ``aud`` must contain. client_ids: what
-    ``client_id`` must be in tokens without ``aud``; where there are none, such tokens are refused, and where there are
-    some, audience may be empty. methods: signature methods accepted; those with a shared secret (HS256 and so on) may
-    be named and never verify anything. refresh_interval_s: how often the keys are fetched; shorter notices withdrawn
-    keys sooner. clock_skew_s: by how much the issuer's clock may differ; an expired token is accepted for so long.
-
-    A token with an unknown key makes the keys be fetched out of turn, at most ``unknown_key_tries`` times within
-    ``unknown_key_window_s`` and never sooner than ``unknown_key_pause_s`` after the last time: more finds a new key
-    sooner and lets strangers cause more requests to the issuer. fetch_timeout_s: for one request to the issuer.
-    start_tries: how often the issuer is asked at start, with pauses of ``start_pause_s`` doubling each time.
-
-    roles_claim: if set, a token has only the roles that this claim lists, each after ``role_prefix``. tenants_claim: if
-    set, a token may use only the tenants that this claim lists. key_file: named keys that are accepted beside tokens.
-    enforces_expiry: tokens must have ``exp``, and streams end with them.
+    Attributes:
+        issuer: Its URL, exactly as in the tokens.
+        audience: What the tokens' ``aud`` must contain. May be empty if there are ``client_ids``.
+        methods: The accepted signature methods. Those with a shared secret (HS256 and so on) may be named, but never
+            verify anything.
+        client_ids: The accepted values of ``client_id`` in tokens without ``aud``. If empty, such tokens are refused.
+        refresh_interval_s: How often the keys are fetched; a shorter interval notices withdrawn keys sooner.
+        unknown_key_tries: How many extra fetches tokens with unknown keys may cause within ``unknown_key_window_s``.
+            More find a new key sooner, but let strangers cause more requests to the issuer.
+        unknown_key_pause_s: The shortest time between two such fetches.
+        clock_skew_s: By how much the issuer's clock may differ; an expired token is accepted for this long.
+        fetch_timeout_s: The timeout of one request to the issuer.
+        start_tries: How often the issuer is tried at startup.
+        start_pause_s: The first pause between those tries; it doubles each time.
+        roles_claim: If set, a token has only the roles that this claim lists, each after ``role_prefix``.
+        tenants_claim: If set, a token may use only the tenants that this claim lists.
+        key_file: Named keys that are accepted beside tokens.
+        enforces_expiry: Whether tokens must have ``exp``, and streams end when their token expires.
     """
 
     issuer: str
@@ -114,10 +139,11 @@ AuthSettings = PresharedSettings | OidcSettings
 
 @dataclass(frozen=True, slots=True)
 class InsightSettings:
-    """Who may have checks explained and read the decision log, where callers must authenticate.
+    """Settings of who may have checks explained and read the decision log, where callers must authenticate.
 
-    keys: preshared keys with the right, accepted for all other calls, too. scope: gives it to tokens of the issuer;
-    empty gives it to none.
+    Attributes:
+        keys: Preshared keys with that right. They are accepted for all other calls too.
+        scope: The scope that gives the right to the issuer's tokens; empty gives it to none.
     """
 
     keys: tuple[str, ...] = field(default=(), repr=False)
@@ -126,10 +152,13 @@ class InsightSettings:
 
 @dataclass(frozen=True, slots=True)
 class TlsSettings:
-    """PEM files of one listener. cert: the chain, the listener's own certificate first. key: unencrypted.
+    """The PEM files of one listener.
 
-    client_ca: if given, clients must show a certificate signed by one of these. check_interval_s: how soon changed
-    files are noticed.
+    Attributes:
+        cert: The chain, with the listener's own certificate first.
+        key: The private key, unencrypted.
+        client_ca: If given, clients must present a certificate that is signed by one of these.
+        check_interval_s: How often the files are checked for changes.
     """
 
     cert: Path
@@ -140,13 +169,16 @@ class TlsSettings:
 
 @dataclass(frozen=True, slots=True)
 class LimitSettings:
-    """What a node accepts from all its clients together; 0 or less means no limit.
+    """Limits on what a node accepts from all its clients together; 0 or less means no limit.
 
-    calls_per_s: also how many may come at one instant after a quiet second. calls_at_once and streams_at_once: calls
-    that have been admitted and not answered yet; raise them if callers wait long for good reasons (deep walks, many
-    watchers), at the price of memory: some 20 KiB per call. request_bytes: the memory of large requests in progress.
-    shared_in: the Redis through which all nodes of a cluster keep calls_per_s together; without one n nodes accept n
-    times as many.
+    Attributes:
+        calls_per_s: The rate limit, and also the largest burst after a quiet second.
+        calls_at_once: Calls that are admitted and not answered yet. Raise it if callers wait long for good reasons,
+            such as deep walks, at the price of some 20 KiB of memory per call.
+        streams_at_once: The same for streams; raise it for many watchers.
+        shared_in: The Redis through which all nodes of a cluster share ``calls_per_s``. Without one, n nodes accept n
+            times as many calls.
+        request_bytes: The memory of large requests in progress.
     """
 
     calls_per_s: int = 10_000
@@ -158,14 +190,15 @@ class LimitSettings:
 
 @dataclass(frozen=True, slots=True)
 class WatchSettings:
-    """Whether changes can be followed, and how streams are kept alive and bounded.
+    """Settings of whether changes can be watched, and how streams are kept alive and bounded.
 
-    heartbeat_interval_s: after so long without a change a message without changes brings the current token. Shorter
-    keeps tokens younger and shows sooner that a connection is dead; longer costs less where there are many idle
-    streams. Keep it far below the window of garbage collection, or idle streams fall behind the horizon.
-    stall_timeout_s: how long a client may leave a message untaken before its stream is ended. Longer forgives slower
-    clients; until then each holds up to its transport's buffers and one message. max_s: a stream is ended before it
-    has lasted so long, as its connection may be closed then.
+    Attributes:
+        heartbeat_interval_s: After this long without a change, an empty message carries the current token. Shorter
+            keeps tokens fresher and detects a dead connection sooner; longer costs less with many idle streams. Keep it
+            far below the window of garbage collection, or idle streams fall behind the horizon.
+        stall_timeout_s: How long a client may leave a message unread before its stream is ended. Longer tolerates
+            slower clients; until then each holds up to its transport's buffers and one message.
+        max_s: A stream is ended before it has lasted this long, as its connection may be closed then.
     """
 
     enabled: bool = False
@@ -191,7 +224,10 @@ class WhenFull(Enum):
 
 @dataclass(frozen=True, slots=True)
 class DecisionRule:
-    """The share of checks that is recorded, whatever their answers are. An empty tenant or permission means any."""
+    """A rule that sets the share of checks that is recorded, whatever their answers are.
+
+    An empty tenant or permission matches any.
+    """
 
     tenant: str
     permission: str
@@ -200,13 +236,18 @@ class DecisionRule:
 
 @dataclass(frozen=True, slots=True)
 class DecisionLogSettings:
-    """Which checks are recorded, and where.
+    """Settings of which checks are recorded, and where.
 
-    path, max_bytes, max_files: of FILE. destination: of OTLP. keep_s: how long POSTGRES keeps records. sample_allowed,
-    sample_denied: the share of checks that is recorded, by their answer; one that could not be decided counts as
-    denied. rules: the first that fits a check counts instead. mask: paths of context data to leave out. queue_size: how
-    many records may wait to be written, about 1 KiB each. is_durable: whether a check is answered only after its
-    record is committed; then when_full does not apply.
+    Attributes:
+        path: The file of the FILE sink, which ``max_bytes`` and ``max_files`` also apply to.
+        destination: The destination of the OTLP sink.
+        keep_s: How long the POSTGRES sink keeps records.
+        sample_allowed: The share of allowed checks that is recorded.
+        sample_denied: The share of denied checks that is recorded; an undecided check counts as denied.
+        rules: The first rule that matches a check overrides those shares.
+        mask: The paths of context data to leave out.
+        queue_size: How many records may wait to be written, at about 1 KiB each.
+        is_durable: Whether a check is answered only after its record is committed; ``when_full`` then does not apply.
     """
 
     sink: DecisionSink = DecisionSink.FILE

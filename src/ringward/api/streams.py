@@ -40,19 +40,23 @@ class StreamStalled(LimitExceeded):
 
 
 class ResponseStream(Protocol):
-    """The responses of one stream, on their way to its client."""
+    """The transport's end of one response stream."""
 
     async def open(self, metadata: Metadata = ()) -> None:
         """Open the stream before there is a response; called once at most."""
 
     async def send(self, response: Message | LargeResponse) -> None:
-        """Send a response; waits while the transport's buffers are full. It may be cancelled."""
+        """Send a response, and wait while the transport's buffers are full.
+
+        It may be cancelled.
+        """
 
 
 async def pour(responses: Responses, stream: ResponseStream) -> None:
-    """Send all responses. Raises what the handler raises, and LimitExceeded if the client stalls.
+    """Send all of a handler's responses to a stream.
 
-    Raises Unauthenticated instead of sending a response if the caller's key or token no longer holds.
+    Raises what the handler raises, LimitExceeded if the client stalls, and Unauthenticated instead of sending a
+    response if the caller's key or token is no longer valid.
     """
     caller = current_caller()
     stall_timeout_s = STALL_TIMEOUT_S
@@ -80,6 +84,7 @@ async def pour(responses: Responses, stream: ResponseStream) -> None:
 
 
 async def _is_taken(stream: ResponseStream, response: Message | LargeResponse, within_s: float) -> bool:
+    """Send a response, and return whether the transport accepted it in time."""
     limit = asyncio.timeout(within_s)
     try:
         async with limit:
@@ -89,7 +94,8 @@ async def _is_taken(stream: ResponseStream, response: Message | LargeResponse, w
             raise
         return False
     finally:
-        del limit  # it refers to this task, and would keep it and its request in memory if the call is cancelled here
+        # The timeout refers to this task, and would keep it and its request in memory if the call is cancelled here.
+        del limit
     return True
 
 

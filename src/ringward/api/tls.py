@@ -41,9 +41,9 @@ _MAX_BYTES = 1024 * 1024
 
 
 class ListenerTls:
-    """The encryption of one listener. Raises Misconfigured, naming the file, if it cannot be had.
+    """The TLS state of one listener: the last usable contents of its certificate files.
 
-    settings: its files. The identity is what they said when they last could be used.
+    The constructor raises Misconfigured, naming the file, if they cannot be used.
     """
 
     def __init__(self, settings: TlsSettings) -> None:
@@ -59,13 +59,14 @@ class ListenerTls:
 
     @property
     def expires(self) -> datetime:
-        """Until when the certificate that is shown now is valid."""
+        """When the current certificate expires."""
         return self._identity.expires
 
     def hand_on(self, follower: Follower) -> None:
-        """Give the certificates, the key and the client CA, if there is one, to a listener: now and when they change.
+        """Pass the certificates, the key and the client CA, if any, to a listener: now and whenever they change.
 
-        It raises ValueError for what it cannot use, which is Misconfigured now, and later a line in the log.
+        The listener raises ValueError for what it cannot use. That becomes Misconfigured now, and a line in the log
+        later.
         """
         self._give(self._identity, follower)
         self._followers.append(follower)
@@ -77,7 +78,7 @@ class ListenerTls:
             raise Misconfigured(f"cannot use the certificate {self._settings.cert}: {error}") from error
 
     def http_context(self) -> ssl.SSLContext:
-        """A context for an HTTP listener, which follows the files."""
+        """Return a context for an HTTP listener that always uses the newest files."""
 
         def hand_over(connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
             connection.context = self._context
@@ -87,16 +88,17 @@ class ListenerTls:
         return context
 
     async def follow_files(self) -> None:
-        """Look at the files at intervals, until cancelled."""
+        """Reload the files at intervals, until cancelled."""
         while True:
             await asyncio.sleep(self._settings.check_interval_s)
             try:
                 await self.look()
-            except Exception as error:  # the supervisor: the listener goes on with what it has
+            except Exception as error:
+                # This task must survive; the listener keeps its current certificate.
                 log.exception("looking at the certificate files failed", exc_info=error)
 
     async def look(self) -> None:
-        """Take what the files say now if it is new, or log why it cannot be used, once for each reason."""
+        """Use the files if they have changed, or log why they cannot be used, once for each reason."""
         try:
             identity, context = await asyncio.to_thread(self._load)
             if identity != self._identity:
@@ -121,7 +123,10 @@ class ListenerTls:
 
 
 def _ssl_context(settings: TlsSettings, identity: Identity) -> ssl.SSLContext:
-    """A context of the files, which have been found good as an identity: ssl reads the pair from files only."""
+    """Return a context for a validated identity.
+
+    It also needs the settings, because ssl loads the certificate and the key only from files.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
@@ -140,11 +145,14 @@ def _ssl_context(settings: TlsSettings, identity: Identity) -> ssl.SSLContext:
 
 @contextmanager
 def _pem_files(settings: TlsSettings, identity: Identity) -> Iterator[tuple[Path, Path]]:
-    """Files with the identity's certificate and key: the configured ones, or copies if those have byte-order marks."""
+    """Yield files with the identity's certificate and key.
+
+    These are the configured files, or temporary copies if their bytes differ, as with byte-order marks.
+    """
     if (settings.cert.read_bytes(), settings.key.read_bytes()) == (identity.cert, identity.key):
         yield settings.cert, settings.key
         return
-    with TemporaryDirectory() as folder:  # only this user may look into it
+    with TemporaryDirectory() as folder:  # readable only by this user
         cert = Path(folder, "tls.crt")
         key = Path(folder, "tls.key")
         cert.write_bytes(identity.cert)
@@ -159,7 +167,10 @@ def _warn_if_expired(settings: TlsSettings, identity: Identity) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """What a listener shows, and whose certificates it accepts from clients, in PEM. The repr shows no key."""
+    """A listener's certificate and key, and the CA of its clients, in PEM.
+
+    The repr shows no key.
+    """
 
     cert: bytes = field(repr=False)
     key: bytes = field(repr=False)
@@ -168,9 +179,10 @@ class Identity:
 
     @classmethod
     def read(cls, settings: TlsSettings) -> Identity:
-        """What the files say now. Raises Misconfigured, naming the file, if they cannot be used.
+        """Read and validate the files.
 
-        An expired certificate is read like any other: whether to go on with it is for the caller to say.
+        Raises Misconfigured, naming the file, if they cannot be used. An expired certificate is read like any other:
+        the caller decides whether to use it.
         """
         cert = _read(settings.cert)
         key = _read(settings.key)
@@ -208,7 +220,7 @@ def _certificates(path: Path, text: bytes) -> list[Certificate]:
 def _private_key(path: Path, text: bytes) -> PrivateKeyTypes:
     try:
         return load_pem_private_key(text, password=None)
-    except TypeError as error:  # so cryptography says that it wants a password
+    except TypeError as error:  # cryptography's error for a key that needs a password
         raise Misconfigured(
             f"the key {path} is encrypted; give one without a password, readable by the node only"
         ) from (error)

@@ -1,8 +1,8 @@
 """Validates requests by the rules that their .proto files state.
 
-The rules stand in the contract as ``validate.rules`` options. For each message type they are compiled, once, into the
+The contract states the rules as ``validate.rules`` options. For each message type they are compiled, once, into the
 source of one function, which takes half the time of a closure for each rule. It tests the fields in the order of their
-numbers and returns the first failure. Parts below which no rule stands are never looked at. For example:
+numbers and returns the first failure. Nested messages without any rule are skipped. For example:
 
     def validate_3(message):
         value = message.depth
@@ -81,7 +81,10 @@ def check_fields(message: Message) -> None:
 
 @cache
 def _validator_of(request: Descriptor) -> _Validator:
-    """Compile a request type. All its parts are compiled along, so an unknown rule shows at once."""
+    """Compile the validator of a request type.
+
+    All nested types are compiled with it, so an unknown rule is found at once.
+    """
     parts = [part for part in _parts(request) if part is request or any(map(_states_rules, _parts(part)))]
     functions = {part: f"validate_{number}" for number, part in enumerate(parts)}
     namespace: dict[str, object] = {"has_id_characters": has_id_characters, "id_fault": id_fault}
@@ -92,7 +95,7 @@ def _validator_of(request: Descriptor) -> _Validator:
 
 
 def _parts(root: Descriptor) -> Sequence[Descriptor]:
-    """The type itself and all that its fields can hold, however deep; what is inside an Any cannot be known."""
+    """Return a type and all types nested in its fields, at any depth; the content of an Any cannot be known."""
     parts = [root]
     seen = {root}
     for part in parts:  # grows while it is walked
@@ -116,7 +119,12 @@ def _rule_options(options: Message) -> list[str]:
 def _message_lines(
     message: Descriptor, functions: Mapping[Descriptor, str], namespace: dict[str, object]
 ) -> Iterator[str]:
-    """Yield the body of a validator. functions: the names of validators. namespace: receives the globals it needs."""
+    """Yield the body of a validator.
+
+    Args:
+        functions: The name of each type's validator.
+        namespace: Receives the globals that the body needs.
+    """
     if options := _rule_options(message.GetOptions()):
         raise NotImplementedError(f"{message.full_name}: {options}")
     for field in sorted(message.fields, key=lambda field: field.number):
@@ -141,7 +149,10 @@ def _rules_of(field: FieldDescriptor) -> FieldRules:
 
 
 def _kinds(rules: Message) -> Iterator[str]:
-    """The paths of the rules stated, ``string.pattern``; an empty group of rules counts as a rule, ``string``."""
+    """Yield the paths of the stated rules, such as ``string.pattern``.
+
+    An empty group of rules counts as a rule, such as ``string``.
+    """
     for option, value in rules.ListFields():
         below = list(_kinds(value)) if isinstance(value, Message) else []
         yield from (f"{option.name}.{kind}" for kind in below) if below else (option.name,)
@@ -184,9 +195,10 @@ def _cached(search: Callable[[str], object]) -> Callable[[str], object]:
 
 
 def _re2(pattern: str) -> re.Pattern[str]:
-    r"""The pattern as RE2 reads it: ``$`` is the very end, not also before a last newline; ``\w`` and ``\d`` are ASCII.
+    r"""Compile a pattern with the semantics of RE2.
 
-    Raises NotImplementedError for a ``$`` anywhere but at the end, where it would need a closer look.
+    There ``$`` matches only at the very end, not before a final newline, and character classes are ASCII. Raises
+    NotImplementedError for a ``$`` anywhere but at the end of the pattern.
     """
     anchored = pattern.endswith("$") and not pattern.endswith(r"\$")
     body = pattern.removesuffix("$") if anchored else pattern
@@ -244,6 +256,9 @@ def _fail(field: FieldDescriptor | OneofDescriptor, text: str) -> str:
 
 
 def _place(field: FieldDescriptor | OneofDescriptor) -> str:
-    """``invalid PermissionCheckRequest.TenantId`` for the field ``tenant_id``: Go's spelling, which clients know."""
+    """Return the start of a field's error, in Go's spelling, which clients know.
+
+    For the field ``tenant_id`` that is ``invalid PermissionCheckRequest.TenantId``.
+    """
     *_, message, name = field.full_name.split(".")
     return f"invalid {message}." + "".join(word[:1].upper() + word[1:] for word in name.split("_"))
