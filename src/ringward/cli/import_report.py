@@ -31,7 +31,8 @@ def rejected_path(files: Sequence[TextFile], chosen: Path | None) -> Path:
     head = TextFile(str(path)).head()
     if any(path.samefile(file.path) if file.path else head and head == file.head() for file in files):
         raise UnusableFile(f"{path} is being imported, and rejected rows would replace it; pass another --rejected")
-    if head and not (head.lstrip('"').startswith(("line", "reason")) and "reason" in head[:16]):
+    has_rejected_header = head.lstrip('"').startswith(("line", "reason")) and "reason" in head[:16]
+    if head and not has_rejected_header:
         raise UnusableFile(f"{path} exists and is not a file of rejected rows; remove it, or pass another --rejected")
     return path
 

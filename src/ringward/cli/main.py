@@ -101,8 +101,10 @@ class _LazyGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """As click does it, with a suggestion, for which it would look among commands that are loaded."""
         word = args[0]
-        if word not in _COMMANDS and not word.startswith("-") and (closest := closest_name(word, _COMMANDS)):
-            ctx.fail(f"No such command {word!r}. Did you mean {closest!r}?")
+        if word not in _COMMANDS and not word.startswith("-"):
+            closest = closest_name(word, _COMMANDS)
+            if closest:
+                ctx.fail(f"No such command {word!r}. Did you mean {closest!r}?")
         if word == "serve":
             ignore_hangup()  # before its imports, which take most of a node's start
         return super().resolve_command(ctx, args)

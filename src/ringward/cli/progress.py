@@ -25,7 +25,8 @@ def progress_shown(
     count: how many items there are by now. done: what has been done to them, such as ``written``. share: how much of
     all that is, from 0 to 1; None if nobody knows.
     """
-    begun_s, before = time.monotonic(), count()
+    begun_s = time.monotonic()
+    before = count()
 
     def text() -> str:
         rate = (count() - before) / max(time.monotonic() - begun_s, 0.001)
@@ -68,7 +69,9 @@ def progress_bar(text: Callable[[], str], *, share: Callable[[], float | None]) 
 @contextmanager
 def elapsed_shown(activity: str) -> Iterator[None]:
     """Show on the error stream how long slow work has run: a spinner on a terminal, else a line now and then."""
-    begun_s, done, out = time.monotonic(), Event(), console(is_error=True)
+    begun_s = time.monotonic()
+    done = Event()
+    out = console(is_error=True)
 
     def text() -> str:
         return f"still {activity}, {timedelta(seconds=int(time.monotonic() - begun_s))} elapsed"

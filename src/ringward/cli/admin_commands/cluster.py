@@ -138,7 +138,10 @@ def zones(output: str, **given: Any) -> None:
     Exit code: 0 on success, 1 on error.
     """
     found = _asked(given, lambda node: node.describe(with_others=False))
-    say_json(zones_json(found)) if output == "json" else zones_table(found).print()
+    if output == "json":
+        say_json(zones_json(found))
+    else:
+        zones_table(found).print()
 
 
 @cluster.command(cls=ClusterCommand, short_help="Show the owner of a check.")
@@ -159,7 +162,10 @@ def owner(
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     ownership = _asked(given, lambda node: node.owners(tenant, schema_version, question))
-    say_json(owners_json(ownership)) if output == "json" else owners_table(ownership).print()
+    if output == "json":
+        say_json(owners_json(ownership))
+    else:
+        owners_table(ownership).print()
 
 
 @cluster.command(cls=ClusterCommand, short_help="Show cache and forwarding counts of each node.")
@@ -186,7 +192,10 @@ def drain(output: str, member: str, **given: Any) -> None:
     Exit code: 0 on success, 1 on error.
     """
     _asked(given, lambda node: node.drain(member))
-    say_json({"draining": member}) if output == "json" else say(f"{member} leaves the cluster and stops")
+    if output == "json":
+        say_json({"draining": member})
+    else:
+        say(f"{member} leaves the cluster and stops")
 
 
 def _print(*tables: TextTable) -> None:

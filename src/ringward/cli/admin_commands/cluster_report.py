@@ -155,7 +155,10 @@ class _Minute:
 
 def _minute_of(load: NodeLoad | None) -> _Minute | None:
     """None for a node whose release does not report it."""
-    if load is None or not (steps := load.intervals):
+    if load is None:
+        return None
+    steps = load.intervals
+    if not steps:
         return None
     length_s = sum(step.length_s for step in steps)
     is_measured = bool(load.bounds_s)
@@ -245,6 +248,7 @@ def _status_json(one: NodeReport) -> Mapping[str, object]:
     cache = one.counts.cache
     routing = one.counts.routing
     roll = one.counts.roll
+    minute = _minute_of(one.load)
     return {
         "address": one.address,
         "state": one.info.state.value,
@@ -255,7 +259,7 @@ def _status_json(one: NodeReport) -> Mapping[str, object]:
         "peers": [{**asdict(peer), "breaker": peer.breaker.value} for peer in one.peers],
         "index": None if one.load is None else _index_json(one.load),
         "health": None if one.load is None else one.load.health,
-        "last_minute": asdict(minute) if (minute := _minute_of(one.load)) else None,
+        "last_minute": asdict(minute) if minute else None,
     }
 
 

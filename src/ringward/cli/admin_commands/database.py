@@ -239,9 +239,11 @@ async def _repair(work: Repair, *, is_dry: bool, is_verbose: bool) -> None:
         await _repair_counter(work, counter, is_dry=is_dry, is_verbose=is_verbose)
     if tables := await work.fix_sequences(is_dry=is_dry):
         say(f"{'sequences are behind' if is_dry else 'repaired the sequences'}: {', '.join(tables)}")
-    if not (is_dry or await work.begin_timeline()):
-        advice = "run the repair as their owner, or restart PostgreSQL, so that newer snap tokens count as lost"
-        say(f"if the rows were restored into the existing tables, {advice}", style="yellow")
+    if not is_dry:
+        has_timeline = await work.begin_timeline()
+        if not has_timeline:
+            advice = "run the repair as their owner, or restart PostgreSQL, so that newer snap tokens count as lost"
+            say(f"if the rows were restored into the existing tables, {advice}", style="yellow")
     if not (counter.is_behind or tables or lacking):
         say("nothing to repair")
     elif is_dry:

@@ -132,8 +132,10 @@ def health(context: str, address: str | None, timeout: float, output: str, confi
         warn_of_ignored("config", reason="with an address or a context")
     elif not is_local_by_flag:
         warn_of_unused_tls("no address is given, and the settings of the node here decide")
-    if not is_local_by_flag and (variable := timeout_from_variable(flags=flags)):
-        timeout = parse_duration(variable["timeout"])
+    if not is_local_by_flag:
+        from_variable = timeout_from_variable(flags=flags)
+        if from_variable:
+            timeout = parse_duration(from_variable["timeout"])
     tls = _TlsOptions(**given).completed(saved)
     if bool(tls.cert) != bool(tls.key):
         raise click.UsageError("--cert and --key go together")

@@ -302,7 +302,10 @@ def load(
         from ringward.cli.bench_commands.bench_run import load_cluster  # noqa: PLC0415 - see above
     except ModuleNotFoundError as error:
         _give_up_without(error)
-    given["rate"] = None if given["callers"] else given["rate"] or _DEFAULT_RATE
+    if given["callers"]:
+        given["rate"] = None
+    elif not given["rate"]:
+        given["rate"] = _DEFAULT_RATE
     cluster = RunningCluster(node, tenant_id or f"bench-{secrets.token_hex(6)}", more_addresses)
     raise click.exceptions.Exit(load_cluster(BenchOptions(tuples=(tuples,), runs=1, **given), cluster, output=output))
 

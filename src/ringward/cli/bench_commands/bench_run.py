@@ -107,7 +107,11 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
 
 def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | None:
     """The runner of a benchmark that has a large tenant, and measures instead of rows."""
-    return LargeTenantRunner(options) if options.large else JobsRunner(options) if options.jobs else None
+    if options.large:
+        return LargeTenantRunner(options)
+    if options.jobs:
+        return JobsRunner(options)
+    return None
 
 
 def _with_possible_limit(options: BenchOptions) -> BenchOptions:
@@ -128,7 +132,12 @@ def _new_run(options: BenchOptions) -> BenchRun:
     words = ["ringward"]
     for word in sys.argv[1:]:  # reports are passed around, so keys are masked
         name, equals, _ = word.partition("=")
-        words.append("****" if words[-1] in _SECRETS else f"{name}=****" if equals and name in _SECRETS else word)
+        if words[-1] in _SECRETS:
+            words.append("****")
+        elif equals and name in _SECRETS:
+            words.append(f"{name}=****")
+        else:
+            words.append(word)
     conditions = {
         "system": machine_state(),
         "samples": f"{options.runs} of {options.duration:g} s each, after {options.warm_up:g} s of warm-up",
@@ -153,14 +162,13 @@ def run_application(*, rows: int, baseline: Path | None) -> int:
         with suppress(ToldToStop):
             async with cancel_on(stop), aclosing(figures):
                 async for figure in figures:
-                    target = (
-                        f"at least {figure.at_least:g}"
-                        if figure.at_least
-                        else figure.at_most and f"at most {figure.at_most:g}"
-                    )
-                    say(
-                        f"{figure.name:<44}{figure.value:>10.{3 if figure.value < 10 else 0}f}  {target or ''}".rstrip()
-                    )
+                    target = ""
+                    if figure.at_least:
+                        target = f"at least {figure.at_least:g}"
+                    elif figure.at_most:
+                        target = f"at most {figure.at_most:g}"
+                    decimals = 3 if figure.value < 10 else 0
+                    say(f"{figure.name:<44}{figure.value:>10.{decimals}f}  {target}".rstrip())
                     if not figure.is_met:
                         problems.append(f"missed: {figure.name.strip()}")
             is_complete = True
