@@ -1,4 +1,4 @@
-"""Compares the addresses of nodes, and explains what is wrong with a URL in the place of one."""
+"""Compares node addresses, and explains the mistake of giving a URL instead of ``HOST:PORT``."""
 
 from __future__ import annotations
 
@@ -11,7 +11,12 @@ _LOOPBACK = ("127.0.0.1", "[::1]")
 
 
 def url_fault(address: str, *, port: str = "gRPC", default: int = 3478) -> str:
-    """The error for an address that is a URL; empty for any other. port, default: the kind and usual number."""
+    """Return an error message if the address is a URL, else an empty string.
+
+    Args:
+        port: The kind of port that the address should name, such as ``gRPC`` or ``peer``.
+        default: The usual number of that port.
+    """
     if not (url := _URL.match(address)):
         return ""
     tls = ", and --tls for encryption" if port == "gRPC" and url[1].lower().endswith("s") else ""
@@ -28,7 +33,7 @@ def refuse_urls(*addresses: str) -> None:
 
 
 def is_same_address(one: str, other: str) -> bool:
-    """Whether two addresses differ only in spelling. Names are not resolved."""
+    """Return whether two addresses differ only in spelling, without resolving names."""
     return _canonical(one) == _canonical(other)
 
 

@@ -99,7 +99,11 @@ class _DocumentedCall(NamedTuple):
 
 
 def api_page(document: Schema) -> str:
-    """The Markdown text for an OpenAPI document. Raises KeyError for a call that the table of roles lacks."""
+    """Render the API reference as Markdown from an OpenAPI document.
+
+    Raises:
+        KeyError: The table of roles lacks a call.
+    """
     calls: dict[str, list[_DocumentedCall]] = {tag["name"]: [] for tag in document["tags"]}
     for path, operations in document["paths"].items():
         for method, operation in operations.items():
@@ -154,33 +158,38 @@ def _section(call: _DocumentedCall, types: _Types) -> Iterator[str]:
 
 
 class _Types:
-    """Describes schemas. One that is used once is shown in place; the others are linked, and listed by ``sections``."""
+    """Renders the JSON schemas of an OpenAPI document.
+
+    A schema that is used once is shown in place. The others are linked, and ``sections`` lists them.
+    """
 
     def __init__(self, document: Schema) -> None:
         self._schemas: dict[str, Schema] = document["components"]["schemas"]
         self._uses = Counter(_references(document))
         self._linked: list[str] = []
+        # The schemas that requests refer to, directly or through others. Only their fields are marked as required.
         self._sent = _references([op.get("requestBody") for path in document["paths"].values() for op in path.values()])
         for name in self._sent:  # grows while it is walked
             self._sent.extend(set(_references(self._schemas[name])).difference(self._sent))
 
     def body(self, label: str, schema: Schema) -> str:
-        """The table of a request or response, or a link to it."""
+        """Return the table of a request or response, or a link to its type."""
         if (inlined := self._inlined(schema)) is None:
             return f"The {label} is {self._type(schema)}."
         return self._table(label, inlined, is_sent=label == "request") or f"The {label} has no fields."
 
     def sections(self) -> list[str]:
-        """A section for each type that has been linked, in alphabetical order."""
+        """Return a section for each type that has been linked, in alphabetical order."""
         found = []
-        for name in self._linked:  # grows while it is walked
+        # Rendering a table links further types, so the list grows during the loop.
+        for name in self._linked:
             schema = self._schemas[name]
             table = self._table("field", schema, is_sent=name in self._sent)
             found.append("\n\n".join(filter(None, [f"### {_title(name)}", schema.get("description"), table])))
         return sorted(found, key=str.lower)
 
     def _inlined(self, schema: Schema) -> Schema | None:
-        """The schema to show in place; None for a shared one."""
+        """Return the schema to show in place, or None if it is to be linked."""
         if "$ref" not in schema:
             return schema
         (name,) = _references(schema)
@@ -199,10 +208,11 @@ class _Types:
         return "\n".join([f"| {label} | type | meaning |\n|--|--|--|", *rows]) if rows else ""
 
     def _fields(self, schema: Schema, prefix: str, *, is_sent: bool) -> Iterator[str]:
-        """The rows of an object's fields, and of one level of objects inside it."""
+        """Yield the rows for an object's fields, and for those of the objects directly inside it."""
         for name, field in schema.get("properties", {}).items():
             is_list = "items" in field
             inner = self._inlined(field["items"] if is_list else field.get("anyOf", [field])[0]) or {}
+            # Expand objects only one level deep. Deeper objects, and all other types, are named in the type column.
             if prefix or "properties" not in inner:
                 inner = {}
             facts = [("list" if is_list else "object") if inner else self._type(field)]
@@ -212,7 +222,7 @@ class _Types:
             yield from self._fields(inner, f"{name}[]." if is_list else f"{name}.", is_sent=is_sent)
 
     def _meaning(self, field: Schema) -> str:
-        """A field without a description of its own gets that of its type."""
+        """Return a field's description, or that of its type if it has none."""
         described = [field, *(self._schemas[name] for name in _references(field))]
         return next((schema["description"] for schema in described if "description" in schema), "")
 
@@ -239,7 +249,7 @@ class _Types:
 
 
 def _example(value: Any, indent: str = "", key: str = "") -> str:
-    """JSON in which an object or list is spread over several lines only if it does not fit on one."""
+    """Format a value as JSON, spreading an object or list over several lines only if it does not fit on one."""
     line = f"{indent}{key}{json.dumps(value)}"
     if len(line) <= _EXAMPLE_WIDTH or not isinstance(value, dict | list):
         return line

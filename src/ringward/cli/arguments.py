@@ -31,14 +31,14 @@ else:
 
 
 class TextForm(_ParamType):
-    """The type of arguments that a function reads; its InvalidRequest becomes an error of the command line."""
+    """A parameter type that parses with a given function, and turns its InvalidRequest into a usage error."""
 
     def __init__(self, parse: Callable[[str], Any], name: str) -> None:
         self.name = name
         self._parse = parse
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        """What the function makes of a text."""
+        """Parse the text of an argument."""
         if not isinstance(value, str):
             return value
         try:
@@ -48,9 +48,10 @@ class TextForm(_ParamType):
 
 
 def texts_to(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T]:
-    """What a function reads from each text, and from each line of standard input in the place of ``-``.
+    """Parse each text and yield the items; ``-`` stands for the lines of standard input.
 
-    Ends the command for a text that is malformed or has an invalid name or id, and names its line.
+    Raises:
+        click.UsageError: A text is malformed or has an invalid name or id. For standard input, it names the line.
     """
     for text in texts:
         place = ""
@@ -67,7 +68,10 @@ def texts_to(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T]:
 
 
 def _valid_item(parse: Callable[[str], _T], text: str) -> _T:
-    """Parse a text and check its names and ids, for which a node's error would name only a field of the request."""
+    """Parse a text, and validate its names and ids.
+
+    A node validates them too, but its error would name only a field of the request.
+    """
     if text.lstrip().startswith(('"', "'", "“", "„")):
         raise InvalidRequest(f"{text!r}: remove the quotes")
     item = parse(text)
@@ -91,8 +95,13 @@ def _warned(item: _T) -> _T:
 
 
 def _time(text: str) -> datetime:
-    """A time, or a duration before now. Raises InvalidRequest."""
+    """Parse a time, or a duration before now.
+
+    Raises:
+        InvalidRequest: The text is neither.
+    """
     try:
+        # An ISO time such as 2026-12-01T09:00Z also starts with a digit and ends in a letter, but has dashes.
         if text[:1].isdigit() and text[-1].isalpha() and "-" not in text:
             return datetime.now(UTC) - timedelta(seconds=parse_duration(text))
         return datetime.fromisoformat(text).astimezone(UTC)

@@ -27,7 +27,7 @@ def ended_by_code() -> Iterator[None]:
             if sys.stdout is not None:
                 sys.stdout.flush()  # errors at the end of the process could not be reported
     except (KeyboardInterrupt, OSError, SystemExit, click.Abort) as error:
-        # prompts raise Abort for Ctrl-C, and rich SystemExit where nobody reads
+        # The real cause may be wrapped: prompts raise Abort for Ctrl-C, and rich raises SystemExit for a broken pipe.
         cause = error.__context__ if isinstance(error, SystemExit | click.Abort) else error
         match cause:
             case KeyboardInterrupt():
@@ -45,7 +45,7 @@ def ended_by_code() -> Iterator[None]:
 
 
 def _discard_output() -> None:
-    """Send what is still buffered nowhere: Python writes it at the end of the process, and would complain."""
+    """Redirect stdout to the null device, since Python's flush at exit would fail again and print an error."""
     nowhere = os.open(os.devnull, os.O_WRONLY)
     os.dup2(nowhere, sys.stdout.fileno())
     os.close(nowhere)

@@ -1,4 +1,7 @@
-"""Warns of options on the command line that have no effect. They stay accepted, since scripts may pass them."""
+"""Warns of options on the command line that have no effect.
+
+Such options stay accepted, since scripts may pass them.
+"""
 
 from __future__ import annotations
 
@@ -11,17 +14,19 @@ from click.core import ParameterSource
 from ringward.cli.leading_options import WORDS_OF_OPTION
 from ringward.cli.terminal import warn
 
-_OVERRIDABLE = {*WORDS_OF_OPTION, "-o"}  # an alias may set these, and its user override them
-_EMPTY_OVERRIDES = ("token", "tls_name")  # empty, they turn off what a variable or a context sets
+# Repeating these is no mistake: a shell alias may set them, and its user override them.
+_OVERRIDABLE = {*WORDS_OF_OPTION, "-o"}
+# For these an empty value has an effect: it turns off what a variable or a context sets.
+_EMPTY_OVERRIDES = ("token", "tls_name")
 
 
 def is_given(context: click.Context, name: str) -> bool:
-    """Whether a parameter is on the command line."""
+    """Return whether a parameter is on the command line."""
     return context.get_parameter_source(name) is ParameterSource.COMMANDLINE
 
 
 def given_flags(context: click.Context) -> set[str]:
-    """The names of the parameters that are on the command line."""
+    """Return the names of the parameters that are on the command line."""
     return {name for name in context.params if is_given(context, name)}
 
 
@@ -31,15 +36,18 @@ def warn_of_ignored(*names: str, reason: str) -> None:
     for name in names:
         if is_given(context, name):
             options = [option for option in context.command.params if option.name == name]
+            # Several flags may share one parameter, as --allowed and --denied do. Name the one that set the value.
             chosen = (one for one in options if getattr(one, "flag_value", None) == context.params.get(name))
             warn(f"{next(chosen, options[0]).opts[-1]} is ignored {reason}")
 
 
 def warn_of_dropped_values(context: click.Context, args: Sequence[str]) -> None:
-    """Warn of options that a later one replaces, and of empty ones, which often come from a variable that is not set.
+    """Warn of options that a later one overrides, and of empty ones, which often come from an unset shell variable.
 
-    args: the arguments that the context was made from.
+    Args:
+        args: The arguments that the context was made from.
     """
+    # The context keeps only the last value of each option, so parse again to see every occurrence.
     _, _, in_order = context.command.make_parser(context).parse_args(list(args))
     by_name: dict[str, list[click.Option]] = defaultdict(list)
     for option in in_order:
@@ -48,6 +56,7 @@ def warn_of_dropped_values(context: click.Context, args: Sequence[str]) -> None:
     for name, options in by_name.items():
         last = options[-1]
         flags = list(dict.fromkeys(option.opts[-1] for option in options))
+        # Different flags for the same parameter, such as --allowed and --denied.
         if len(flags) > 1:
             warn(f"only the last of {' and '.join(flags)} counts")
         elif len(options) > 1 and not last.is_flag and last.opts[0] not in _OVERRIDABLE:

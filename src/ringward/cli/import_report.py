@@ -1,4 +1,4 @@
-"""Chooses the file for the rejected rows of an import, and reports what became of its options and rows."""
+"""Chooses the file for an import's rejected rows, warns of ignored options, and prints the outcome."""
 
 from __future__ import annotations
 
@@ -29,6 +29,7 @@ def rejected_path(files: Sequence[TextFile], chosen: Path | None) -> Path:
     if is_stream(path) or not path.exists():
         return path
     head = TextFile(str(path)).head()
+    # A stream has no path to compare, but may be redirected from this very file. So compare its first characters.
     if any(path.samefile(file.path) if file.path else head and head == file.head() for file in files):
         raise UnusableFile(f"{path} is being imported, and rejected rows would replace it; pass another --rejected")
     has_rejected_header = head.lstrip('"').startswith(("line", "reason")) and "reason" in head[:16]
@@ -40,9 +41,12 @@ def rejected_path(files: Sequence[TextFile], chosen: Path | None) -> Path:
 def warn_of_ignored_input(
     source: ExportFile | FileSource, options: FileOptions, *, choice: str | None, tenant: str
 ) -> None:
-    """Warn of options without an effect on a checked source, and of a tenant that it names in vain.
+    """Warn of options that have no effect on this source, and if the source names another tenant.
 
-    choice: that of ``--schema``. tenant: the one that gets the rows.
+    Args:
+        source: An opened source whose columns have been checked.
+        choice: The value of ``--schema``.
+        tenant: The tenant that gets the rows.
     """
     if isinstance(source, ExportFile):
         shape = InputShape()
@@ -71,7 +75,12 @@ def warn_of_other_tenant(named: str, tenant: str) -> None:
 
 
 def report_rows(log: ImportLog, schema: CompiledSchema | None, *, done: str) -> None:
-    """Print the outcome of a finished import. done: ``written`` or ``would be written``."""
+    """Print the outcome of a finished import.
+
+    Args:
+        schema: The tenant's schema; None if it is unknown.
+        done: ``written`` or ``would be written``.
+    """
     read = log.progress.read
     rejected = log.progress.rejected
     skipped = log.progress.skipped

@@ -1,4 +1,7 @@
-"""The command ``ringward``. It imports a subcommand only when it is called, so that ``ringward health`` starts fast."""
+"""Defines the top-level command ``ringward``.
+
+It imports a subcommand only when that is called, so that ``ringward health`` starts fast.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,8 @@ their name. Each has a variable: RINGWARD_ADDRESS, RINGWARD_TLS_CA and so on.
 `ringward COMMAND --help` explains a command. Exit codes of all: 130 for Ctrl-C, 141 if what reads the output has ended,
 74 if the output cannot be written, 2 for a wrong command line."""
 
-_COMMANDS = {  # where each is, in the order in which help lists them
+# The location of each command, in the order in which --help lists them.
+_COMMANDS = {
     "serve": "ringward.cli.serve_commands.serve:serve",
     "health": "ringward.cli.admin_commands.health:health",
     "quickstart": "ringward.cli.demo_commands.quickstart:quickstart",
@@ -74,17 +78,18 @@ class _LazyGroup(click.Group):
     """A group that imports its commands when they are called."""
 
     def __call__(self, *args: Any, **extra: Any) -> Any:
-        """Run as the program. Python then skips its garbage collections at exit, a fifth of a short command's time."""
+        """Run the group as the program."""
+        # Make Python skip its garbage collections at exit, which take a fifth of a short command's time.
         atexit.register(gc.freeze)
         return super().__call__(*args, **extra)
 
     def make_context(self, *args: Any, **extra: Any) -> click.Context:
-        """As click does it; with --help and --version all is done here."""
+        """Parse the arguments with the common exit codes, since --help and --version already print here."""
         with ended_by_code():
             return super().make_context(*args, **extra)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """As click does it, but connection options may stand before the command."""
+        """Parse the arguments, accepting connection options before the command's name."""
         return super().parse_args(ctx, with_options_moved(ctx, args))
 
     def invoke(self, ctx: click.Context) -> Any:
@@ -99,7 +104,10 @@ class _LazyGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """As click does it, with a suggestion, for which it would look among commands that are loaded."""
+        """Find the command, or suggest a similar name.
+
+        click's own suggestion would consider only commands that are already loaded.
+        """
         word = args[0]
         if word not in _COMMANDS and not word.startswith("-"):
             closest = closest_name(word, _COMMANDS)
@@ -129,7 +137,8 @@ def _print_version(context: click.Context, _option: click.Parameter, is_asked: b
 
 
 def _warn_of_unknown_variables() -> None:
-    if any(name.startswith("RINGWARD_") for name in os.environ):  # else the imports are saved
+    # Most runs have no such variable, and skip the imports.
+    if any(name.startswith("RINGWARD_") for name in os.environ):
         from ringward.cli.terminal import warn  # noqa: PLC0415 - as the commands are
         from ringward.config.sources import from_environment  # noqa: PLC0415 - as the commands are
 
@@ -154,8 +163,10 @@ def _warn_of_unknown_variables() -> None:
 @click.pass_context
 def main(context: click.Context) -> None:
     """Ringward answers one question, very often and very fast: may this subject do this to that entity?"""
-    if isinstance(sys.stdout, io.TextIOWrapper):  # a terminal without Unicode gets escapes, as on the error stream
-        encoding = "utf-8" if sys.platform == "win32" else None  # redirected output would get a legacy code page
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        # On Windows, redirected output would get a legacy code page.
+        encoding = "utf-8" if sys.platform == "win32" else None
+        # A terminal without Unicode gets escapes instead of an error, as on the error stream.
         sys.stdout.reconfigure(encoding=encoding, errors="backslashreplace")
     if context.invoked_subcommand is None:
         click.echo(context.get_help())

@@ -1,4 +1,4 @@
-"""Shows on a terminal how far long work has come."""
+"""Shows the progress of long-running work on the error stream."""
 
 from __future__ import annotations
 
@@ -20,10 +20,15 @@ _LINE_EVERY_S = 30.0
 def progress_shown(
     count: Callable[[], int], *, done: str, share: Callable[[], float | None] = lambda: None
 ) -> Iterator[Callable[[], None]]:
-    """Yields a function to call now and then. All goes to the error stream.
+    """Show a progress bar with a count and a rate, and print the final count when the block ends.
 
-    count: how many items there are by now. done: what has been done to them, such as ``written``. share: how much of
-    all that is, from 0 to 1; None if nobody knows.
+    Args:
+        count: Returns the number of items so far.
+        done: What has been done to the items, such as ``written``.
+        share: Returns the finished fraction from 0 to 1, or None if it is unknown.
+
+    Yields:
+        A function that updates the bar. It is rate-limited, so it may be called often.
     """
     begun_s = time.monotonic()
     before = count()
@@ -41,7 +46,7 @@ def progress_shown(
 
 @contextmanager
 def progress_bar(text: Callable[[], str], *, share: Callable[[], float | None]) -> Iterator[Callable[[], None]]:
-    """As ``progress_shown``, but it leaves no line behind."""
+    """Show a progress bar that disappears when the block ends, and yield a function that updates it."""
     from rich.progress import (  # noqa: PLC0415 - it takes long to load
         BarColumn,
         Progress,

@@ -1,4 +1,4 @@
-"""Runs a node in a process: event loop, signals that stop it, output, memory, and errors at its start."""
+"""Sets up the process for a long-running command: event loop, stop signals, output, and the limit of open files."""
 
 from __future__ import annotations
 
@@ -16,11 +16,14 @@ from ringward.model.errors import AuthzError
 from ringward.telemetry.log_writer import LogWriter
 
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
-_INIT = 1
+_INIT = 1  # the process id of a container's first process
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
-    """A loop of uvloop where that exists: a statement of the database costs a third less than on Python's own."""
+    """Return a new event loop, from uvloop except on Windows.
+
+    On uvloop, a database statement costs a third less than on Python's own loop.
+    """
     if sys.platform == "win32":
         return asyncio.new_event_loop()
     import uvloop  # noqa: PLC0415 - not installed on Windows
@@ -48,7 +51,7 @@ def run_until_signal(
 
 
 class ToldToStop(Exception):
-    """A signal came before the node had started."""
+    """A stop signal cancelled the work inside ``cancel_on``."""
 
 
 @asynccontextmanager
@@ -56,6 +59,7 @@ async def cancel_on(stop: asyncio.Event) -> AsyncIterator[None]:
     """Cancel the work in the context when the event is set, and raise ToldToStop."""
     loop = asyncio.get_running_loop()
     try:
+        # A timeout without a deadline serves as a cancel scope: moving its deadline to now cancels the block.
         async with asyncio.timeout(None) as until, asyncio.TaskGroup() as group:
 
             async def watch() -> None:
@@ -66,6 +70,7 @@ async def cancel_on(stop: asyncio.Event) -> AsyncIterator[None]:
             yield
             watching.cancel()
     except TimeoutError:
+        # Otherwise the TimeoutError is the work's own.
         if until.expired():
             raise ToldToStop from None
         raise
@@ -89,7 +94,10 @@ def _ensure_open(descriptor: int) -> None:
 
 
 def open_many_files() -> None:
-    """Raise the limit of open files as far as allowed. Each connection is a file, and the limit is often 1024."""
+    """Raise the limit of open files as far as allowed.
+
+    Each connection counts as a file, and the limit is often 1024.
+    """
     if sys.platform == "win32":
         return
     import resource  # noqa: PLC0415 - not there on Windows
@@ -108,7 +116,7 @@ async def _run(work: Callable[[asyncio.Event], Awaitable[None]]) -> None:
 
 
 def _begin_to_stop(stop: asyncio.Event) -> None:
-    """Begin an orderly stop. The next signal ends the process at once."""
+    """Begin an orderly stop, and let the next signal end the process at once."""
     stop.set()
     loop = asyncio.get_running_loop()
     for number in _STOP_SIGNALS:
@@ -118,7 +126,7 @@ def _begin_to_stop(stop: asyncio.Event) -> None:
 
 
 def _end_at_once(number: int, _frame: FrameType | None) -> NoReturn:
-    """End the process. Linux does not do that by itself for process 1 of a container."""
+    """End the process, since Linux does not apply a signal's default action to process 1 of a container."""
     os._exit(128 + number)
 
 

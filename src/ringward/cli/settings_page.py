@@ -54,7 +54,7 @@ These keys have no effect. Ringward accepts them so that you can reuse a configu
 
 
 def settings_page() -> str:
-    """The text of the page: an introduction, a table for each group of settings, and the keys without effect."""
+    """Render the page: an introduction, a table for each group of settings, and the keys without effect."""
     parts = [_INTRODUCTION]
     heading = ["| key | flag | environment variable | default | what it does |", "|--|--|--|--|--|"]
     for prefix, title in SECTIONS.items():

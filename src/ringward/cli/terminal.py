@@ -1,4 +1,7 @@
-"""Prints text, tables and JSON: coloured on a terminal, plain elsewhere and if NO_COLOR is set. All text is escaped."""
+"""Prints text, tables and JSON, with control sequences escaped.
+
+Output is coloured on a terminal, and plain elsewhere or if NO_COLOR is set.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def console(*, is_error: bool = False) -> Console:
-    """A console on the current output or error stream, which prints texts as they are and never wraps them."""
+    """Return a console for the current output or error stream that neither interprets markup nor wraps lines."""
     return _rich(stderr=is_error, soft_wrap=True, highlight=False, markup=False, emoji=False)
 
 
@@ -29,7 +32,7 @@ def say(text: str = "", *, style: str = "", is_error: bool = False) -> None:
 
 
 def say_line(text: str, *, style: str = "", is_error: bool = False) -> None:
-    """Print one line, whatever breaks the text has."""
+    """Print the text as one line, with its line breaks escaped."""
     say(one_line(text), style=style, is_error=is_error)
 
 
@@ -60,31 +63,42 @@ def give_up(*problems: str, code: int = 1) -> NoReturn:
 
 
 def require_unix(action: str, *, code: int = 1) -> None:
-    """End the command on a system without the file locks and signals of Unix. action: the subject of the message."""
+    """End the command on a system without the file locks and signals of Unix.
+
+    Args:
+        action: What needs Unix, as the subject of the message, such as ``running a node``.
+    """
     if find_spec("fcntl") is None:
         give_up(f"{action} needs Linux or macOS; on Windows, use WSL or the container image", code=code)
 
 
 def confirm(warning: str, *, is_confirmed: bool) -> None:
-    """Ask for confirmation on a terminal; scripts are not asked. Raises click.Abort for a no."""
+    """Print a warning and, if standard input is a terminal, ask for confirmation.
+
+    Args:
+        is_confirmed: Skip the question, as with ``--yes``.
+
+    Raises:
+        click.Abort: The user declines.
+    """
     say(f"warning: {warning}", style="yellow", is_error=True)
     if not is_confirmed and sys.stdin.isatty():
         click.confirm("Go on?", abort=True, err=True)
 
 
 def takes_colour(stream: TextIO) -> bool:
-    """True if text on this stream should be painted."""
+    """Return whether text on this stream should be coloured."""
     target = _rich(file=stream)
     return target.is_terminal and not target.no_color
 
 
 def is_watched() -> bool:
-    """True if the output is a terminal, so that a progress bar makes sense."""
+    """Return whether standard output is a terminal, so that a progress bar makes sense."""
     return sys.stdout.isatty()
 
 
 def _rich(**options: Any) -> Console:
-    """A console of rich, which is imported late: it takes as long as the rest of a small command."""
+    """Return a rich console, importing rich only now: that takes as long as the rest of a small command."""
     from rich.console import Console  # noqa: PLC0415 - see above
 
     return Console(**options)
@@ -92,9 +106,11 @@ def _rich(**options: Any) -> Console:
 
 @dataclass(frozen=True, slots=True)
 class TextTable:
-    """Aligned columns, never wrapped, so that they work with grep and cut.
+    """A table with aligned columns that is never wrapped, so that it works with grep and cut.
 
-    numbers: columns that align to the right. poor: rows printed in red, by number.
+    Attributes:
+        numbers: The indexes of the columns that are aligned to the right.
+        poor: The indexes of the rows that are printed in red.
     """
 
     heading: Sequence[str]

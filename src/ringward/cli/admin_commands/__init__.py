@@ -1,1 +1,9 @@
-"""The commands that operate nodes, databases and keys."""
+"""Defines the commands with which operators manage nodes, databases and keys.
+
+health.py    health: asks a node's gRPC health service whether it is ready
+cluster.py   cluster: calls a node's peer port; cluster_report.py formats the answers
+database.py  migrate and repair: connect to PostgreSQL, without a node
+keys.py      key: edits the key file that nodes read
+
+The commands are independent of each other. Start at health.py.
+"""

@@ -1,4 +1,4 @@
-"""``ringward cluster``: shows the state of a cluster, and removes nodes from it. Any node can be asked."""
+"""``ringward cluster``: shows the state of a cluster and removes nodes from it, by calling any one of its nodes."""
 
 from __future__ import annotations
 
@@ -67,8 +67,10 @@ _SETTINGS = (
 class ClusterCommand(click.Command):
     """A command with ``--address``, ``--output``, ``--config``, and the settings that a connection to a node needs.
 
-    Its callback receives ``output``, and the rest as the argument of ``access_of``. changes: True if it changes the
-    cluster.
+    Its callback receives ``output``, and passes its other keyword arguments to ``access_of``.
+
+    Args:
+        changes: Whether the command changes the cluster. It then fails, instead of warning, if a variable names a node.
     """
 
     def __init__(self, *args: Any, changes: bool = False, **kwargs: Any) -> None:
@@ -87,9 +89,11 @@ class ClusterCommand(click.Command):
         format_options(["table", "json"], "For people or for programs.")(self)
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run the command. Variables name a gRPC port, from which the peer port cannot be told."""
+        """Run the command, unless the address is a URL or a variable makes the target of a change ambiguous."""
         if fault := url_fault(ctx.params["address"], port="peer", default=_PEER_PORT):
             give_up(fault)
+        # The variables name a gRPC port, from which the peer port cannot be derived. So the command calls localhost,
+        # although the user may mean another cluster.
         variables = {} if ctx.params["address"] else read_variables()
         if names := [name for name in ("address", "context") if name in variables]:
             conflict = f"{describe_variables(names)}, but this command calls the peer port on localhost"
@@ -101,7 +105,7 @@ class ClusterCommand(click.Command):
 
 
 def access_of(given: dict[str, Any]) -> ClusterAccess:
-    """The node to ask and its credentials. Prints all problems and ends the process if there are any."""
+    """Return the address and credentials of the node to call, or exit with all configuration problems."""
     flags = {key: given[key.replace(".", "__")] for key in _SETTINGS}
     configuration = load_configuration(flags=flags, file=given["config"], environment=os.environ)
     try:
@@ -199,7 +203,7 @@ def drain(output: str, member: str, **given: Any) -> None:
 
 
 def _print(*tables: TextTable) -> None:
-    """Print the first table, and those of the others that have rows."""
+    """Print the first table, and each later one that has rows."""
     for number, table in enumerate(tables):
         if not number:
             table.print()
@@ -209,7 +213,7 @@ def _print(*tables: TextTable) -> None:
 
 
 def _asked(given: dict[str, Any], ask: Callable[[RemoteClusterAdmin], Awaitable[_T]]) -> _T:
-    """The answer of a node. Prints the error and ends the process if there is none."""
+    """Call a node and return its answer, or exit with the error."""
 
     async def run() -> _T:
         return await ask(cluster_admin_of(access_of(given)))

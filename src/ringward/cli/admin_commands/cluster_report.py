@@ -21,7 +21,7 @@ _NO_ANSWER = "no answer"
 
 
 def members_table(found: Found) -> TextTable:
-    """One row for each member of the ring, then one for each node that is missing from it."""
+    """Return a table of the ring's members, followed by the nodes that are missing from the ring."""
     states = _states(found)
     places = _asked(found).places
     rows = [(*_member(place), _percent(place.share_ratio), states[place.member.address]) for place in places]
@@ -32,7 +32,7 @@ def members_table(found: Found) -> TextTable:
 
 
 def refusals_table(found: Found) -> TextTable:
-    """One row for each address that a node refuses as a member."""
+    """Return a table of the addresses that each node refuses as members."""
     return TextTable(
         ("REFUSED", "BY", "REASON"),
         [
@@ -44,12 +44,12 @@ def refusals_table(found: Found) -> TextTable:
 
 
 def silences_table(found: Found) -> TextTable:
-    """One row for each node that did not answer."""
+    """Return a table of the nodes that did not answer."""
     return TextTable(("NO ANSWER", "REASON"), sorted(_silences(found).items()))
 
 
 def members_json(found: Found) -> object:
-    """The same as JSON."""
+    """Return the members, and the absent and refused nodes, as a JSON value."""
     described = {one.address: one for one in _descriptions(found)}
     silences = _silences(found)
     members = [
@@ -82,7 +82,7 @@ def members_json(found: Found) -> object:
 
 
 def zones_table(found: Found) -> TextTable:
-    """One row for each zone."""
+    """Return a table of the zones, with their weights and shares of the ring."""
     rows = [
         (zone or _NOTHING, str(len(places)), str(_weight(places)), _percent(_share(places)))
         for zone, places in _by_zone(found).items()
@@ -91,7 +91,7 @@ def zones_table(found: Found) -> TextTable:
 
 
 def zones_json(found: Found) -> object:
-    """The same as JSON."""
+    """Return the zones as a JSON value."""
     return [
         {
             "zone": zone,
@@ -104,13 +104,13 @@ def zones_json(found: Found) -> object:
 
 
 def owners_table(ownership: KeyOwners) -> TextTable:
-    """One row for each owner: there are several where zones share keys by themselves."""
+    """Return a table of a key's owners: one, or one for each zone if every zone has its own ring."""
     rows = [(member.address, member.zone or _NOTHING, ownership.schema_version) for member in ownership.owners]
     return TextTable(("OWNER", "ZONE", "SCHEMA VERSION"), rows)
 
 
 def owners_json(ownership: KeyOwners) -> object:
-    """The same as JSON."""
+    """Return a key's owners as a JSON value."""
     return {
         "schema_version": ownership.schema_version,
         "owners": [{"address": member.address, "zone": member.zone} for member in ownership.owners],
@@ -118,7 +118,7 @@ def owners_json(ownership: KeyOwners) -> object:
 
 
 def status_tables(found: Found) -> Sequence[TextTable]:
-    """Five tables: each node's counts, its peers, its partly held tenants, silent nodes, and the last minute."""
+    """Return five tables: node counters, peers, partly loaded tenants, unreachable nodes, and the last minute."""
     works = [_work(one) for one in found]
     poor = frozenset(number for number, one in enumerate(found) if isinstance(one, UnreachableNode))
     peers = [(one.address, peer) for one in _descriptions(found) for peer in one.peers]
@@ -138,7 +138,12 @@ def status_tables(found: Found) -> Sequence[TextTable]:
 
 @dataclass(frozen=True, slots=True)
 class _Minute:
-    """The sums over a node's last minute. None is unknown. errors, refusals: by status."""
+    """A node's totals over its last minute, with None for what the node does not measure.
+
+    Attributes:
+        errors: The number of failures by gRPC status, without the refusals.
+        refusals: The number of refusals by gRPC status.
+    """
 
     length_s: float
     calls: int | None
@@ -154,16 +159,18 @@ class _Minute:
 
 
 def _minute_of(load: NodeLoad | None) -> _Minute | None:
-    """None for a node whose release does not report it."""
+    """Sum up a node's last minute, or return None if the node does not report it."""
     if load is None:
         return None
     steps = load.intervals
     if not steps:
         return None
     length_s = sum(step.length_s for step in steps)
+    # With both metrics and the console off, a node does not count calls. That must not show as zero calls.
     is_measured = bool(load.bounds_s)
     return _Minute(
         length_s=length_s,
+        # The histogram is cumulative, so its last item is the total.
         calls=sum(step.calls[-1] for step in steps) if is_measured else None,
         checks=sum(step.checks for step in steps) if is_measured else None,
         errors=_added(step.errors for step in steps) if is_measured else None,
@@ -182,11 +189,12 @@ def _added(counts: Iterable[Mapping[str, int]]) -> Mapping[str, int]:
 
 
 def _minute_table(found: Found) -> TextTable:
-    """One row for each node that answered; red if it is not healthy, or calls failed or were refused."""
+    """Return a table of each node's last minute, in red if the node is unhealthy or failed or refused calls."""
     heading = ("NODE", "LAST", "CALLS", "ERRORS", "REFUSED", "FORWARDED", "FOR PEERS", "CPU", "MIB", "LIMIT", "HEALTH")
     rows = []
     poor = set()
     for number, one in enumerate(_descriptions(found)):
+        # A node of an older release reports no load. Its cells are unknown, and that alone does not make the row red.
         health = one.load.health if one.load else _UNKNOWN
         cells = [_UNKNOWN] * (len(heading) - 2)
         if minute := _minute_of(one.load):
@@ -205,7 +213,7 @@ def _minute_table(found: Found) -> TextTable:
 
 
 def _partial_table(found: Found) -> TextTable:
-    """One row for each tenant of which a node holds only some entity types."""
+    """Return a table of the tenants of which a node holds only some entity types in memory."""
     rows = []
     for one in _descriptions(found):
         if (load := one.load) is None:
@@ -219,10 +227,11 @@ def _partial_table(found: Found) -> TextTable:
 
 
 def _type_names(tenant: PartialTenant) -> tuple[str, str]:
-    """The held types and the others. A list that may be incomplete ends in dots."""
+    """Return the names of the held and of the missing entity types, each ending in dots if it may be incomplete."""
     held = [each.name for each in tenant.types if each.state == "held"]
     missing = [each.name for each in tenant.types if each.state != "held"]
     if tenant.type_count > len(tenant.types):
+        # The node lists the missing types first, so their list is complete if any held type follows.
         if not held:
             missing.append("...")
         held.append("...")
@@ -237,7 +246,7 @@ _PEER_HEADING = ("NODE", "PEER", "BREAKER", "IN FLIGHT", "ASKED", "ANSWERED", "F
 
 
 def status_json(found: Found) -> object:
-    """The same as JSON."""
+    """Return the status of each node as a JSON value."""
     return [
         {"address": one.address, "silence": one.reason} if isinstance(one, UnreachableNode) else _status_json(one)
         for one in found
@@ -322,7 +331,7 @@ def _silences(found: Found) -> Mapping[str, str]:
 
 
 def _absent(found: Found) -> Mapping[str, str]:
-    """The zone of each node that is expected in the ring and is not in it."""
+    """Return the zone, by address, of each node that is expected in the ring but is not in it."""
     members = {place.member.address for place in _asked(found).places}
     zones = {one.address: one.info.member.zone if isinstance(one, NodeReport) else one.zone for one in found}
     return {address: zone for address, zone in zones.items() if address not in members}

@@ -1,7 +1,7 @@
 """``ringward migrate`` and ``ringward repair``: work on a PostgreSQL database without a node.
 
-The first applies and reverts migrations. The second repairs a database whose server would give transaction ids that are
-stored already.
+The first applies and reverts migrations. The second repairs a restored database whose server would otherwise assign
+transaction ids that the stored rows already have.
 """
 
 from __future__ import annotations
@@ -44,13 +44,14 @@ def database_options(command: _Command) -> _Command:
 
 
 def database_of(config: Path | None, engine: str | None, uri: str | None) -> DatabaseSettings:
-    """The database that a node with this configuration would use, PostgreSQL where no engine is named.
+    """Return the database settings that a node would use, with PostgreSQL as the default engine.
 
-    Prints the configuration's warnings. Prints all problems and ends the process if there are any.
+    Prints the configuration's warnings. If it has problems, prints them all and exits.
     """
     given = {"database.engine": engine, "database.uri": uri}
     flags = {key: [text] for key, text in given.items() if text is not None}
     configuration = load_configuration(flags=flags, file=config, environment=os.environ)
+    # A node defaults to SQLite, but these commands work only on PostgreSQL.
     if _names_no_engine(configuration):
         flags["database.engine"] = ["postgres"]
         configuration = load_configuration(flags=flags, file=config, environment=os.environ)
@@ -67,7 +68,7 @@ def database_of(config: Path | None, engine: str | None, uri: str | None) -> Dat
 
 
 def _names_no_engine(configuration: Configuration) -> bool:
-    """True if no source sets the engine; an invalid value counts as set."""
+    """Return whether no source sets the database engine; an invalid value counts as set."""
     is_default = configuration.origins["database.engine"].source is ValueSource.DEFAULT
     return is_default and not any("database.engine:" in problem for problem in configuration.problems)
 
@@ -180,7 +181,7 @@ def _time_of(step: MigrationStep) -> str:
 
 
 _IDS_PER_S = 100_000  # also the default per statement, so that progress is shown about once a second
-_S_PER_MILLION = 30  # tuples, while their ids are lowered
+_S_PER_MILLION = 30  # how long lowering the stored ids takes, per million tuples
 
 _REPAIR_EPILOG = """\b
 Examples:

@@ -1,6 +1,6 @@
-"""``ringward health``: checks whether a node accepts requests. Containers run it every few seconds.
+"""``ringward health``: checks whether a node accepts requests.
 
-To start fast, it loads neither the node, nor protobuf, nor rich.
+Containers run it every few seconds. To start fast, it imports neither the node, nor protobuf, nor rich.
 """
 
 from __future__ import annotations
@@ -32,8 +32,10 @@ UNKNOWN = 2  # the exit code if no node was reached or its address is not known
 
 _USUAL_ADDRESS = f"localhost:{SETTINGS_BY_KEY['server.grpc.port'].default}"  # the client's constant would load protobuf
 _CHECK = "/grpc.health.v1.Health/Check"
-_STATES = {b"\x08\x01": "serving", b"\x08\x02": "not serving"}  # HealthCheckResponse, too small to load protobuf for
-_OPTION_OF = {"ca": "tls_ca", "cert": "tls_cert", "key": "tls_key", "server_name": "tls_name"}  # in other commands
+# Serialized HealthCheckResponse messages, which are too small to be worth importing protobuf.
+_STATES = {b"\x08\x01": "serving", b"\x08\x02": "not serving"}
+# The names that other commands have for these options.
+_OPTION_OF = {"ca": "tls_ca", "cert": "tls_cert", "key": "tls_key", "server_name": "tls_name"}
 _EVERYWHERE = ("", "0.0.0.0", "::")  # noqa: S104  (compared, not bound)
 
 _EPILOG = """\b
@@ -51,7 +53,12 @@ Exit code: 0 it takes requests, 1 it does not, 2 it was not reached."""
 
 @dataclass(frozen=True, slots=True)
 class _HealthTarget:
-    """The node to ask. credentials: None without encryption. server_name: the name in its certificate."""
+    """The node to ask.
+
+    Attributes:
+        credentials: None for an unencrypted connection.
+        server_name: The name expected in the node's certificate; empty for the host of the address.
+    """
 
     address: str
     credentials: grpc.ChannelCredentials | None = None
@@ -69,7 +76,7 @@ class _TlsOptions:
     server_name: str
 
     def completed(self, saved: Mapping[str, str | bool]) -> _TlsOptions:
-        """With the options of a saved context in the place of those that are not given."""
+        """Return these options, with the missing ones taken from a saved context."""
 
         def file(name: str) -> Path | None:
             return Path(str(saved[name])) if name in saved else None
@@ -83,12 +90,12 @@ class _TlsOptions:
         )
 
     def shown(self) -> tuple[bytes | None, bytes | None]:
-        """The key and the certificate to show, if there are any."""
+        """Return the client's key and certificate, or two Nones if it has none."""
         return (_read(self.key), _read(self.cert)) if self.key and self.cert else (None, None)
 
 
 def _seconds(_context: click.Context, _option: click.Parameter, text: str) -> float:
-    """A duration as in settings."""
+    """Parse a duration option into seconds."""
     try:
         return parse_duration(text)
     except ValueError as error:
@@ -118,6 +125,8 @@ _FILE = click.Path(path_type=Path)
 def health(context: str, address: str | None, timeout: float, output: str, config: Path | None, **given: Any) -> None:
     """Ask a node over gRPC whether it takes requests, and say so in one line."""
     overridden = ("tenant", "address", "context") if address is not None or config else ("tenant",)
+    # A container's health check passes `--address=` or --config. It must reach the local node, whatever the variables
+    # for client commands say.
     is_local_by_flag = address == "" or bool(config and not address and not context)
     saved = target_options(
         context=context, overridden=overridden, changes=False, default_address=_USUAL_ADDRESS, uses_current=False
@@ -127,6 +136,7 @@ def health(context: str, address: str | None, timeout: float, output: str, confi
         address = str(saved.get("address", _USUAL_ADDRESS if is_named else ""))
     refuse_urls(address or "")
     flags = {_OPTION_OF.get(name, name) for name in given_flags(click.get_current_context())}
+    # Without an address the target is the local node, whose own settings decide on TLS.
     if address:
         saved = {**saved, **tls_from_variables(saved, flags=flags)}
         warn_of_ignored("config", reason="with an address or a context")
@@ -151,11 +161,12 @@ def health(context: str, address: str | None, timeout: float, output: str, confi
 
 
 def _state_of(target: _HealthTarget, timeout_s: float) -> str:
-    """The answer of the node. Ends the process if there is none."""
+    """Return the node's health state, or exit if the node does not answer."""
     options: list[tuple[str, int | str]] = [("grpc.enable_http_proxy", 0)]
     if target.server_name:
         options.append(("grpc.ssl_target_name_override", target.server_name))
-    elif listed := re.match(r"ipv[46]:/*([^,]+),", target.address):  # as ``channel_options``, which loads protobuf
+    elif listed := re.match(r"ipv[46]:/*([^,]+),", target.address):
+        # Repeats ``channel_options`` of the client, since importing that would load protobuf.
         options.append(("grpc.default_authority", listed[1]))
     if target.credentials is None:
         channel = grpc.insecure_channel(target.address, options)
@@ -171,7 +182,7 @@ def _state_of(target: _HealthTarget, timeout_s: float) -> str:
 
 
 def _target_at(address: str, tls: _TlsOptions) -> _HealthTarget:
-    """The node at an address, encrypted if any TLS option is given."""
+    """Return the target for an address, encrypted if any TLS option is given."""
     if not (tls.tls or tls.ca or tls.cert or tls.server_name):
         return _HealthTarget(address)
     credentials = grpc.ssl_channel_credentials(_read(tls.ca) if tls.ca else None, *tls.shown())
@@ -179,7 +190,7 @@ def _target_at(address: str, tls: _TlsOptions) -> _HealthTarget:
 
 
 def _own_target(config: Path | None, tls: _TlsOptions) -> _HealthTarget:
-    """The node on this machine, by its settings. Only its own certificate is trusted."""
+    """Return the target for the local node according to its settings, trusting only its own certificate."""
     settings = _Settings(config)
     host = str(settings["server.host"])
     address = f"{'localhost' if host in _EVERYWHERE else host}:{settings['server.grpc.port']}"
@@ -190,7 +201,7 @@ def _own_target(config: Path | None, tls: _TlsOptions) -> _HealthTarget:
 
 
 class _Settings:
-    """Values by key, from the environment, the file, or the defaults. Other settings are not checked."""
+    """Looks up single settings in the environment, the file and the defaults, without validating the others."""
 
     def __init__(self, config: Path | None) -> None:
         file = config or default_file()
@@ -210,7 +221,7 @@ class _Settings:
 
 
 def _name_in(cert: bytes) -> str:
-    """The first name in a certificate."""
+    """Return the first subject alternative name of a certificate."""
     from cryptography import x509  # noqa: PLC0415 - takes as long to load as grpc
 
     try:

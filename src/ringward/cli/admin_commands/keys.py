@@ -119,6 +119,7 @@ def _entries_named(name: str, content: bytes, path: Path) -> Sequence[NamedKey]:
 
 
 def _issue(path: Path, content: bytes, template: NamedKey) -> None:
+    """Generate a secret, add its digest to the file with the template's name and rights, and print the secret."""
     secret = f"rw_{secrets.token_urlsafe(32)}"  # the prefix lets secret scanners find it
     _replace(path, edited(content, name=str(path), add=[replace(template, digest=digest_of(secret))]))
     click.echo(secret)
@@ -126,11 +127,12 @@ def _issue(path: Path, content: bytes, template: NamedKey) -> None:
 
 @contextmanager
 def _locked(path: Path) -> Iterator[None]:
-    """Exclude other edits, and turn errors into messages. The folder is locked, since the file gets replaced."""
+    """Lock the key file against concurrent edits, and turn errors in the block into messages."""
     require_unix("editing a key file")
     import fcntl  # noqa: PLC0415 - not there on Windows
 
     try:
+        # Lock the folder, not the file: an edit replaces the file, and a lock would stay with the old one.
         folder = os.open(path.resolve().parent, os.O_RDONLY)
         try:
             fcntl.flock(folder, fcntl.LOCK_EX)
@@ -144,7 +146,7 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def _replace(path: Path, content: bytes) -> None:
-    """Replace the file in one step, so that a node never reads half of it. Mode and owner stay."""
+    """Replace the file atomically, keeping its mode and owner, so that a node never reads half of it."""
     path = path.resolve()
     descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
     try:

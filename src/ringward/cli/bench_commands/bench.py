@@ -218,6 +218,7 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         raise click.UsageError("--jobs excludes --large, --writes, --company, --overload, --scale-out and --cpu-limit")
     if given["keep"] and not given["large"]:
         raise click.UsageError("--keep needs --large")
+    # "not >=" rather than "<", so that nan is refused too.
     if given["cpu_limit"] and not given["cpu_limit"] >= _MIN_CPU_LIMIT:
         raise click.UsageError(f"--cpu-limit must be 0 or at least {_MIN_CPU_LIMIT}, got {given['cpu_limit']}")
     try:
@@ -234,9 +235,11 @@ def run(*, output: Path, targets: Path | None, check: bool, is_list: bool, **giv
         "large": _LARGE_DEFAULTS,
         "jobs": _JOBS_DEFAULTS,
     }
+    # A named benchmark has its own defaults. They replace only the options that the user did not give.
     defaults = next((each for name, each in benchmarks.items() if given[name]), {})
     source_of = click.get_current_context().get_parameter_source
     given |= {name: value for name, value in defaults.items() if source_of(name) is ParameterSource.DEFAULT}
+    # click gives () for a repeatable option that is absent. Leave it out, so that the default of BenchOptions applies.
     options = BenchOptions(**{name: value for name, value in given.items() if value != ()})
     code = run_bench(options, output=output, targets_file=targets, is_check=check, is_list=is_list)
     raise click.exceptions.Exit(code)

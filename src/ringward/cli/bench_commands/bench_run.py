@@ -45,7 +45,14 @@ _SECRETS = ("--token", "--spicedb-key")
 
 
 def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None, is_check: bool, is_list: bool) -> int:
-    """Measure, write the report and return the exit code. is_check: compare with the targets. is_list: only list."""
+    """Measure, write the report and return the exit code.
+
+    Args:
+        output: The folder for the report.
+        targets_file: Replaces the built-in targets.
+        is_check: Fail if a target is missed or not measured.
+        is_list: Only list what would be measured.
+    """
     if options.cpu_limit and not is_list:
         options = _with_possible_limit(options)
     try:
@@ -65,8 +72,10 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
             options, workloads, systems, results, problems, is_check=is_check and bool(targets.measure)
         )
     finally:
+        # A run that fails or is interrupted still reports what it has measured.
         compared = compare_with_targets(results, targets)
-        if results.rows or (large and results.measures):  # an empty report must not replace an older one
+        # An empty report must not replace an older one.
+        if results.rows or (large and results.measures):
             _write_report(results, compared, output)
     for table in share_tables(results, targets):
         say(f"\n{table.title}")
@@ -83,8 +92,13 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
 
 
 def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path | None) -> int:
-    """Load a running cluster, print the figures and return the exit code. output: the folder for a report."""
+    """Put load on a running cluster, print the figures and return the exit code.
+
+    Args:
+        output: The folder for a report; None for no report.
+    """
     results = _new_run(options)
+    # Share the cluster's list, to which it adds a line if it cannot delete the temporary tenant.
     problems = cluster.problems
     say(f"loading {cluster.node.address} in the temporary tenant {cluster.tenant}")
     workloads = cluster_workloads(options.tuples[0], options.workloads)
@@ -97,6 +111,7 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
     for row in results.rows:
         failures: Counter[str] = Counter()
         for sample in row.samples:
+            # Adding Counters drops zeros, so "not sent" appears only if requests were dropped.
             failures += Counter({**sample.errors, "not sent": sample.dropped})
         if counts := ", ".join(f"{count} {status}" for status, count in failures.items()):
             problems.append(f"{row.workload}: requests failed: {counts}")
@@ -106,7 +121,7 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
 
 
 def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | None:
-    """The runner of a benchmark that has a large tenant, and measures instead of rows."""
+    """Return the runner for --large or --jobs, which record measures instead of rows; None for other benchmarks."""
     if options.large:
         return LargeTenantRunner(options)
     if options.jobs:
@@ -115,7 +130,7 @@ def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | Non
 
 
 def _with_possible_limit(options: BenchOptions) -> BenchOptions:
-    """The options, without their CPU limit and with a warning if the system does not allow it."""
+    """Return the options, or warn and drop their CPU limit if the system does not allow one."""
     try:
         try_cpu_limit(options.cpu_limit)
     except CpuLimitUnavailable as error:
@@ -199,7 +214,7 @@ def _measure(
     *,
     is_check: bool,
 ) -> bool:
-    """Fill in results and problems until all is measured, or a signal interrupts it: then the result is False."""
+    """Run the benchmark, adding to ``results`` and ``problems``, and return False if a signal interrupted it."""
     columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     is_stopped = False
 

@@ -33,10 +33,11 @@ if TYPE_CHECKING:
     from ringward.demo.layout import ClusterLayout, NodeLayout
 
 _SERVER_S = 30.0
-_NODE_S = 60.0  # they migrate, and find each other
+_NODE_S = 60.0  # nodes first migrate the database and find each other
 _RING_S = 30.0
 _LOOK_AGAIN_S = 0.2
-_RINGWARD = (sys.executable, "-c", "from ringward.cli.main import main; main()")  # ours, whichever is on the path
+# Runs this installation, not whichever `ringward` is on the path.
+_RINGWARD = (sys.executable, "-c", "from ringward.cli.main import main; main()")
 
 
 @click.command("local-cluster", hidden=True)
@@ -63,7 +64,10 @@ def local_cluster(once: bool) -> None:
 async def _run_unless_told(
     file: ValidationFile, programs: Programs, layout: ClusterLayout, once: bool, stop: asyncio.Event
 ) -> None:
-    """Run until a signal comes, which may be during the start. All processes have ended when this returns."""
+    """Run the cluster until it ends or a signal arrives, which may be during its start.
+
+    All child processes have ended when this returns.
+    """
     async with asyncio.TaskGroup() as group:
         told = group.create_task(stop.wait())
         cluster = group.create_task(_run_cluster(file, programs, layout, once))
@@ -73,12 +77,14 @@ async def _run_unless_told(
 
 
 async def _run_cluster(file: ValidationFile, programs: Programs, layout: ClusterLayout, once: bool) -> None:
+    # A temporary folder is private, but under root PostgreSQL runs as nobody and must reach its subfolder.
     layout.folder.chmod(0o755)
     layout.write(programs.serf)
     say("starting PostgreSQL, Redis, three nodes with a serf agent each, and HAProxy")
     async with AsyncExitStack() as stack:
         await _start_servers(stack, programs, layout)
         nodes = [await stack.enter_async_context(_node(layout, node)) for node in layout.nodes]
+        # The stack would stop the nodes one after the other. This callback runs first, and signals them all.
         stack.callback(_tell_to_stop, nodes)
         for node, started in zip(layout.nodes, nodes, strict=True):
             await started.wait_until_listening(node.ports.grpc, within_s=_NODE_S)
@@ -131,13 +137,17 @@ async def _node(layout: ClusterLayout, node: NodeLayout) -> AsyncIterator[ChildP
 
 
 def _tell_to_stop(nodes: list[ChildProcess]) -> None:
-    """Tell all nodes at once, so that they stop at the same time."""
+    """Signal all nodes, so that they stop concurrently."""
     for node in nodes:
         node.tell_to_stop()
 
 
 async def _wait_for_ring(layout: ClusterLayout) -> None:
-    """Wait until each node has all nodes in its ring. Raises Unavailable if that takes too long."""
+    """Wait until each node has all nodes in its ring.
+
+    Raises:
+        Unavailable: That takes too long.
+    """
     try:
         async with asyncio.timeout(_RING_S):
             for node in layout.nodes:
@@ -161,6 +171,7 @@ async def _described(layout: ClusterLayout, node: NodeLayout) -> list[NodeReport
 
 
 def _tell(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
+    """Print the addresses of the cluster, and some commands to try."""
     first, second, third = layout.nodes
     say("\nWhere it is:", style="bold")
     say(f"  gRPC      127.0.0.1:{layout.grpc} (balanced over the nodes)")
@@ -180,7 +191,7 @@ def _tell(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
 
 
 async def _tell_who_ends(nodes: list[ChildProcess]) -> None:
-    """Say when a node has ended, for as long as this runs."""
+    """Print a line whenever a node ends, until cancelled."""
 
     async def tell(node: ChildProcess) -> None:
         code = await node.process.wait()

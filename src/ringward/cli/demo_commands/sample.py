@@ -25,15 +25,23 @@ _SHOWN = 4  # questions of the sample: enough to see both answers
 
 
 def read_sample() -> ValidationFile:
-    """The sample, without its rule if the CEL library is missing. Raises UnusableFile."""
+    """Return the sample, without its rule if the CEL library is missing.
+
+    Raises:
+        UnusableFile: The sample cannot be read.
+    """
     file = read_validation_file(read_document(str(_SAMPLE)))
     return file if HAS_CEL else _without_rule(file)
 
 
 async def demonstrate(server: ServiceClient, file: ValidationFile, *, address: str) -> None:
-    """Load the sample and show some answers. Raises Unavailable if an answer differs from the sample.
+    """Load the sample into a server and show some answers.
 
-    address: of the server, for the command that is shown.
+    Args:
+        address: The server's address, for the example command that is printed.
+
+    Raises:
+        Unavailable: An answer differs from what the sample asserts.
     """
     await load(server, file)
     say(f"\nloaded {_SAMPLE.name}: {len(file.relationships)} relationships, {len(file.attributes)} attributes")
@@ -63,7 +71,7 @@ def _without_rule(file: ValidationFile) -> ValidationFile:
 
 
 def _ask_command(assertion: Assertion, address: str) -> str:
-    """The first question as a grpcurl command."""
+    """Return the assertion's question as a grpcurl command."""
     if not isinstance(assertion.case, CheckCase):
         raise TypeError("the sample begins with a check")
     request = check_request(assertion.case, assertion.permission)
