@@ -63,11 +63,12 @@ def apply(
         raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")
     warn_of_wildcards(*unmatched_wildcards(node, [*require, *forbid, *delete]))
     try:
-        with (
-            long_running(node, "applying", if_cancelled=f"the change {ALL_OR_NOTHING}")
-            if delete
-            else nullcontext(node) as client
-        ):
+        # Only a deletion by pattern can take minutes, so other changes keep the default timeout.
+        if delete:
+            calling = long_running(node, "applying", if_cancelled=f"the change {ALL_OR_NOTHING}")
+        else:
+            calling = nullcontext(node)
+        with calling as client:
             response = client.call(APPLY, apply_request(node.tenant, change), ApplyResponse)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error

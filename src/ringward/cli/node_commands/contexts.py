@@ -166,7 +166,9 @@ def set_context(name: str, **given: Any) -> None:
             options[key] = str(Path(value).expanduser().absolute()) if key in _FILES else value
         elif value is not None:
             options.pop(key, None)
-    if given["tls"] is False and (others := [key for key in options if key.startswith("tls-")]):
+    # Each other --tls option turns encryption on too.
+    others = [key for key in options if key.startswith("tls-")]
+    if given["tls"] is False and others:
         warn(f"--no-tls is ignored while the context has {', '.join(others)}; an empty value removes each")
     contexts.current = contexts.current or name
     save_contexts(contexts)
@@ -185,7 +187,8 @@ def use(name: str) -> None:
     contexts.current = name
     save_contexts(contexts)
     say(f"{name} is in use")
-    if (selected := os.environ.get(TARGET_VARIABLES["context"], "").strip()) not in ("", name):
+    selected = os.environ.get(TARGET_VARIABLES["context"], "").strip()
+    if selected not in ("", name):
         warn(f"{TARGET_VARIABLES['context']} is set, so commands in this shell use {selected!r}")
 
 

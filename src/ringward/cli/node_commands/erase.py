@@ -111,7 +111,12 @@ def _erase_at(node: NodeClient, addresses: Sequence[str], request: pb.EraseSubje
 
 
 def _call(node: NodeClient, address: str, request: pb.EraseSubjectRequest) -> pb.EraseSubjectResponse:
-    activity, warning = ("searching", "") if request.dry_run else ("erasing", "the erasure may be partial; repeat it")
+    if request.dry_run:
+        activity = "searching"
+        warning = ""
+    else:
+        activity = "erasing"
+        warning = "the erasure may be partial; repeat it"
     try:
         with (
             connected(replace(node.access, address=address)) as other,

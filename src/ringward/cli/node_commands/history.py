@@ -70,7 +70,9 @@ def history(node: NodeClient, limit: int | None, output: str, **given: Any) -> N
     if limit is None:
         limit = 0 if given["since"] else _DEFAULT_LIMIT
     request = _request(**given)
-    request.tenant_id, request.page_size = node.tenant, min(limit + 1, PAGE_SIZE) if limit else PAGE_SIZE
+    request.tenant_id = node.tenant
+    # One entry more than the limit shows whether there are older changes.
+    request.page_size = min(limit + 1, PAGE_SIZE) if limit else PAGE_SIZE
     entries = _entries(node, request)
     count = print_each(islice(entries, limit or None), text=_line_of, value=to_object, output=output)
     if not count:

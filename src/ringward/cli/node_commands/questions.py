@@ -187,7 +187,8 @@ def list_filter(node: NodeClient, texts: Sequence[str], columns: Sequence[str], 
         forms = [each for each in readings(texts, DataPattern.parse) if each.relation and each.subject_id]
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
-    if len(texts) not in (1, 3) or not (forms := [each for each in forms if not each.entity_id]):
+    forms = [each for each in forms if not each.entity_id]
+    if len(texts) not in (1, 3) or not forms:
         raise click.UsageError(f"expected a question such as document#view@user:ann, got {' '.join(texts)!r}")
     response = first_known(forms, partial(_Asker.of(node, given).filter, columns=columns))
     is_replaced = node.deviations.is_token_replaced
@@ -208,8 +209,11 @@ def _condition_text(condition: Condition, *, is_inner: bool = False) -> str:
         case Condition.OPERATOR_NOT:
             return f"not {operands[0]}"
         case Condition.OPERATOR_ANY | Condition.OPERATOR_ALL:
-            word, empty = (" or ", "false") if condition.operator == Condition.OPERATOR_ANY else (" and ", "true")
-            return f"({word.join(operands)})" if is_inner else word.join(operands) or empty
+            is_any = condition.operator == Condition.OPERATOR_ANY
+            joined = (" or " if is_any else " and ").join(operands)
+            if is_inner:
+                return f"({joined})"
+            return joined or ("false" if is_any else "true")
     raise CallFailed(f"the node sent the unknown operator {condition.operator}", grpc.StatusCode.UNIMPLEMENTED)
 
 

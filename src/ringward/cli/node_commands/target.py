@@ -50,9 +50,8 @@ def target_options(
     if "address" in variables and is_same_address(variables["address"], str(saved.get("address", default_address))):
         del variables["address"]  # so the call goes to the saved address, with what was saved for it
     compared = ("address",) if selected else ("address", "tenant")
-    if names := [
-        name for name in compared if name in variables and saved.get(name, variables[name]) != variables[name]
-    ]:
+    names = [name for name in compared if name in variables and saved.get(name, variables[name]) != variables[name]]
+    if names:
         origin = f"of {TARGET_VARIABLES['context']}" if selected else "in use"
         conflict = (
             f"{describe_variables(names)}, but the context {origin}, {selected or contexts.current!r},"

@@ -55,7 +55,10 @@ def deleted_warnings(node: NodeClient, patterns: Sequence[DataPattern], *, delet
     if deleted == len(rows) == len(patterns):
         return
     with suppress(CallFailed):  # the deletion is done already
-        for row in rows if rows and read_schema(node).rule_definitions else ():
+        # A conditional grant needs a rule.
+        if not rows or not read_schema(node).rule_definitions:
+            return
+        for row in rows:
             for link in read_items(node, DataPattern(*row.entity, row.relation, subject_id=grant_id(row))):
                 assert isinstance(link, Relationship)
                 rest = shlex.join([str(link.key), f"{link.key.subject_type}:{link.key.subject_id}"])
