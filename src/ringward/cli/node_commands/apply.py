@@ -56,11 +56,13 @@ def apply(
     (see `ringward data read --help`) must have the id of an entity or of a subject.
     """
     written = list(texts_to(parse_item, write))
-    if write and not written:  # a command before the pipe may have failed, and a replacement would only delete
+    # The command before the pipe may have failed. Going on would turn a replacement into a deletion.
+    if write and not written:
         raise click.UsageError("standard input is empty, so nothing was changed; to only delete, leave out --write")
     change = PatternChange(require, forbid, delete, written)
     if change.is_empty:
         raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")
+    # Probe before the change: afterwards, a deleted pattern matches nothing in any case.
     warn_of_wildcards(*unmatched_wildcards(node, [*require, *forbid, *delete]))
     try:
         # Only a deletion by pattern can take minutes, so other changes keep the default timeout.
@@ -76,7 +78,8 @@ def apply(
         if error.code is not grpc.StatusCode.FAILED_PRECONDITION:
             raise
         give_up(str(error), code=_PRECONDITION_FAILED)
-    revoked = () if written else delete  # with writes, it may replace a relationship by a grant
+    # With writes, the change may replace a relationship by a conditional grant on purpose, so don't warn of that.
+    revoked = () if written else delete
     for warning in (*written_warnings(node, written), *deleted_warnings(node, revoked, deleted=response.deleted)):
         warn(warning)
     token = response.snap_token

@@ -40,11 +40,15 @@ _FILE = click.Path(path_type=Path, dir_okay=False)
 
 
 class ClientCommand(click.Command):
-    """A command with the options for a connection. Its callback gets ``node``, a NodeClient, in their place.
+    """A command with the options for a connection, whose callback gets a connected NodeClient as ``node`` instead.
 
-    takes_tenant: False for a command that is about no single tenant. writes: True for one that takes --reason. changes:
-    whether it changes data, unless --dry-run is given, or the parameter with which it does; by default as ``writes``.
     If a call fails, the command ends with a line on the error stream and the exit code FAILED.
+
+    Args:
+        takes_tenant: False for a command that is not about a single tenant, and so has no --tenant.
+        writes: Whether the command takes --reason.
+        changes: Whether the command changes data unless --dry-run is given, or the name of the parameter that makes it
+            do so. Such a command fails if a variable contradicts the context. Defaults to ``writes``.
     """
 
     def __init__(
@@ -63,14 +67,15 @@ class ClientCommand(click.Command):
         self.params += [option for option in _options() if takes_tenant or option.name != "tenant"]
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """As click does it, with a warning for each value that it drops."""
+        """Parse the arguments, and warn of each value that is overridden or empty."""
+        # Pass a copy: click consumes the list, and the warnings need it again.
         rest = super().parse_args(ctx, list(args))
         if not ctx.resilient_parsing:
             warn_of_dropped_values(ctx, args)
         return rest
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run the command, connected."""
+        """Resolve the connection options, connect to the node, and run the command."""
         print_library_logs()
         changes = ctx.params[self._changes] if isinstance(self._changes, str) else self._changes
         saved = target_options(
@@ -92,15 +97,21 @@ class ClientCommand(click.Command):
 
 @contextmanager
 def connected_to(name: str, *, reason: str = "", tenant: str = "") -> Iterator[NodeClient]:
-    """A client of a second node while the context lasts. name: of a saved connection, or ``HOST:PORT``.
+    """Connect to a second node, and yield its client.
 
-    What flags and variables say of the command's own node, such as a token, does not count for this one. tenant: the
-    one to use, whatever the saved connection has.
+    The flags and variables for the command's own node, such as its token, do not apply to this one.
+
+    Args:
+        name: A saved context, or ``HOST:PORT``.
+        reason: Recorded in the history with each change.
+        tenant: Overrides the tenant of the saved context.
     """
     is_saved = ":" not in name or name in load_contexts().named
     options = _options()
+    # Keep RINGWARD_TOKEN from being sent to the second node.
     for option in options:
         option.envvar = None
+    # Parse a made-up command line, so that defaults and callbacks apply as for the command's own node.
     words = ["--context" if is_saved else "--address", name]
     context = click.Command(name, params=options).make_context(name, words)
     saved = load_contexts().options_of(name) if is_saved else {}
@@ -112,7 +123,10 @@ def connected_to(name: str, *, reason: str = "", tenant: str = "") -> Iterator[N
 
 
 def tenant_in_folder(node: NodeClient) -> str | None:
-    """The tenant of an export folder that --tenant names; None for all. A default tenant never narrows a folder."""
+    """Return the tenant that --tenant selects from an export folder, or None for all tenants.
+
+    A tenant from a variable, a context or the default never narrows a folder.
+    """
     context = click.get_current_context()
     if is_given(context, "tenant"):
         return node.tenant
@@ -123,9 +137,13 @@ def tenant_in_folder(node: NodeClient) -> str | None:
 
 @contextmanager
 def long_running(node: NodeClient, activity: str, *, if_cancelled: str) -> Iterator[NodeClient]:
-    """Yield a client for calls that may take minutes, and show the elapsed time. The default --timeout does not apply.
+    """Yield a client for calls that may take minutes, and show the elapsed time.
 
-    if_cancelled: the warning after Ctrl-C or a timeout; empty for none.
+    The default --timeout does not apply to that client; a timeout that the user has set does.
+
+    Args:
+        activity: What the progress line says, such as ``deleting``.
+        if_cancelled: The warning after Ctrl-C or a timeout; empty for none.
     """
     is_default = click.get_current_context().get_parameter_source("timeout") is ParameterSource.DEFAULT
     try:
@@ -138,7 +156,7 @@ def long_running(node: NodeClient, activity: str, *, if_cancelled: str) -> Itera
 
 
 def read_file(_context: click.Context, _option: click.Parameter, file: Path | None) -> bytes | None:
-    """The content of an option's file. Ends the command if it cannot be read, or is empty."""
+    """Return the content of an option's file, or end the command if it is unreadable or empty."""
     try:
         content = file.read_bytes() if file else None
     except OSError as error:
@@ -149,7 +167,7 @@ def read_file(_context: click.Context, _option: click.Parameter, file: Path | No
 
 
 def read_duration(_context: click.Context, _option: click.Parameter, text: str) -> float:
-    """The seconds in an option's text."""
+    """Parse a duration option into seconds."""
     try:
         return parse_duration(text)
     except ValueError as error:
@@ -165,7 +183,7 @@ def _read_reason(_context: click.Context, _option: click.Parameter, text: str) -
 
 
 def _overridden(context: click.Context) -> set[str]:
-    """The keys of the variables that flags override, or that do not apply to the command.
+    """Return the keys of the variables that flags override, or that do not apply to the command.
 
     With --address, no context counts unless --context names one: a token goes only to the node it was saved for.
     """
@@ -184,6 +202,7 @@ def _fill_options(context: click.Context, values: Mapping[str, str | bool]) -> N
         name = str(option.name)
         if name in values and context.get_parameter_source(name) is ParameterSource.DEFAULT:
             context.params[name] = option.process_value(context, values[name])
+            # The value now counts as chosen by the user, for example when long_running looks at the timeout.
             context.set_parameter_source(name, ParameterSource.DEFAULT_MAP)
 
 

@@ -1,4 +1,4 @@
-"""Keeps connections to nodes under names, in one file: ``ringward context``."""
+"""``ringward context``: saves connection options under names, in one file."""
 
 from __future__ import annotations
 
@@ -46,15 +46,22 @@ The file is $XDG_CONFIG_HOME/ringward/contexts.yaml, else ~/.config/ringward/con
 
 @dataclass(slots=True)
 class SavedContexts:
-    """What the file says: options of commands by the name of the context, and which context is in use, if any is."""
+    """The content of the contexts file.
+
+    Attributes:
+        named: The connection options of each context, by its name.
+        current: The name of the context in use; empty if there is none.
+    """
 
     named: dict[str, dict[str, str | bool]] = field(default_factory=dict)
     current: str = ""
 
     def options_of(self, name: str, *, source: str = "") -> Mapping[str, str | bool]:
-        """The options of the context, as parameters are named; of the one in use if the name is empty.
+        """Return a context's options by parameter name, or end the command if the context does not exist.
 
-        Ends the command if there is none of this name. source: where the name is from, for that error.
+        Args:
+            name: The context; empty for the one in use.
+            source: Where the name comes from, for the error message.
         """
         name = name or self.current
         if name and name not in self.named:
@@ -65,7 +72,7 @@ class SavedContexts:
 
 
 def contexts_file(environment: Mapping[str, str] = os.environ) -> Path:
-    """Where the contexts are. Source: XDG Base Directory Specification."""
+    """Return the path of the contexts file, following the XDG Base Directory Specification."""
     config_home = environment.get("XDG_CONFIG_HOME", "")
     if not config_home.startswith("/"):  # the specification asks to ignore relative folders
         config_home = f"{environment.get('HOME') or Path.home()}/.config"
@@ -73,7 +80,7 @@ def contexts_file(environment: Mapping[str, str] = os.environ) -> Path:
 
 
 def load_contexts() -> SavedContexts:
-    """The saved contexts; none if there is no file. Ends the command if the file is of no use."""
+    """Return the saved contexts, or end the command if their file is invalid; a missing file counts as empty."""
     file = contexts_file()
     try:
         sections = _entries(read_yaml(decode_text(read_limited(file)), name=str(file)))
@@ -101,7 +108,7 @@ def _entries(node: YamlNode | None) -> Mapping[str, YamlNode]:
 
 
 def _text(node: YamlNode | None) -> str:
-    """A value as it is written: YAML would read the tenant 007 as 7."""
+    """Return a scalar as it is written, since YAML would read the tenant 007 as 7."""
     if node is None:
         return ""
     if not isinstance(node, YamlScalar):
@@ -120,7 +127,7 @@ def _options(given: Mapping[str, YamlNode]) -> dict[str, str | bool]:
 
 
 def save_contexts(contexts: SavedContexts) -> None:
-    """Replace the file in one step; only its owner may read it, as it may hold tokens."""
+    """Replace the file atomically, readable only by its owner since it may hold tokens."""
     file = contexts_file()
     content = {"current-context": contexts.current, "contexts": contexts.named}
     try:
@@ -162,6 +169,8 @@ def set_context(name: str, **given: Any) -> None:
     options = contexts.named.setdefault(name, {})
     for parameter, value in given.items():
         key = parameter.replace("_", "-")
+        # None is an option that was not given, and keeps the saved value. Paths are stored absolute, since the context
+        # is used from any folder.
         if value:
             options[key] = str(Path(value).expanduser().absolute()) if key in _FILES else value
         elif value is not None:
@@ -183,7 +192,7 @@ def use(name: str) -> None:
     Exit code: 0 on success, 2 on error.
     """
     contexts = load_contexts()
-    contexts.options_of(name)
+    contexts.options_of(name)  # ends the command for an unknown name
     contexts.current = name
     save_contexts(contexts)
     say(f"{name} is in use")
@@ -216,7 +225,7 @@ def delete(name: str) -> None:
     Exit code: 0 on success, 2 on error.
     """
     contexts = load_contexts()
-    contexts.options_of(name)
+    contexts.options_of(name)  # ends the command for an unknown name
     del contexts.named[name]
     if contexts.current == name:
         contexts.current = ""

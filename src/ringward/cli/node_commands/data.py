@@ -78,7 +78,10 @@ data.add_command(apply)
 
 
 def _given_token(_context: click.Context, option: click.Parameter, token: str | None) -> str:
-    """An empty token is accepted, since a script may have none saved yet. But it may be the result of a failure."""
+    """Return the snap token of an option, with a warning if it is given but empty.
+
+    An empty token is accepted, since a script may not have saved one yet. But it may also be the result of a failure.
+    """
     if token == "":
         warn(f"{option.opts[0]} is empty, so the present state is used")
     return token or ""
@@ -216,12 +219,14 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
     if dry_run:
         _print_stored(node, ((pattern, read_items(node, pattern)) for pattern in patterns), output)
         return
+    # A filter without a subject relation also matches that subject's usersets, such as group:staff#member.
     for pattern in patterns:
         if pattern.is_relationship and not pattern.subject_relation and not yes:
             _require_no_userset(node, pattern)
     if wide := [str(pattern) for pattern in patterns if not (pattern.is_relationship or pattern.is_attribute)]:
         place = f"from tenant {node.tenant!r} at {node.address}"
         confirm(f"Everything that matches {', '.join(wide)} is deleted {place}; --dry-run shows it.", is_confirmed=yes)
+    # Probe before the deletion: afterwards, no pattern matches anything.
     unmatched = unmatched_wildcards(node, patterns)
     parts = [patterns[start : start + _PATTERNS_PER_CALL] for start in range(0, len(patterns), _PATTERNS_PER_CALL)]
     unit = "the deletion" if len(parts) == 1 else f"the deletion of each batch of {_PATTERNS_PER_CALL} patterns"
@@ -231,6 +236,7 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
     except CallFailed as error:
         if error.code is not grpc.StatusCode.UNIMPLEMENTED:
             raise
+        # The server lacks Ringward's own call. Fall back to that of Permify's API, which returns no count.
         *_, token = [delete_by_pattern(node, node.tenant, pattern) for pattern in patterns]
         warn(f"{node.address} does not tell how many rows it deleted")
         warn_of_wildcards(*unmatched)
@@ -285,8 +291,11 @@ def watch(
             value=lambda each: {
                 **{name: value for name, value in to_object(each[1]).items() if value is not None},
                 "snap_token": transaction.snap_token,
+                # Until the last change of a transaction, resume before it: that repeats changes instead of skipping
+                # any.
                 "resume_token": transaction.snap_token if each[0] == len(changes) else shown,
             },
+            # An endless stream could never close a JSON list.
             output="text" if output == "text" else "jsonl",
         )
         shown = transaction.snap_token
@@ -300,7 +309,8 @@ def watch(
     if other:
         _copy(node, other, snap_token=snap_token, show=show)
         return
-    warn_of_wildcards(*types, *relations)  # no name has one
+    # No type or relation has a wildcard in its name, so such a filter can never match.
+    warn_of_wildcards(*types, *relations)
     for each in follow(node, snap_token, FeedRequest(entity_types=types, relations=relations, with_schemas=schemas)):
         if version := each.schema_version:
             value = {"schema_version": version, "snap_token": each.changes.snap_token}
@@ -309,7 +319,7 @@ def watch(
 
 
 def _selection(pattern: DataPattern, id_prefix: str | None, relations: Sequence[str]) -> dict[str, Any]:
-    """The fields of a request to read or count relationships."""
+    """Return the request fields that select which relationships to read or count."""
     if pattern.attribute:
         raise click.UsageError(f"{str(pattern)!r} names an attribute; only relationships can be counted or narrowed")
     if id_prefix is not None and not (id_prefix and pattern.entity_type and not pattern.entity_id):
@@ -344,7 +354,11 @@ def _print_stored(
     *,
     narrowing: Sequence[str | None] = (),
 ) -> None:
-    """Print the items of each pattern. narrowing: the texts of the options that narrow all patterns."""
+    """Print the items found for each pattern, and warn of wildcards in filters that matched nothing.
+
+    Args:
+        narrowing: The values of the options that narrow all patterns.
+    """
     unmatched: list[DataPattern] = []
 
     def items() -> Iterator[DataItem]:
@@ -362,7 +376,7 @@ def _print_stored(
 
 
 def _value_of(item: DataItem) -> dict[str, Any]:
-    """The contract's JSON form; a relationship may also have ``starts_at`` and ``ends_at``."""
+    """Return an item in the API's JSON form, with ``starts_at`` and ``ends_at`` if a relationship has them."""
     if isinstance(item, Attribute):
         return to_object(attribute_to_proto(item))
     bounds = item.period._asdict().items()
@@ -380,7 +394,11 @@ def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:
 
 
 def _copy(node: NodeClient, other: str, *, snap_token: str, show: Callable[[FeedCommit], None]) -> None:
-    """Copy each transaction to the other node, then show it. At the end, print from where to go on."""
+    """Copy each transaction to the other node and then show it, until interrupted.
+
+    At the end, prints the snap token from which to resume.
+    """
+    # Treat SIGTERM like Ctrl-C, so that the token to resume from is printed.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with connected_to(other, reason=node.access.reason, tenant=node.tenant) as target:
         copier = ChangeCopier(node, target)

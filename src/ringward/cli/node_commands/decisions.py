@@ -30,7 +30,7 @@ from ringward.proto.ringward.v1 import inspect_pb2
 _USUAL_LIMIT = 20
 _RECONNECT_S = 1.0
 _MAX_ATTEMPTS = 60
-_OVERLAP = timedelta(seconds=5)  # records of other nodes may come so late
+_OVERLAP = timedelta(seconds=5)  # how late records of other nodes may arrive
 _MAX_REMEMBERED = 50_000
 _MAX_NODES_NAMED = 10
 _RESULTS = {"allowed": base_pb2.CHECK_RESULT_ALLOWED, "denied": base_pb2.CHECK_RESULT_DENIED}
@@ -93,6 +93,12 @@ def _search(
     follow: bool,
     **equal: Any,
 ) -> None:
+    """Print the matching records, and warn if the log may lack some.
+
+    Args:
+        wanted: ``allowed``, ``denied``, ``failed``, or None for all.
+        equal: The values that fields of a record must have, by field name.
+    """
     if limit is None:
         limit = 0 if since else _USUAL_LIMIT
     request = pb.DecisionsRequest(
@@ -108,6 +114,7 @@ def _search(
     if until:
         request.until.FromDatetime(until)
     if follow:
+        # Following never ends, so the warnings come first, and the output cannot be one JSON list.
         _warn_of_other_nodes(node)
         _warn_of_sampling(node, request)
         if any(map(wildcard_note, equal.values())) and not _has_records(node, request):
@@ -125,12 +132,13 @@ def _search(
     if not print_each(found(), text=_line_of, value=_value_of, output=output):
         warn_of_wildcards(*equal.values())
     _warn_of_other_nodes(node)
+    # If no allowed check was found, sampling may be the reason.
     if base_pb2.CHECK_RESULT_ALLOWED not in results:
         _warn_of_sampling(node, request)
 
 
 def _has_records(node: NodeClient, request: pb.DecisionsRequest) -> bool:
-    """Whether a record matches already, of those that the request is to follow."""
+    """Return whether any record already matches a request that is to be followed."""
     newest = pb.DecisionsRequest(limit=1)
     newest.MergeFrom(request)
     newest.follow = False
@@ -138,7 +146,7 @@ def _has_records(node: NodeClient, request: pb.DecisionsRequest) -> bool:
 
 
 def _warn_of_other_nodes(node: NodeClient) -> None:
-    """Warn if the node is one of a cluster and logs to a file. Older nodes don't report that."""
+    """Warn if the node belongs to a cluster and logs to its own file; older nodes don't report that."""
     try:
         cluster = node.call(
             "/ringward.v1.Inspect/DescribeCluster",
@@ -182,7 +190,11 @@ def _stream(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Decis
 
 
 def _followed(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Decision]:
-    """Records without end. If the connection breaks, it is made again, and goes on a little before where it broke."""
+    """Yield records endlessly, reconnecting if the connection breaks.
+
+    After a break the stream restarts a little before the last record, and records that were already yielded are
+    skipped.
+    """
     recent: deque[str] = deque(maxlen=_MAX_REMEMBERED)
     known: Set[str] = frozenset()
     failures = 0
@@ -196,6 +208,7 @@ def _followed(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Dec
                     yield decision
         except CallFailed as error:
             failures += 1
+            # Without any record so far, there is no time to resume from.
             if error.code not in TRANSIENT or failures > _MAX_ATTEMPTS or not recent:
                 raise
             if failures == 1:
@@ -228,7 +241,7 @@ def _show(node: NodeClient, record_id: str, output: str) -> None:
 
 
 def _explained(node: NodeClient, decision: pb.Decision) -> tuple[pb.ExplainResponse | None, list[str]]:
-    """Why a check was answered as it was, if that can be told, and what to know about the explanation."""
+    """Return the explanation of a recorded check, or None if there is none, and notes for the reader."""
     notes = ["Parts of its context were not recorded, so the explanation may differ."] if decision.masked else []
     request = pb.ExplainRequest(
         tenant_id=node.tenant,
@@ -261,7 +274,7 @@ def _explained(node: NodeClient, decision: pb.Decision) -> tuple[pb.ExplainRespo
 
 
 def _value_of(decision: pb.Decision) -> dict[str, Any]:
-    """The form that records have in a file, too."""
+    """Return a record in the JSON form that the log file has too."""
     return json_format.MessageToDict(decision, preserving_proto_field_name=True)
 
 
@@ -274,7 +287,7 @@ def _line_of(decision: pb.Decision) -> str:
 
 
 def _lines_of(decision: pb.Decision) -> Iterator[str]:
-    """All that is recorded, for people."""
+    """Yield a record in full, as lines for people."""
     cost = decision.cost
     caller = decision.caller
     yield f"{_answer(decision)}  {decision.subject} {decision.permission} {decision.entity}"

@@ -78,6 +78,7 @@ def erase(
         node_count=len(addresses),
     )
     addresses = addresses or [node.address]
+    # Always begin with a dry run, so that the prompt can name the bans that would be lifted.
     erased = _erase_at(node, addresses, request)
     if not erased.found:
         warn_of_wildcards(subject)
@@ -95,6 +96,7 @@ def _erase_at(node: NodeClient, addresses: Sequence[str], request: pb.EraseSubje
     """Call one node after the other, and return the sum of their responses."""
     total = pb.EraseSubjectResponse()
     for address in addresses:
+        # Pass on which nodes were called so far, so that the last one can tell that the erasure is complete.
         following = pb.EraseSubjectRequest(erased_at=total.erased_at)
         following.MergeFrom(request)
         earlier = total
@@ -105,6 +107,7 @@ def _erase_at(node: NodeClient, addresses: Sequence[str], request: pb.EraseSubje
         named = {ban.fact for ban in total.bans}
         total.bans.extend(ban for ban in earlier.bans if ban.fact not in named)
         total.similar[:] = sorted({*earlier.similar, *total.similar})
+        # An earlier node's note about other nodes' logs is out of date: this node has reported on them again.
         unresolved = [text for text in earlier.remaining if not text.startswith(OTHER_NODES)]
         total.remaining[:] = list(dict.fromkeys([*unresolved, *total.remaining]))
     return total

@@ -45,7 +45,7 @@ Exit code: 0 allowed, 1 denied, 2 not answered."""
 
 
 def _moment(text: str) -> datetime | str:
-    """A time, or a snap token."""
+    """Parse a time, or return the text unchanged if it is a snap token."""
     try:
         return datetime.fromisoformat(text).astimezone(UTC)
     except (ValueError, OverflowError) as error:

@@ -117,6 +117,7 @@ def _fields_of(text: str) -> dict[str, str]:
     entity = ":".join(filter(None, (pattern.entity_type, pattern.entity_id)))
     subject = ":".join(filter(None, (pattern.subject_type, pattern.subject_id)))
     relation = pattern.relation or pattern.attribute
+    # A bare TYPE:ID selects the changes in which it is either the entity or the subject.
     if pattern.entity_id and not relation and not subject:
         return {"involving": entity}
     return {"entity": entity, "relation": relation, "subject": f"{subject}#{pattern.subject_relation}".rstrip("#")}

@@ -19,7 +19,12 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 
 
 def format_options(formats: Sequence[str], explanation: str) -> Callable[[_F], _F]:
-    """A decorator that adds --output with its short forms -o and --json. formats: the first is the default."""
+    """Return a decorator that adds --output, with its short forms -o and --json.
+
+    Args:
+        formats: The choices; the first is the default.
+        explanation: The option's help text.
+    """
     output = click.option(
         "-o",
         "--output",
@@ -29,6 +34,7 @@ def format_options(formats: Sequence[str], explanation: str) -> Callable[[_F], _
         callback=_read_format,
         help=explanation,
     )
+    # --json is eager, so that it is recorded before the callback of --output reads it.
     as_json = click.option(
         "--json", is_flag=True, is_eager=True, expose_value=False, callback=_note_json, help="Same as --output json."
     )
@@ -57,7 +63,7 @@ def print_one(value: object, text: str, output: str) -> None:
 
 
 def print_each(items: Iterable[_T], *, text: Callable[[_T], str], value: Callable[[_T], object], output: str) -> int:
-    """Print a line for each item, or a JSON list, as they come; return how many there were."""
+    """Print the items as they arrive, as lines or as a JSON list, and return their number."""
     items = _started(items)
     lines = (
         _json_lines(map(value, items), output) if output != "text" else (printable(one_line(text(i))) for i in items)
@@ -65,6 +71,7 @@ def print_each(items: Iterable[_T], *, text: Callable[[_T], str], value: Callabl
     count = 0
     for count, line in enumerate(lines, 1):  # noqa: B007 - the last is returned
         click.echo(line)
+    # A JSON list has two more lines, for its brackets.
     return count - 2 if output == "json" else count
 
 
@@ -76,7 +83,11 @@ def print_list(
     output: str,
     is_replaced: Callable[[], bool],
 ) -> int:
-    """As ``print_each``, for a list at a snap token. is_replaced: says after the last item whether it was replaced."""
+    """Print a list that was read at a snap token, like ``print_each`` but also in the format ``json-object``.
+
+    Args:
+        is_replaced: Returns whether the node replaced the snap token. It is called after the last item.
+    """
     if output != "json-object":
         return print_each(items, text=text, value=value, output=output)
     items = _started(items)
@@ -87,7 +98,7 @@ def print_list(
 
 
 def replacement_field(is_replaced: bool) -> dict[str, bool]:
-    """The field that marks a JSON object as an answer at the newest state, in place of a snap token's; else none."""
+    """Return the JSON field that marks an answer as read at the newest state instead of the snap token's, if it was."""
     return {_REPLACED: True} if is_replaced else {}
 
 
@@ -111,11 +122,12 @@ def _read_format(context: click.Context, _option: click.Parameter, name: str) ->
 
 
 def _json_lines(values: Iterable[object], output: str) -> Iterator[str]:
-    """A value on each line; for ``json`` they form one list."""
+    """Yield one line for each value; for the format ``json`` the lines together form a list."""
     if output == "jsonl":
         yield from (printable_json(_json(value)) for value in values)
         return
     yield "["
+    # Hold each line back until the next value arrives, since the last one must not end in a comma.
     before = ""
     for value in values:
         if before:

@@ -1,4 +1,4 @@
-"""``ringward check``, ``lookup`` and ``filter``: who may do what."""
+"""``ringward check``, ``lookup`` and ``filter``: ask a node who may do what."""
 
 from __future__ import annotations
 
@@ -64,7 +64,11 @@ Examples:
 
 
 def json_object(text: str) -> dict[str, Any]:
-    """Read context data. Raises InvalidRequest for anything but a JSON object."""
+    """Parse context data.
+
+    Raises:
+        InvalidRequest: The text is not a JSON object that a request can carry.
+    """
     try:
         value = parse_json(text)
     except ValueError as error:
@@ -76,7 +80,7 @@ def json_object(text: str) -> dict[str, Any]:
 
 
 def context_options(command: _F) -> _F:
-    """The options for what counts for one question alone; ``context_of`` reads them."""
+    """Add --with and --data, the options for the context of a question; ``context_of`` takes their values."""
     data = click.option(
         "--data", type=TextForm(json_object, "json"), default="{}", metavar="JSON", help="Context data for rules."
     )
@@ -92,7 +96,7 @@ def context_options(command: _F) -> _F:
 
 
 def context_of(added: Sequence[Stored], data: dict[str, Any]) -> Context:
-    """The context in the values of these options."""
+    """Return the context for the values of --with and --data."""
     return Context(
         tuples=tuple(item for item in added if isinstance(item, RelationTuple)),
         attributes=tuple(item for item in added if isinstance(item, Attribute)),
@@ -101,7 +105,7 @@ def context_of(added: Sequence[Stored], data: dict[str, Any]) -> Context:
 
 
 def _question_options(command: _F) -> _F:
-    """The options that checks and lookups share."""
+    """Add the options that checks and lookups share."""
     version = click.option("--schema-version", default="", metavar="VERSION", help="Else the latest.")
     explanation = "Answer at the state of this snap token, unless the node has service.snap_tokens: at-least-as-new."
     at = click.option("--at", "snap_token", default="", metavar="TOKEN", help=explanation)
@@ -199,7 +203,7 @@ def list_filter(node: NodeClient, texts: Sequence[str], columns: Sequence[str], 
 
 
 def _condition_text(condition: Condition, *, is_inner: bool = False) -> str:
-    """As ``(folder in [a, b] or public) and not id in [c]``."""
+    """Format a condition, such as ``(folder in [a, b] or public) and not id in [c]``."""
     operands = [_condition_text(each, is_inner=True) for each in condition.operands]
     match condition.operator:
         case Condition.OPERATOR_IN:
@@ -219,7 +223,10 @@ def _condition_text(condition: Condition, *, is_inner: bool = False) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _Asker:
-    """Asks one node, with the same context and metadata each time. Every method raises CallFailed."""
+    """Sends checks and lookups to one node, with the same context and metadata each time.
+
+    Every call may raise CallFailed.
+    """
 
     node: NodeClient
     metadata: dict[str, Any]
@@ -227,13 +234,13 @@ class _Asker:
 
     @classmethod
     def of(cls, node: NodeClient, given: dict[str, Any]) -> _Asker:
-        """With what the options say."""
+        """Create one from the values of the command's options."""
         context = context_of(given["added"], given["data"])
         metadata = {"schema_version": given["schema_version"], "snap_token": given["snap_token"], "depth": DEPTH}
         return cls(node, metadata, None if context == NO_CONTEXT else context_to_proto(context))
 
     def answer(self, question: RelationTuple) -> tuple[RelationTuple, bool]:
-        """The question, and True if the subject has the permission that stands in the place of the relation."""
+        """Return the question and whether it is allowed; the tuple's relation is the permission to check."""
         request = pb.PermissionCheckRequest(
             tenant_id=self.node.tenant,
             metadata=pb.PermissionCheckRequestMetadata(**self.metadata),
@@ -246,7 +253,7 @@ class _Asker:
         return question, answer.can == base_pb2.CHECK_RESULT_ALLOWED
 
     def entities(self, asked: DataPattern) -> Iterator[str]:
-        """The entities on which the subject has the permission."""
+        """Yield the entities on which the subject has the permission."""
         request = pb.PermissionLookupEntityRequest(
             tenant_id=self.node.tenant,
             metadata=pb.PermissionLookupEntityRequestMetadata(**self.metadata),
@@ -259,7 +266,7 @@ class _Asker:
             yield from (f"{asked.entity_type}:{entity_id}" for entity_id in page.entity_ids)
 
     def filter(self, asked: DataPattern, columns: Sequence[str]) -> FilterResponse:
-        """The condition for the entities on which the subject has the permission."""
+        """Return the condition that selects the entities on which the subject has the permission."""
         request = FilterRequest(
             tenant_id=self.node.tenant,
             metadata=pb.PermissionLookupEntityRequestMetadata(**self.metadata),
@@ -272,7 +279,7 @@ class _Asker:
         return self.node.call("/ringward.v1.Lookup/Filter", request, FilterResponse)
 
     def subjects(self, asked: DataPattern) -> Iterator[str]:
-        """The subjects that have the permission on the entity; or a wildcard, followed by its exceptions."""
+        """Yield the subjects that have the permission on the entity, or a wildcard followed by its exceptions."""
         reference = base_pb2.RelationReference(type=asked.subject_type, relation=asked.subject_relation)
         request = pb.PermissionLookupSubjectRequest(
             tenant_id=self.node.tenant,
@@ -285,7 +292,9 @@ class _Asker:
         userset = f"#{asked.subject_relation}" if asked.subject_relation else ""
         exact = pages(self.node, "/ringward.v1.Lookup/Subjects", request, LookupSubjectsResponse)
         first = _first_page(exact)
-        if first is None or (first.everyone and not first.has_wildcard):  # without wildcards, known subjects are listed
+        # Fall back to Permify's lookup, which lists the known subjects. Without a wildcard in the schema, `*` would be
+        # an ordinary id, and could not stand for everyone.
+        if first is None or (first.everyone and not first.has_wildcard):
             known = pages(self.node, "/base.v1.Permission/LookupSubject", request, pb.PermissionLookupSubjectResponse)
             yield from (f"{asked.subject_type}:{one}{userset}" for page in known for one in page.subject_ids)
             return
@@ -293,12 +302,13 @@ class _Asker:
         if not first.everyone:
             yield from (f"{asked.subject_type}:{one}{userset}" for page in rest for one in page.subject_ids)
             return
-        excluded = [one for page in rest for one in page.excluded_ids]  # a failure must not leave the wildcard alone
+        # Read all exceptions first: a failure must not leave the wildcard printed without them.
+        excluded = [one for page in rest for one in page.excluded_ids]
         yield f"{asked.subject_type}:{WILDCARD}"
         yield from (f"except {asked.subject_type}:{one}" for one in excluded)
 
     def permissions(self, entity: EntityRef, subject: SubjectRef) -> Iterator[str]:
-        """The permissions that the subject has on the entity."""
+        """Yield the permissions that the subject has on the entity, sorted by name."""
         request = pb.PermissionSubjectPermissionRequest(
             tenant_id=self.node.tenant,
             metadata=pb.PermissionSubjectPermissionRequestMetadata(only_permission=True, **self.metadata),
@@ -312,7 +322,10 @@ class _Asker:
 
 
 def _first_page(found: Iterator[LookupSubjectsResponse]) -> LookupSubjectsResponse | None:
-    """None if the server lacks the call, or if a rule fails, which may concern unknown subjects only."""
+    """Return the first page, or None if the server lacks the call or a rule fails.
+
+    A failing rule may concern only unknown subjects, so the lookup of known subjects can still succeed.
+    """
     try:
         return next(found)
     except CallFailed as error:
@@ -322,9 +335,14 @@ def _first_page(found: Iterator[LookupSubjectsResponse]) -> LookupSubjectsRespon
 
 
 def _found(asker: _Asker, texts: Sequence[str]) -> Iterable[str]:
-    """What a lookup finds. Raises InvalidRequest for a question that leaves out another part, or none."""
+    """Run the lookup that the words ask for, and return its results.
+
+    Raises:
+        InvalidRequest: The question does not leave out exactly the entity's id, the subject's id or the permission.
+    """
     match texts:
         case [first, second]:
+            # Subject and entity have the same form, so try both orders and take the first that has any permission.
             pairs = [(second, first), (first, second)]
             found = (list(asker.permissions(EntityRef.parse(one), SubjectRef.parse(other))) for one, other in pairs)
             return next(filter(None, found), [])
@@ -335,7 +353,7 @@ def _found(asker: _Asker, texts: Sequence[str]) -> Iterable[str]:
 
 
 def _listed(asker: _Asker, asked: DataPattern) -> Iterator[str]:
-    """What a lookup with one id left out finds; the first page is asked for at once."""
+    """Look up entities or subjects, depending on which id is left out."""
     if asked.relation and asked.subject_id and not asked.entity_id:
         found = asker.entities(asked)
     elif asked.relation and asked.subject_type and asked.entity_id and not asked.subject_id:
@@ -344,13 +362,17 @@ def _listed(asker: _Asker, asked: DataPattern) -> Iterator[str]:
         raise InvalidRequest(
             f"expected a question such as document#view@user:ann or document:plan#view@user, got {asked}"
         )
+    # Fetch the first page now, so that an unknown name fails while the other word order can still be tried.
     return chain(list(islice(found, 1)), found)
 
 
 def readings(texts: Sequence[str], parse: Callable[[str], _T]) -> Sequence[_T]:
-    """What one word, or three, may ask. Of three words the subject comes first, or else last.
+    """Parse a question of one or three words, and return each way in which it can be read.
 
-    Raises InvalidRequest if they cannot be read in any way.
+    Three words are read first with the subject at the front, then with the subject at the end.
+
+    Raises:
+        InvalidRequest: The words cannot be read in any way.
     """
     forms = [f"{texts[2]}#{texts[1]}@{texts[0]}", f"{texts[0]}#{texts[1]}@{texts[2]}"] if len(texts) == 3 else texts
     found = []
@@ -366,7 +388,11 @@ def readings(texts: Sequence[str], parse: Callable[[str], _T]) -> Sequence[_T]:
 
 
 def first_known(questions: Sequence[_T], ask: Callable[[_T], _R]) -> _R:
-    """The answer to the first question that the schema knows. Raises CallFailed if it knows none."""
+    """Ask each reading of a question in turn, and return the first answer whose names the schema knows.
+
+    Raises:
+        CallFailed: The schema knows none of the readings, or a call fails for another reason.
+    """
     failures: list[CallFailed] = []
     for question in questions:
         try:
@@ -380,10 +406,11 @@ def first_known(questions: Sequence[_T], ask: Callable[[_T], _R]) -> _R:
 
 
 def _questions(texts: Sequence[str]) -> Iterator[Sequence[RelationTuple]]:
-    """The questions on the command line and on standard input, each as it may be read.
+    """Return the questions from the command line and standard input, each as a list of its readings.
 
-    Ends the command for one that is malformed.
+    Ends the command for a malformed question.
     """
+    # Three words are one question if the middle one is a permission, which never has a colon.
     if len(texts) == 3 and ":" not in texts[1]:
         try:
             return iter([readings(texts, RelationTuple.parse)])

@@ -1,4 +1,4 @@
-"""Chooses the node and the tenant of a command from environment variables and saved contexts. Flags win over both."""
+"""Chooses a command's node and tenant from environment variables and saved contexts, unless flags decide them."""
 
 from __future__ import annotations
 
@@ -15,24 +15,32 @@ _CREDENTIALS = ("token", "tls_cert", "tls_key")
 
 
 def read_variables() -> dict[str, str]:
-    """The values of ``TARGET_VARIABLES`` by option. An empty variable counts as not set."""
+    """Return the values of ``TARGET_VARIABLES`` by option name; an empty variable counts as not set."""
     return {name: text for name, variable in TARGET_VARIABLES.items() if (text := os.environ.get(variable, "").strip())}
 
 
 def describe_variables(names: Sequence[str]) -> str:
-    """Variables that are set, with their values, for a message. names: keys of ``TARGET_VARIABLES``."""
+    """Describe variables that are set, with their values, for a message.
+
+    Args:
+        names: Keys of ``TARGET_VARIABLES``.
+    """
     return " and ".join(f"{TARGET_VARIABLES[name]} is {read_variables()[name]!r}" for name in names)
 
 
 def target_options(
     *, context: str, overridden: Collection[str], changes: bool, default_address: str, uses_current: bool = True
 ) -> Mapping[str, str | bool]:
-    """The options of a saved context and the variables for address, tenant and context, by parameter name.
+    """Merge a saved context with the variables for address, tenant and context, and return options by parameter name.
 
-    context: of --context, which overrides the three. overridden: the keys of ``TARGET_VARIABLES`` that other flags
-    override; "context" turns off the context in use too. changes: whether the command changes data, so that it must end
-    if a variable contradicts the context. default_address: that of a context without one. uses_current: False for a
-    command that ignores the context in use.
+    Args:
+        context: The value of --context, which overrides all three variables.
+        overridden: The keys of ``TARGET_VARIABLES`` that other flags override. "context" also turns off the context in
+            use.
+        changes: Whether the command changes data. It then ends, instead of warning, if a variable contradicts the
+            context.
+        default_address: The address of a context that has none.
+        uses_current: False for a command that ignores the context in use.
     """
     if context:
         return load_contexts().options_of(context)
@@ -48,7 +56,10 @@ def target_options(
     contexts = load_contexts()
     saved = dict(contexts.options_of(selected, source=TARGET_VARIABLES["context"] if selected else ""))
     if "address" in variables and is_same_address(variables["address"], str(saved.get("address", default_address))):
-        del variables["address"]  # so the call goes to the saved address, with what was saved for it
+        # It is the same node. Call the saved address, and keep the credentials that were saved for it.
+        del variables["address"]
+    # RINGWARD_TENANT may override the tenant of a context that RINGWARD_CONTEXT selects, but not that of the context in
+    # use.
     compared = ("address",) if selected else ("address", "tenant")
     names = [name for name in compared if name in variables and saved.get(name, variables[name]) != variables[name]]
     if names:
@@ -64,6 +75,7 @@ def target_options(
         warn(f"{conflict}. The context is used{token}; {advice}")
         return saved
     if "address" in variables:
+        # The context has no address, so its credentials are for the default one. Never send them to another node.
         saved = {name: value for name, value in saved.items() if name not in _CREDENTIALS}
     return {**saved, **_checked(variables)}
 

@@ -1,4 +1,7 @@
-"""Reads the variables for TLS and the timeout of a command's own node. They never weaken the TLS of a context."""
+"""Reads the variables for TLS and the timeout of a command's own node.
+
+These variables never weaken the TLS of a saved context.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +23,13 @@ _TRUST = ("tls_ca", "tls_name")
 
 
 def tls_from_variables(saved: Mapping[str, str | bool], *, flags: Collection[str]) -> dict[str, str | bool]:
-    """The TLS options that variables add to those of a context, by parameter name. Ends the command for a bad value.
+    """Return the TLS options that variables add to those of a context, by parameter name.
 
-    flags: the options on the command line, whose variables are not read.
+    Ends the command for an invalid value.
+
+    Args:
+        saved: The options of the context.
+        flags: The options on the command line, whose variables are not read.
     """
     texts = {name: text for name, text in read_variables().items() if name in TLS_OPTIONS and name not in flags}
     is_saved_encrypted = any(saved.get(name) for name in TLS_OPTIONS)
@@ -38,6 +45,7 @@ def tls_from_variables(saved: Mapping[str, str | bool], *, flags: Collection[str
         if name in _FILES:
             _ensure_exists(name, text)
         added[name] = text
+    # RINGWARD_TLS can turn encryption on, but never off.
     if switch and _is_on(switch):
         added["tls"] = True
     elif switch and (is_saved_encrypted or added):
@@ -46,7 +54,10 @@ def tls_from_variables(saved: Mapping[str, str | bool], *, flags: Collection[str
 
 
 def timeout_from_variable(*, flags: Collection[str]) -> dict[str, str]:
-    """The option ``timeout`` if its variable sets it. A bad value only warns: scripts may use the name otherwise."""
+    """Return the option ``timeout`` if its variable sets it.
+
+    An invalid value only causes a warning, since scripts may use the variable for something else.
+    """
     text = read_variables().get("timeout")
     if not text or "timeout" in flags:
         return {}
@@ -66,7 +77,7 @@ def warn_of_unused_tls(reason: str) -> None:
 
 
 def _flag_of(name: str) -> str:
-    """The flag of a connection option."""
+    """Return the flag for a parameter name."""
     return "--" + name.replace("_", "-")
 
 

@@ -25,7 +25,10 @@ _MAX_PROBES = 100  # each is a call, and must not hold up the deletion of thousa
 
 
 def warn_of_wildcards(*filters: object) -> None:
-    """Explain the first of these filters that has a % or a *. Call it when they have found nothing."""
+    """Warn that the first of these filters with a % or a * matches it only literally.
+
+    Call it when the filters have found nothing.
+    """
     for text in map(str, filters):
         if note := wildcard_note(text):
             warn(f"nothing matches {text!r}. {note}")
@@ -33,8 +36,12 @@ def warn_of_wildcards(*filters: object) -> None:
 
 
 def unmatched_wildcards(node: NodeClient, patterns: Sequence[DataPattern]) -> list[DataPattern]:
-    """The first pattern with a % or a * that matches nothing now, as a list. Call it before a change."""
-    with suppress(CallFailed):  # the change reports an outage, and needs no right to read
+    """Return the first pattern with a % or a * that matches nothing now, as a list of at most one.
+
+    Call it before a change.
+    """
+    # The change itself will report an outage, and must work for a caller that may not read.
+    with suppress(CallFailed):
         for pattern in islice((each for each in patterns if wildcard_note(str(each))), _MAX_PROBES):
             if not any(read_items(node, pattern, page_size=1)):
                 return [pattern]
@@ -42,7 +49,7 @@ def unmatched_wildcards(node: NodeClient, patterns: Sequence[DataPattern]) -> li
 
 
 def written_warnings(node: NodeClient, items: Iterable[DataItem]) -> Iterator[str]:
-    """A warning for each relation in which the items have a ``*`` that the latest schema takes as a plain id."""
+    """Yield a warning for each relation in which the items have a ``*`` that the latest schema takes as a plain id."""
     if rows := _one_per_relation(items):
         with suppress(CallFailed):  # the items are written already
             schema = read_schema(node)
@@ -50,8 +57,13 @@ def written_warnings(node: NodeClient, items: Iterable[DataItem]) -> Iterator[st
 
 
 def deleted_warnings(node: NodeClient, patterns: Sequence[DataPattern], *, deleted: int) -> Iterator[str]:
-    """A warning for each deleted relationship that remains as a conditional grant. deleted: the number of rows."""
+    """Yield a warning for each deleted relationship that remains as a conditional grant.
+
+    Args:
+        deleted: The number of rows that were deleted.
+    """
     rows = [RelationTuple(*astuple(pattern)[:-1]) for pattern in patterns if pattern.is_relationship]
+    # Each pattern has deleted exactly its own relationship, so skip the search for grants.
     if deleted == len(rows) == len(patterns):
         return
     with suppress(CallFailed):  # the deletion is done already
@@ -66,17 +78,19 @@ def deleted_warnings(node: NodeClient, patterns: Sequence[DataPattern], *, delet
 
 
 def stored_warnings(node: NodeClient, schema: CompiledSchema) -> Iterator[str]:
-    """A warning for each relation with a stored ``*`` that a new schema takes as a plain id, or newly as a wildcard."""
+    """Yield a warning for each relation with a stored ``*`` that a new schema takes as a plain id or new wildcard."""
     targets = (one for entity in schema.entities.values() for targets in entity.relations.values() for one in targets)
     kinds = {target.type for target in targets if not target.relation} | schema.wildcard_types
     with _as_far_as_permitted():
         found = (read_items(node, DataPattern(subject_type=kind, subject_id=WILDCARD)) for kind in sorted(kinds))
+        # Read a bounded number of rows for each subject type: this is only a warning.
         rows = _one_per_relation(row for stored in found for row in islice(stored, 10 * PAGE_SIZE))
         if not rows:
             return
         before = read_schema(node)
         for row in rows:
             entity = schema.entities.get(row.entity_type)
+            # A row that the new schema does not admit counts for nothing, whatever its id.
             if entity is None or not entity.admits(row.relation, row.subject):
                 continue
             if is_undeclared_wildcard(schema, row):
@@ -92,7 +106,10 @@ def _one_per_relation(items: Iterable[DataItem]) -> list[RelationTuple]:
 
 @contextmanager
 def _as_far_as_permitted() -> Iterator[None]:
-    """End the block at a refused read: a caller that may only write must not fail for a warning."""
+    """End the block silently at a failed read, unless the node is unavailable.
+
+    A caller that may only write must not fail because of a warning.
+    """
     try:
         yield
     except CallFailed as error:
