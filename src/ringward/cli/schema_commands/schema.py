@@ -253,7 +253,9 @@ def _compare(
         print_changes(changes)
         for line in (*(f"orphaned: {each}" for each in orphans), *(f"revived: {each}" for each in revived)):
             say(line, style="yellow")
-    impacts = read_impacts(node, text, version, options) if (changes and not is_first) or options.may_fail else []
+    # Comparing access can take minutes. Skip it for an unchanged or a first schema, unless an option depends on it.
+    compares_access = (changes and not is_first) or options.may_fail
+    impacts = read_impacts(node, text, version, options) if compares_access else []
     if output != "text":
         print_one({"changes": changes_value(changes), **findings_value(orphans, revived, impacts)}, "", output)
     elif impacts:

@@ -53,7 +53,9 @@ def compiled_in(
 ) -> CompiledSchema:
     """Compile a schema, unless that is done. Ends the command with the exit code if a node would refuse it."""
     with _reported(schema.files[0].name if len(schema.files) == 1 else f"{len(schema.files)} files", code):
-        schema_to_proto(compiled := compiled or schema.compile())
+        compiled = compiled or schema.compile()
+        # A node also refuses a schema that does not fit into a message.
+        schema_to_proto(compiled)
     return compiled
 
 

@@ -88,7 +88,9 @@ def _export_all(node: NodeClient, folder: Path, bundles: Sequence[str]) -> None:
     written: dict[str, Path] = {}
     for number, tenant in enumerate(tenants):
         file = folder / f"{quote(tenant, safe='@:+*,')}.jsonl"
-        if (twin := written.get(tenant.lower())) and file.exists() and file.samefile(twin):  # the disk ignores case
+        # On a file system that ignores case, two ids that differ only in case would overwrite each other's file.
+        twin = written.get(tenant.lower())
+        if twin and file.exists() and file.samefile(twin):
             file = file.with_stem(f"{file.stem}~{number}")
         try:
             _export(client_for(node, tenant), str(file), bundles=bundles, run=run)

@@ -197,13 +197,15 @@ def _import_one(
         rules: RowRules
         if isinstance(source, ExportFile):
             from_start = from_start or not can_resume(node, source.state)
-            rules = versions = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
+            versions = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
+            rules = versions
             writer = BatchWriter(node, versions.version_for)
             target.schema = versions.latest
         else:
             target.prepare(source, given["schema"], is_dry_run=dry_run)
             source.use_schema(target.schema, target.versions())
-            rules, writer = RowRules(target.schema), BatchWriter(node)
+            rules = RowRules(target.schema)
+            writer = BatchWriter(node)
         subject = (_where(place), node.address, node.tenant, options, rejected.absolute(), dry_run)
         log = ImportLog(subject, [_version(each) for each in files], rejected)
         if from_start or dry_run or any(each.path is None for each in files):
@@ -292,7 +294,8 @@ class _ImportTarget:
             text = print_definition(stored) if stored.entity_definitions else ""
         except NotPrintable:
             text = ""
-        if choice != "keep" and (schemas := source.schemas()):
+        schemas = () if choice == "keep" else source.schemas()
+        if schemas:
             latest = _compiled(schemas[-1])
             if print_definition(schema_to_proto(latest)) != text:
                 if stored.entity_definitions and choice is None:

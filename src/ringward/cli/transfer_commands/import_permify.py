@@ -110,7 +110,8 @@ def _follow(mirror: Mirror, attempts: _Attempts) -> Sequence[TenantReport]:
     attempts.is_patient = True
     with _stopped_by_signal(attempts.stopped):
         say("following: Ctrl-C ends it with a comparison", is_error=True)
-        told, told_at_s = (0, 0), time.monotonic()
+        told = (0, 0)
+        told_at_s = time.monotonic()
         pause_s = _ROUND_S
         while not attempts.stopped.wait(pause_s):
             begun_s = time.monotonic()
@@ -143,7 +144,8 @@ def _print_report(report: TenantReport) -> bool:
     """Print a tenant's problems and differences; return whether there are none."""
     for problem in report.problems:
         say_line(f"{report.tenant}: {problem}", style="yellow", is_error=True)
-    return (report.rows is None or _print_comparison(report.tenant, report.rows)) and not report.problems
+    is_equal = report.rows is None or _print_comparison(report.tenant, report.rows)
+    return is_equal and not report.problems
 
 
 def _tell_changes(mirror: Mirror) -> None:

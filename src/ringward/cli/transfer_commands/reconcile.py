@@ -120,13 +120,16 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
             reconciler.run()
     except (AuthzError, CallFailed, NotPrintable, ReadFailed, RepairRefused, sqlite3.Error) as error:
         cause = f"the temporary file failed: {error}" if isinstance(error, sqlite3.Error) else str(error)
-        unfinished = ["the repair is incomplete and its last writes are not verified; run it again"]
-        give_up(one_line(cause), *unfinished * report.has_written, code=FAILED)
+        problems = [one_line(cause)]
+        if report.has_written:
+            problems.append("the repair is incomplete and its last writes are not verified; run it again")
+        give_up(*problems, code=FAILED)
     counts = f"{report.missing} missing, {report.extra} extra, {report.differing} differing"
     say(f"compared {report.compared}, {'repaired' if repair else 'found'} {counts}")
     if report.refused or report.unsettled:
         say(f"{report.refused} refused, {report.unsettled} unsettled")
-    if report.refused or report.unsettled or (not repair and (report.missing or report.extra or report.differing)):
+    has_differences = report.missing or report.extra or report.differing
+    if report.refused or report.unsettled or (has_differences and not repair):
         raise click.exceptions.Exit(DIFFERENT)
 
 

@@ -70,8 +70,11 @@ def replay(
     """
     _ensure_apart(places, sources, files)
     schema = ""
-    if sources := [*filter(None, sources)]:
-        compiled_in(composed := schema_in(sources))  # faults are told with their line, before anything is asked
+    sources = [*filter(None, sources)]
+    if sources:
+        composed = schema_in(sources)
+        # Compile locally, so that errors are reported with their lines before any call is made.
+        compiled_in(composed)
         schema = composed.text
     reader = RecordReader(places, tenant=wanted_tenant, default_tenant=node.tenant)
     with ExitStack() as stack:

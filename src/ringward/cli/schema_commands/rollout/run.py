@@ -74,12 +74,15 @@ class Rollout:
         finally:
             if self.output != "text":
                 print_one(report.report_value(tenants, pending, draft), "", self.output)
-        if left_out and not self.options.previous and (most := _skipped_majority(tenants)):
+        # If most selected tenants were left out with one schema, the histories have probably misjudged it. So this
+        # fails even with --skip-different, which would hide that the rollout has done little.
+        majority = _skipped_majority(tenants) if left_out and not self.options.previous else ()
+        if majority:
             give_up(
-                f"most of these tenants ({len(most)}) share a schema that was left out"
+                f"most of these tenants ({len(majority)}) share a schema that was left out"
                 f"{', which --skip-different does not cover' if self.options.skip_different else ''}.\n"
                 "If that is the schema to replace, give its file with --previous. To get the file:\n"
-                f"  ringward schema read --tenant {shlex.quote(most[0].id)} > previous.perm",
+                f"  ringward schema read --tenant {shlex.quote(majority[0].id)} > previous.perm",
                 code=DIFFERENT_TENANTS,
             )
         if left_out and not self.options.skip_different:
@@ -142,7 +145,9 @@ class Rollout:
             _require_success(tenants, *outcome)
         orphans = lines_of(tenants, lambda one: ["stored data would stop counting"] if one.orphans else [])
         violations = lines_of(tenants, lambda one: one.violations)
-        if orphans and (not violations if self.dry_run else self.fail_on_orphans):
+        # For a diff, violations take precedence over orphans. For a write, --fail-on-orphans comes first.
+        fails_on_orphans = not violations if self.dry_run else self.fail_on_orphans
+        if orphans and fails_on_orphans:
             give_up(*orphans, *violations, *outcome, code=ORPHANS)
         if violations:
             give_up(*violations, *outcome, code=ACCESS_CHANGES)
@@ -204,7 +209,9 @@ def _for_each(tenants: Tenants, step: Callable[[TenantRollout], None], activity:
     def progress() -> str:
         return f"{activity}: {done} of {len(tenants)} tenants"
 
-    pool, done, printed_s = ThreadPoolExecutor(_THREADS), 0, monotonic()
+    pool = ThreadPoolExecutor(_THREADS)
+    done = 0
+    printed_s = monotonic()
     is_log = not console(is_error=True).is_terminal
     try:
         with progress_bar(progress, share=lambda: done / len(tenants)) as tell:

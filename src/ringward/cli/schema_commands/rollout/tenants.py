@@ -73,7 +73,8 @@ class TenantRollout:
         if versions := read_versions(self.node):
             self.history = tuple(fingerprint(each.text) for each in versions)
             self.written_at = [each.created_at for each in versions]
-            self.version, self.text = versions[-1].version, versions[-1].text
+            self.version = versions[-1].version
+            self.text = versions[-1].text
 
     def check_first_schema(self, draft: CompiledSchema) -> None:
         """Mark a tenant without a schema as different if the draft may allow anything. A node cannot compare these."""
@@ -89,7 +90,11 @@ class TenantRollout:
         self.warnings += stored_warnings(self.node, draft)
         if self.history:
             stored = compile_cached(self.text)
-            self.orphans, self.revived = find_orphans(self.node, stored, draft), find_revived(self.node, stored, draft)
+            # Store both or neither: a failed call leaves the tenant not compared.
+            orphans = find_orphans(self.node, stored, draft)
+            revived = find_revived(self.node, stored, draft)
+            self.orphans = orphans
+            self.revived = revived
 
     def compare_access(self, text: str, options: ImpactOptions) -> None:
         """Find who gains or loses access."""
