@@ -1,1 +1,12 @@
-"""``ringward schema`` and its subcommands."""
+"""Defines ``ringward schema`` and its subcommands.
+
+schema.py    write, read, list and diff, which call a node
+rollout/     write and diff for many tenants
+format.py    format, which needs no node
+types.py     types, which needs no node
+sources.py   reads and compiles the schema that the arguments name
+impact.py    asks the node who gains or loses access
+findings.py  formats changed statements and affected rows
+
+If a --fail-on option applies, nothing is stored. Start at schema.py.
+"""

@@ -15,14 +15,14 @@ ORPHANS = 1
 
 
 def changes_value(changes: Sequence[SchemaChange]) -> list[object]:
-    """The statements as a JSON value."""
+    """Return the changed statements as a JSON value."""
     return [{"part": each.part, "before": each.before, "after": each.after} for each in changes]
 
 
 def findings_value(
     orphans: Sequence[Orphans] | None, revived: Sequence[Orphans] | None, impacts: Sequence[PermissionImpact] | None
 ) -> dict[str, object]:
-    """The effects on a tenant's data as a JSON value. None stands for what was not compared."""
+    """Return the effects on a tenant's data as a JSON value, with null for what was not compared."""
     return {
         **{
             key: rows and [{"data": each.what, "count": each.count, "example": each.example} for each in rows]

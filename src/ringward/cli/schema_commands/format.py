@@ -1,4 +1,4 @@
-"""The command ``ringward schema format``."""
+"""``ringward schema format``: formats schema files in place."""
 
 from __future__ import annotations
 
@@ -75,6 +75,7 @@ def _format_all(sources: tuple[str, ...]) -> dict[str, tuple[bytes, bytes]]:
 
 
 def _format(path: str) -> tuple[bytes, bytes]:
+    """Return a file's old content, and the formatted one in the same encoding."""
     if path == STANDARD_INPUT:
         text = read_document(path).text
         return text.encode(), format_schema(text).encode()
@@ -85,13 +86,14 @@ def _format(path: str) -> tuple[bytes, bytes]:
     content = read_limited(Path(path))
     text = format_schema(decode_text(content))
     encoding = encoding_of(content)
+    # Python's "utf-16" and "utf-32" write the machine's byte order, so keep a big-endian file's order by hand.
     if content.startswith((codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)):
         return content, f"\ufeff{text}".encode(f"{encoding}-be")
     return content, text.encode(encoding)
 
 
 def _replace_all(contents: Mapping[str, bytes]) -> None:
-    """Write all copies before renaming the first, so that a full disk changes nothing."""
+    """Replace the files, writing all copies before renaming the first so that a full disk changes nothing."""
     with ExitStack() as cleanup:
         copies = {}
         try:

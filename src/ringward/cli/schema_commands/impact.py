@@ -30,7 +30,12 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 
 @dataclass(frozen=True, slots=True)
 class ImpactOptions:
-    """The values of ``impact_options``. time_limit: in seconds."""
+    """The values of the options that ``impact_options`` adds.
+
+    Attributes:
+        time_limit: For comparing access, in seconds.
+        examples: How many subjects to list for each change; None to list none.
+    """
 
     fail_on_gain: bool
     fail_on_loss: bool
@@ -43,7 +48,7 @@ class ImpactOptions:
         return self.fail_on_gain or self.fail_on_loss
 
     def violations(self, impacts: Sequence[pb.PermissionImpact]) -> list[str]:
-        """A line for each of the two options that the results do not satisfy."""
+        """Return a line for each of --fail-on-gain and --fail-on-loss that the results violate."""
         names = {
             "gain": [_name(one) for one in impacts if one.may_widen and self.fail_on_gain],
             "lose": [_name(one) for one in impacts if one.may_narrow and self.fail_on_loss],
@@ -74,7 +79,15 @@ def impact_options(command: _F) -> _F:
 def comparison_of(
     node: NodeClient, text: str, version: str, options: ImpactOptions
 ) -> Iterator[pb.CompareSchemaResponse]:
-    """The node's progress and results for a draft. Raises CallFailed."""
+    """Have the node compare a draft with a stored version, and return its stream of progress and results.
+
+    Args:
+        text: The draft.
+        version: The stored version; empty for the latest.
+
+    Raises:
+        CallFailed: The comparison fails.
+    """
     request = pb.CompareSchemaRequest(
         tenant_id=node.tenant,
         schema=text,
@@ -86,13 +99,18 @@ def comparison_of(
 
 
 def unknown_access(error: CallFailed) -> str:
-    """The message for a failed comparison."""
+    """Return the message for a failed comparison."""
     reason = "the node cannot compare schemas; upgrade it" if error.code is grpc.StatusCode.UNIMPLEMENTED else error
     return f"who gains or loses access is unknown: {reason}"
 
 
 def read_impacts(node: NodeClient, text: str, version: str, options: ImpactOptions) -> list[pb.PermissionImpact] | None:
-    """The impact on each permission. If the node refuses, warns and returns None, or ends a command that may fail."""
+    """Return the impact of a draft on each permission, showing a progress bar meanwhile.
+
+    If the node refuses to compare and no --fail-on option depends on the result, this warns and returns None. Any other
+    failure ends the command.
+    """
+    # Begin with an empty response, so that the bar always has a last one to read.
     responses = [pb.CompareSchemaResponse()]
     try:
         with progress_bar(lambda: "comparing access", share=lambda: responses[-1].progress or None) as tell:
@@ -116,6 +134,7 @@ def print_impacts(impacts: Sequence[pb.PermissionImpact], options: ImpactOptions
     types = {one.entity_type for one in impacts if one.affected}
     shown = [one for one in impacts if one.entity_type in types]
     width = max((len(_name(one)) for one in shown), default=0) + 3
+    # False sorts first: gains come before losses, and those before unchanged permissions.
     for impact in sorted(shown, key=lambda one: (not one.may_widen, not one.may_narrow)):
         for line in impact.summary:
             say_line(_name(impact).ljust(width) + line, style=_STYLES.get(line.split(":")[0], ""), is_error=is_error)

@@ -111,9 +111,11 @@ def write(
         say("the text is that of the latest version; nothing is stored", is_error=True)
         version = latest.version
     else:
-        if compiled:  # else the node decides; it may accept more than this release
+        # A schema that does not compile here is still sent: the node may accept more than this release.
+        if compiled:
             _report_orphans(node, compiled, must_fit=fail_on_orphans)
         if options.may_fail:
+            # Comparing access needs a valid schema, so end with its errors if it has any.
             compiled_in(composed, compiled)
             impacts = read_impacts(node, text, "", options) or ()
             if violations := options.violations(impacts):
@@ -123,7 +125,8 @@ def write(
             version = write_version(node, text).version
         except CallFailed:
             if not compiled:
-                compiled_in(composed)  # the node names only the first error
+                # Report all errors of the schema: the node names only the first.
+                compiled_in(composed)
             raise
     print_one({"schema_version": version}, version, output)
 
@@ -191,11 +194,12 @@ def diff(node: NodeClient, sources: Sequence[str], version: str, output: str, **
 
 
 def _is_unchanged(stored: str, text: str) -> bool:
-    """Whether a stored text is the given one, or the form in which an earlier release stores that."""
+    """Return whether a stored text is the given one, or the form in which an earlier release stored that."""
     return stored.strip() == text.strip() or stored == print_schema(parse_schema(text))
 
 
 def _compile_and_warn(node: NodeClient, composed: ComposedSchema) -> CompiledSchema | None:
+    """Compile the schema and print its warnings; return None if a schema that is sent verbatim does not compile."""
     try:
         compiled = composed.compile() if composed.is_verbatim else compiled_in(composed)
     except (InvalidSchema, LimitExceeded):
@@ -206,12 +210,17 @@ def _compile_and_warn(node: NodeClient, composed: ComposedSchema) -> CompiledSch
 
 
 def _report_orphans(node: NodeClient, compiled: CompiledSchema, *, must_fit: bool) -> None:
-    """Name the stored data that a new version orphans or revives. must_fit: end the command if there are orphans."""
+    """Warn of the stored data that a new version orphans or revives.
+
+    Args:
+        must_fit: End the command if there are orphans, or if they cannot be determined.
+    """
     try:
         latest = read_latest_version(node)
         stored = compile_schema(latest.text) if latest else compiled
         orphans = [f"orphaned: {each}" for each in find_orphans(node, stored, compiled)]
-    except (CallFailed, NotPrintable, InvalidSchema) as error:  # such as a key that may not read
+    except (CallFailed, NotPrintable, InvalidSchema) as error:
+        # A key that may write schemas but not read data must still be able to write.
         if isinstance(error, CallFailed) and (must_fit or error.code in TRANSIENT):
             raise
         orphans = [f"stored data that stops counting cannot be named: {error}"]
@@ -246,6 +255,7 @@ def _compare(
     draft = compiled_in(composed, draft)
     changes = changes_between(before, schema_to_proto(draft))
     is_first = not before.entity_definitions
+    # A first schema is compared with itself, for lack of a stored one.
     stored = draft if is_first else compile_schema(read_text(node, version))
     orphans = find_orphans(node, stored, draft)
     revived = find_revived(node, stored, draft)

@@ -27,10 +27,14 @@ schema_argument = click.argument("sources", type=DOCUMENT_PATH, nargs=-1, requir
 def schema_in(
     sources: Sequence[str], *, translates: bool = True, code: int = FAILED, tenant: str = ""
 ) -> ComposedSchema:
-    """The schema in files and folders, a validation file or another system's store.
+    """Read a schema from files and folders, a validation file, or another system's store.
 
-    Ends the command with the exit code if there is none, or if its files cannot be composed. tenant: the one that gets
-    the schema; a file with another ``tenant_id`` gives a warning.
+    Ends the command if there is no schema, or if its files cannot be composed.
+
+    Args:
+        translates: Whether a model of SpiceDB or OpenFGA is translated; otherwise it is refused.
+        code: The exit code for a failure.
+        tenant: The tenant that gets the schema. A file with another ``tenant_id`` causes a warning.
     """
     with _reported(sources[0], code):
         if len(sources) > 1 or is_folder(sources[0]):
@@ -38,9 +42,10 @@ def schema_in(
         document = read_document(sources[0])
         if tenant:
             warn_of_other_tenant(tenant_of(document), tenant)
-        with suppress(UnusableFile, InvalidSchema, LimitExceeded):  # ours first: its comments may quote another's model
+        # Try our own language first: the comments of a valid schema may quote another system's model.
+        with suppress(UnusableFile, InvalidSchema, LimitExceeded):
             composed = ComposedSchema(schema_of(document))
-            if not any(file.parsed[1] for file in composed.files):
+            if not any(file.parsed[1] for file in composed.files):  # no syntax errors
                 return composed
         translated = translated_schema(document, warn)
         if translated and not translates:
@@ -51,7 +56,12 @@ def schema_in(
 def compiled_in(
     schema: ComposedSchema, compiled: CompiledSchema | None = None, *, code: int = FAILED
 ) -> CompiledSchema:
-    """Compile a schema, unless that is done. Ends the command with the exit code if a node would refuse it."""
+    """Return the compiled schema, or end the command if a node would refuse it.
+
+    Args:
+        compiled: The result of an earlier compilation, if there is one.
+        code: The exit code for an invalid schema.
+    """
     with _reported(schema.files[0].name if len(schema.files) == 1 else f"{len(schema.files)} files", code):
         compiled = compiled or schema.compile()
         # A node also refuses a schema that does not fit into a message.

@@ -60,7 +60,8 @@ def types(
 
 
 def _update(output: str, code: str, *, is_check: bool) -> None:
-    """Line ends and a byte-order mark, which a checkout on Windows may add, make no difference."""
+    """Write the code to the output if it differs, or with ``is_check`` end the command instead."""
+    # Ignore the line ends and the byte-order mark that a checkout on Windows may add.
     present = Path(output).read_text("utf-8-sig", "replace") if output != "-" and Path(output).is_file() else ""
     if present == code:
         return

@@ -1,4 +1,7 @@
-"""Handles SIGHUP for ``ringward serve``, which it never ends. Imports little, so that this holds from the start."""
+"""Handles SIGHUP for ``ringward serve``, so that the signal never ends a node.
+
+This module imports little, so that the signal can be ignored before the node's slow imports.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from contextlib import contextmanager
 
 
 def ignore_hangup() -> None:
-    """Ignore SIGHUP from now on. Call it on the main thread."""
+    """Ignore SIGHUP from now on; this must be called on the main thread."""
     if hasattr(signal, "SIGHUP"):
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
 

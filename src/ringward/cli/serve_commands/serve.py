@@ -75,7 +75,7 @@ def start_logs(level: LogLevel, *, is_json: bool, tap: LogTap | None = None) -> 
 
 
 def describe_node(node: Node) -> str:
-    """Several lines for a person: what runs, where it listens, where its data is, and a first command to try."""
+    """Return the start banner: the version, the node's addresses, where its data is, and a first command to try."""
     return "\n".join(
         [
             f"ringward {installed_version()}",
@@ -90,14 +90,18 @@ def describe_node(node: Node) -> str:
 
 
 def describe_interfaces(host: str) -> str:
-    """Where a node listens. The other lines keep addresses to call from this machine, since programs read them."""
+    """Return the banner's text about the interfaces on which a node listens.
+
+    It has a line of its own: the other lines keep addresses that can be called from this machine, since programs read
+    them.
+    """
     if host in ("", "0.0.0.0", "::"):  # noqa: S104  (compared, not bound)
         return "on every interface, so other machines can connect; --server-host 127.0.0.1 prevents that"
     return f"on {host} only"
 
 
 def describe_rest(node: Node) -> str:
-    """The address of REST, and of its documentation."""
+    """Return the banner's text with the addresses of REST and its documentation."""
     return f"{node.rest_url}/v1 (browse {node.rest_url}/docs)" if node.rest_url else "not served"
 
 
@@ -111,7 +115,7 @@ def _operations(node: Node) -> Iterator[str]:
 
 
 def reachable(address: str) -> str:
-    """An address to call from this machine: that of a node on every interface becomes localhost."""
+    """Return an address that can be called from this machine, with localhost in place of a wildcard host."""
     host, _, port = address.rpartition(":")
     return f"localhost:{port}" if host in ("", "0.0.0.0", "[::]") else address  # noqa: S104  (compared, not bound)
 
@@ -141,6 +145,7 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
             return
         if reopen := node.reopen_decision_log:
             stack.enter_context(on_hangup(partial(asyncio.get_running_loop().call_soon_threadsafe, reopen)))
+        # The banner would corrupt output that is read as JSON lines.
         if configuration.text("logger.output") != "json":
             say(describe_node(node))
         if openness := open_to_all(configuration.values):

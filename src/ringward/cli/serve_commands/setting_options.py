@@ -44,7 +44,7 @@ class SettingsCommand(click.Command):
         self.params[:0] = [_config_option(), *(setting_option(setting) for setting in SETTINGS)]
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """The options: general ones first, then the settings by section."""
+        """Write the options for ``--help``: the general ones first, then the settings by section."""
         settings = {_parameter_name(setting): setting for setting in SETTINGS}
         general = [param for param in self.get_params(ctx) if param.name not in settings]
         with formatter.section("Options"):
@@ -56,7 +56,7 @@ class SettingsCommand(click.Command):
 
 
 def configuration_of(config: Path | None, given: dict[str, Sequence[str]]) -> Configuration:
-    """The configuration from the options of a SettingsCommand, the process's environment and the file."""
+    """Load the configuration from the options of a SettingsCommand, the process's environment and the file."""
     flags = {name.replace("__", "."): texts for name, texts in given.items()}
     return load_configuration(flags=flags, file=config, environment=os.environ)
 
@@ -71,7 +71,10 @@ def _config_option() -> click.Option:
 
 
 def setting_option(setting: Setting) -> click.Option:
-    """The option of a setting. It takes text, which ``config`` parses. A switch without a value means true."""
+    """Return the option for a setting.
+
+    It takes plain text, which the package ``config`` parses. A switch without a value means true.
+    """
     names = [f"--{setting.flag_name}", _parameter_name(setting)]
     if setting.kind is ValueKind.SWITCH:
         return click.Option(
@@ -87,7 +90,7 @@ def _parameter_name(setting: Setting) -> str:
 
 
 def section_of(setting: Setting) -> str:
-    """The key of ``SECTIONS`` that a setting belongs to."""
+    """Return the key of ``SECTIONS`` that a setting belongs to."""
     return next(prefix for prefix in SECTIONS if setting.key == prefix or setting.key.startswith(f"{prefix}."))
 
 

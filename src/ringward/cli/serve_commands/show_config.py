@@ -34,7 +34,7 @@ def show_config(config: Path | None, **given: Sequence[str]) -> None:
 
 
 def _print_table(configuration: Configuration) -> None:
-    """Print one line per setting, never wrapped, so that it works with grep. Values other than defaults are bold."""
+    """Print one unwrapped line per setting, so that grep works, with values other than defaults in bold."""
     rows = [("KEY", "VALUE", "SOURCE")]
     for setting in SETTINGS:
         origin = configuration.origins[setting.key]

@@ -1,4 +1,4 @@
-"""``ringward shadow``: stands in front of a running system, and compares it with a second one."""
+"""``ringward shadow``: relays calls to a running system, and compares its answers with those of a second one."""
 
 from __future__ import annotations
 
@@ -99,6 +99,7 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
     """
     http = primary_http or (primary[0], _HTTP_PORT)
     own = {given["grpc_port"], given["http_port"]}
+    # A target on one of this command's own ports would send each call back to the relay.
     for address in (primary, http, node.address.rpartition(":")[::2]):
         if address[0].strip("[]") in _THIS_MACHINE and int(address[1] or 0) in own:
             raise click.UsageError(
@@ -146,9 +147,17 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
 
 
 def _contexts(kind: str, protocol: str, given: dict[str, Any]) -> tuple[Any, ...]:
-    """What decrypts calls and encrypts them again, as RelayRoute takes it; nothing if they pass as they are.
+    """Return the TLS arguments of a RelayRoute, or an empty tuple if calls pass without being decrypted.
 
-    Raises OSError.
+    Args:
+        kind: ``grpc`` or ``http``, as in the names of the options.
+        protocol: The ALPN protocol.
+
+    Returns:
+        The context for callers, the context for the primary, and the name in the primary's certificate.
+
+    Raises:
+        OSError: A certificate, its key or the CA cannot be used.
     """
     cert = given[f"{kind}_tls_cert_path"]
     key = given[f"{kind}_tls_key_path"]
@@ -167,7 +176,11 @@ def _contexts(kind: str, protocol: str, given: dict[str, Any]) -> tuple[Any, ...
 async def _relay_and_compare(
     routes: Sequence[RelayRoute], settings: ComparisonSettings, stop: asyncio.Event, *, drops_tokens: bool
 ) -> int:
-    """Work until told to stop; the exit code. Raises OSError if a port cannot be had."""
+    """Start the comparing process, relay calls until ``stop`` is set, and return the exit code.
+
+    Raises:
+        OSError: A port cannot be bound.
+    """
     process = await asyncio.create_subprocess_exec(
         sys.executable,
         "-m",
@@ -191,6 +204,7 @@ async def _relay_and_compare(
                 for task in beside:
                     task.cancel()
         queue.put_counts()
+        # The end of its input makes the comparing process finish its calls and print the summary.
         process.stdin.close()
         async with asyncio.timeout(settings.lag_s + _ENDING_S):  # a second signal ends it at once
             code = await process.wait()
@@ -220,7 +234,7 @@ async def _keep_counting(queue: ComparisonQueue) -> None:
 
 
 async def _watch(process: asyncio.subprocess.Process) -> None:
-    """Say it if the comparing process ends before it should."""
+    """Print an error if the comparing process ends early."""
     code = await process.wait()
     text = f"error: the comparing process has ended with code {code}; calls are still passed on, and no longer compared"
     say_line(text, style="red", is_error=True)

@@ -1,7 +1,8 @@
 """Runs the comparing process of ``ringward shadow``, and prints its differences and summaries.
 
-It reads observed calls from its standard input, so that it takes no time from the process that relays them. It reads on
-only while it has room for more, and the relaying process skips what finds no room in the pipe.
+It is a separate process, so that it takes no time from the relay. It reads observed calls from standard input only
+while
+it has room for more. If the pipe fills up, the relaying process drops calls from the comparison instead of waiting.
 """
 
 from __future__ import annotations
@@ -54,7 +55,11 @@ def print_summary(report: ComparisonReport, *, is_json: bool) -> None:
 
 
 def print_difference(found: AnswerDifference, *, names: tuple[str, str], is_json: bool) -> None:
-    """Print one line. names: of the primary and of the second system."""
+    """Print a difference on one line.
+
+    Args:
+        names: The names of the primary and of the second system.
+    """
     if is_json:
         _print_json({"difference": asdict(found)})
         return
@@ -68,7 +73,7 @@ def _print_json(value: object) -> None:
 
 
 async def _items(pipe: asyncio.StreamReader) -> AsyncIterator[Any]:
-    """What the relaying process has sent."""
+    """Yield the msgpack items that the relaying process sends."""
     unpacker = msgpack.Unpacker(max_buffer_size=8 * MAX_CALL_BYTES)
     while data := await pipe.read(_READ_BYTES):
         unpacker.feed(data)
@@ -77,7 +82,7 @@ async def _items(pipe: asyncio.StreamReader) -> AsyncIterator[Any]:
 
 
 async def _compare_calls() -> int:
-    """Read the settings, then calls, from standard input; the exit code."""
+    """Read the settings and then the calls from standard input, compare the calls, and return the exit code."""
     pipe = asyncio.StreamReader()
     protocol = asyncio.StreamReaderProtocol(pipe)
     await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin.buffer)
@@ -96,13 +101,15 @@ async def _compare_calls() -> int:
         )
         await comparer.run(items)
     print_summary(comparer.report, is_json=settings.is_json)
+    # A run that could compare no call at all must not pass as "no differences".
     if comparer.report.not_compared.total() and not comparer.report.compared:
         return FAILED
     return DIFFERENT if comparer.report.different else 0
 
 
 if __name__ == "__main__":
-    for number in (signal.SIGINT, signal.SIGTERM):  # it ends when the relaying process does
+    # Ignore stop signals: this process ends when the relaying process closes the pipe.
+    for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)
     if hasattr(os, "nice"):
         os.nice(_NICENESS)

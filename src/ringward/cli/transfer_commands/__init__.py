@@ -1,1 +1,13 @@
-"""The commands that move data into and out of a node."""
+"""Defines the commands that move data into and out of a node, and that verify it.
+
+These modules handle options, progress and exit codes. The package ``ringward.transfer`` does most of the work.
+
+import_data.py     import, from a file or an export folder
+import_permify.py  import, from Permify's database
+export.py          export
+compare.py         compare: a node against an export or another node
+reconcile.py       reconcile: a tenant against an application's database
+memory.py          tunes the garbage collector for millions of rows
+
+Start at export.py, then read import_data.py.
+"""

@@ -50,7 +50,12 @@ Exit code: 0 all is equal, 1 there are differences, 2 it failed or could not com
 
 @dataclass(frozen=True, slots=True)
 class _ComparedSource:
-    """What the node is compared with. is_complete: whether ``tenants`` is known to lack none."""
+    """The export or second node that the node is compared with.
+
+    Attributes:
+        is_complete: Whether ``tenants`` is known to list all of the source's tenants.
+        read: Returns the state of a tenant, given its id.
+    """
 
     tenants: Collection[str]
     is_complete: bool
@@ -100,7 +105,7 @@ def _read_file(place: str) -> TenantState:
 
 
 def _compare_tenants(node: NodeClient, source: _ComparedSource, *, all_tenants: bool) -> None:
-    """Print the differences. Ends the command with its exit code unless all is equal."""
+    """Print the differences, and end the command with its exit code unless everything is equal."""
     tenants, is_complete = list_tenant_ids(node) if all_tenants else ([], True)
     unknown = [] if is_complete and source.is_complete else ["cannot tell whether both sides list all their tenants"]
     surplus = sorted(set(tenants).difference(source.tenants))
@@ -110,6 +115,7 @@ def _compare_tenants(node: NodeClient, source: _ComparedSource, *, all_tenants: 
     for tenant in source.tenants:
         expected = source.read(tenant)
         found = read_state(client_for(node, tenant))
+        # The name is probably misspelt, so don't report the two sides as equal.
         if expected.is_absent and found.is_absent:
             unknown.append(f"tenant {tenant!r} exists on neither side")
             continue
@@ -117,6 +123,7 @@ def _compare_tenants(node: NodeClient, source: _ComparedSource, *, all_tenants: 
         is_equal &= _compare_tenant(expected, found, gaps)
         unknown += [f"tenant {tenant!r}: cannot compare {text}" for gap, text in _NOT_COMPARED.items() if gap in gaps]
     if unknown or not is_equal:
+        # A difference is certain, so its exit code takes precedence over that for what could not be compared.
         give_up(*unknown, code=FAILED if is_equal else DIFFERENT)
 
 
@@ -132,6 +139,7 @@ def _compare_tenant(expected: TenantState, found: TenantState, gaps: Collection[
         *(f"missing {_row_text(item)}" for item in rows.missing),
         *(f"surplus {_row_text(item)}" for item in rows.surplus),
     ]
+    # A tenant may be restored under another id, and its registration is then not expected to match.
     if expected.id == found.id and Omission.REGISTRATION not in gaps and expected.registration != found.registration:
         differences.insert(0, f"is {_described(found.registration)}; the source is {_described(expected.registration)}")
     for difference in differences[:_MAX_LINES]:
@@ -147,7 +155,10 @@ def _compare_tenant(expected: TenantState, found: TenantState, gaps: Collection[
 
 
 def _compare_rows(expected: TenantState, found: TenantState) -> SetComparison:
-    """What has ended by this machine's clock is not missing. It can be surplus, since the clock may be ahead."""
+    """Compare the rows of both sides, allowing for relationships that have ended.
+
+    One that has ended by this machine's clock is never missing. It can still be surplus, since that clock may be ahead.
+    """
     now = time.time()
     ended_in_source: set[DataItem] = set()
     ended_on_node: set[DataItem] = set()
@@ -170,10 +181,16 @@ def _compare_rows(expected: TenantState, found: TenantState) -> SetComparison:
 
 
 def _version_differences(expected: TenantState, found: TenantState, *, is_exact: bool) -> Iterator[str]:
+    """Yield the differences between the schema versions of both sides.
+
+    Args:
+        is_exact: Whether texts must have the same layout too.
+    """
     wanted = {record.version: record for record in expected.versions}
     stored = {record.version: record for record in found.versions}
     yield from _only_in(wanted, stored, "missing schema version")
     yield from _only_in(stored, wanted, "surplus schema version")
+    # Compare the order of the shared versions only, so that a missing one is not reported twice.
     shared = [version for version in wanted if version in stored]
     if shared != [version for version in stored if version in wanted]:
         yield "schema versions are in another order"

@@ -1,4 +1,4 @@
-"""``ringward export``: a tenant's schemas, relationships, attributes and bundles as one file."""
+"""``ringward export``: writes a tenant's schemas, relationships, attributes and bundles to one file."""
 
 from __future__ import annotations
 
@@ -77,7 +77,10 @@ def export_file(node: NodeClient, place: str, bundles: Sequence[str], all_tenant
 
 
 def _export_all(node: NodeClient, folder: Path, bundles: Sequence[str]) -> None:
-    """Export each tenant. One that fails does not stop the others, but ends the command with FAILED."""
+    """Export each tenant to its own file in the folder.
+
+    A tenant that fails does not stop the others, unless the node is unavailable. The command then ends with FAILED.
+    """
     tenants, has_unregistered = list_tenant_ids(node)
     if not has_unregistered:
         warn(f"{node.address} lists only tenants that were created: export any others with --tenant")
@@ -129,9 +132,14 @@ def _with_progress(rows: Iterator[DataItem]) -> Iterator[DataItem]:
 
 
 def _write_yaml(state: TenantState, emit: Emit) -> None:
-    """A validation file. Raises InvalidRequest for an attribute that its text form cannot express."""
+    """Write a tenant as a validation file.
+
+    Raises:
+        InvalidRequest: The text form cannot express an attribute's value.
+    """
     schema = shown_text(state.versions[-1].text).rstrip() if state.versions else ""
     if schema.replace("\n", "").replace("\t", "").isprintable():
+        # YAML takes a block's indentation from its first line, so state it if that line is itself indented.
         emit("schema: |2\n" if schema.lstrip("\n").startswith((" ", "\t")) else "schema: |\n")
         for line in schema.splitlines():
             emit(f"  {line}\n" if line else "\n")

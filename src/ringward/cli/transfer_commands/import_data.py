@@ -1,4 +1,4 @@
-"""``ringward import``: relationships and attributes from files into a tenant."""
+"""``ringward import``: imports relationships and attributes from files into a tenant."""
 
 from __future__ import annotations
 
@@ -66,7 +66,8 @@ _FILE_OPTIONS = (
     "where",
     "strict",
 )
-_NEARLY_AN_ADDRESS = re.compile(r"postgres(ql)?:", re.IGNORECASE)  # no message quotes it: it may hold a password
+# Even a malformed address must not be taken for a file name: errors would quote it, and it may hold a password.
+_NEARLY_AN_ADDRESS = re.compile(r"postgres(ql)?:", re.IGNORECASE)
 
 _EPILOG = """\b
 Examples:
@@ -155,7 +156,10 @@ def import_file(
 
 
 def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
-    """Restore each tenant of an export folder, or the one that --tenant names. One that fails stops no other."""
+    """Restore each tenant of an export folder, or the one that --tenant names.
+
+    A tenant that fails does not stop the others, unless the error is transient, such as an outage of the node.
+    """
     if given["rejected"]:
         raise click.UsageError("--rejected is for a single file; in a folder, rejected rows go beside each file")
     try:
@@ -183,6 +187,7 @@ def _import_folder(node: NodeClient, place: str, **given: Any) -> None:
 def _import_one(
     node: NodeClient, place: str, *, rejected: Path | None, calls: int, from_start: bool, dry_run: bool, **given: Any
 ) -> None:
+    """Import one file into the node's tenant, resuming an interrupted run if possible."""
     options = _read_options(given)
     target = _ImportTarget(node)
     file = TextFile(place, given["encoding"])
@@ -196,6 +201,7 @@ def _import_one(
         rejected = rejected_path(files, rejected)
         rules: RowRules
         if isinstance(source, ExportFile):
+            # If the tenant lacks the export's schema versions, the rows of an earlier run may be gone too.
             from_start = from_start or not can_resume(node, source.state)
             versions = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
             rules = versions
@@ -206,8 +212,10 @@ def _import_one(
             source.use_schema(target.schema, target.versions())
             rules = RowRules(target.schema)
             writer = BatchWriter(node)
+        # A run resumes only the progress of an import that is the same in all of these.
         subject = (_where(place), node.address, node.tenant, options, rejected.absolute(), dry_run)
         log = ImportLog(subject, [_version(each) for each in files], rejected)
+        # A stream cannot be resumed: nothing shows that it has the same content as last time.
         if from_start or dry_run or any(each.path is None for each in files):
             log.begin_anew()
         elif log.resume():
@@ -233,7 +241,11 @@ def _import_one(
 def _open_checked(
     file: TextFile, options: FileOptions, *, kind_of: KindOf, encoding: str, tenant: str
 ) -> ExportFile | FileSource:
-    """Open a file whose columns all fit the options. Raises UnusableFile."""
+    """Open a file, and check that its columns fit the options.
+
+    Raises:
+        UnusableFile: The file cannot be read, or does not fit the options.
+    """
     if is_export(file):
         if options.filters:
             raise UnusableFile(f"{file.place} is an export, which has no columns for --where to test")
@@ -266,28 +278,35 @@ def _read_options(given: Mapping[str, Any]) -> FileOptions:
 
 
 class _ImportTarget:
-    """The tenant that is written to. schema: its latest, compiled here; None if that cannot be done."""
+    """The tenant that an import writes to.
+
+    Attributes:
+        schema: The tenant's latest schema, compiled here; None before ``prepare``, or if its text cannot be recovered.
+    """
 
     def __init__(self, node: NodeClient) -> None:
         self.schema: CompiledSchema | None = None
         self._node = node
 
     def kind_of(self, entity_type: str, attribute: str) -> AttributeKind | None:
-        """The kind of an attribute by the schema."""
+        """Return the kind that the schema declares for an attribute, or None if it is unknown."""
         entity = self.schema.entities.get(entity_type) if self.schema else None
         return entity.attributes.get(attribute) if entity else None
 
     def versions(self) -> Iterator[CompiledSchema]:
-        """Yield the tenant's schema versions that compile. They are read when the first is needed."""
+        """Yield the tenant's schema versions that compile, reading them only when the first is needed."""
         for text in {record.text for record in read_versions(self._node)}:
             with suppress(InvalidSchema, LimitExceeded):
                 yield compile_schema(text)
 
     def prepare(self, source: FileSource, choice: str | None, *, is_dry_run: bool) -> None:
-        """Write the schemas of the source. Ends the command if there is no schema, or a choice to make.
+        """Write the source's schemas if necessary, and set ``schema``.
 
-        choice: ``write``, ``force`` or ``keep``, for a source whose schema is not the tenant's. Raises as
+        Ends the command if neither side has a schema, or if they differ and there is no choice. Raises as
         ``report_orphans``.
+
+        Args:
+            choice: The value of ``--schema``: ``write``, ``force``, ``keep`` or None.
         """
         stored = read_schema(self._node)
         try:
@@ -297,6 +316,7 @@ class _ImportTarget:
         schemas = () if choice == "keep" else source.schemas()
         if schemas:
             latest = _compiled(schemas[-1])
+            # Compare the printed forms, so that comments and layout make no difference.
             if print_definition(schema_to_proto(latest)) != text:
                 if stored.entity_definitions and choice is None:
                     give_up("the file has another schema than the tenant: choose --schema write or keep", code=FAILED)
@@ -335,7 +355,11 @@ def _where(place: str) -> str:
 
 
 def _version(file: TextFile) -> Sequence[int]:
-    """What changes with the content of a file. Raises UnusableFile if there is none."""
+    """Return a file's size and modification time, which change with its content; an empty list for a stream.
+
+    Raises:
+        UnusableFile: The file cannot be accessed.
+    """
     if file.path is None:
         return []
     try:

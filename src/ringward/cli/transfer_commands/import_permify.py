@@ -28,20 +28,24 @@ DIFFERENT = 1
 
 _ROUND_S = 1.0
 _MAX_PAUSE_S = 10.0
-_SHARE_OF_TIME = 0.1  # in which rounds may keep Permify's database busy
+_SHARE_OF_TIME = 0.1  # the fraction of time for which rounds may keep Permify's database busy
 _TELL_EVERY_S = 10.0
 _MAX_LISTED = 1000
 
 
 def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, follow: bool, from_start: bool) -> None:
-    """Import all that Permify's database has, and follow its changes if asked to. Ends the command with a code."""
+    """Import everything in Permify's database, and optionally follow its changes.
+
+    Ends the command with an exit code unless the result is complete and equal.
+    """
     if follow and options.is_dry_run:
         raise click.UsageError("--follow and --dry-run do not go together")
     if options.reconciles and options.is_dry_run:
         raise click.UsageError("--reconcile and --dry-run do not go together; an import without both lists differences")
     try:
         with closing(PermifyDatabase(address)) as database:
-            database.connect()  # a wrong address fails at once, and what fails later is tried again
+            # Connect outside the retry loop, so that a wrong address fails at once.
+            database.connect()
             mirror = Mirror(node, database.place, options, progress=progress_shown)
             attempts = _Attempts(database)
             if not options.is_dry_run:
@@ -73,9 +77,11 @@ def _conclude(mirror: Mirror, reports: Sequence[TenantReport]) -> None:
 
 
 class _Attempts:
-    """Repeats work on the newest snapshot while the database or the node is away.
+    """Retries work on the newest snapshot while the database or the node is unavailable.
 
-    is_patient: for however long that is, instead of for about a minute.
+    Attributes:
+        is_patient: Retry without limit, instead of for about a minute.
+        stopped: Ends the retries when it is set.
     """
 
     def __init__(self, database: PermifyDatabase) -> None:
@@ -84,7 +90,11 @@ class _Attempts:
         self._database = database
 
     def make(self, work: Callable[[PermifySnapshot], None]) -> None:
-        """Do the work. Raises UnusableFile, PermifyAway and CallFailed."""
+        """Run the work on a new snapshot, and retry after transient errors.
+
+        Raises:
+            UnusableFile, PermifyAway, CallFailed: The error is permanent, or the retries are used up or stopped.
+        """
         failures = 0
         while True:
             try:
@@ -105,7 +115,7 @@ class _Attempts:
 
 
 def _follow(mirror: Mirror, attempts: _Attempts) -> Sequence[TenantReport]:
-    """Import, take over changes until a signal comes, then compare."""
+    """Import, copy further changes until a signal arrives, then compare."""
     attempts.make(mirror.update)
     attempts.is_patient = True
     with _stopped_by_signal(attempts.stopped):
@@ -122,6 +132,7 @@ def _follow(mirror: Mirror, attempts: _Attempts) -> Sequence[TenantReport]:
                 told = mirror.changes
                 told_at_s = now_s
                 _tell_changes(mirror)
+        # The last round may retry again, but only for a limited time.
         attempts.is_patient = False
         attempts.stopped.clear()
         say("stopping: taking over the last changes, then comparing; Ctrl-C again leaves at once", is_error=True)
@@ -154,7 +165,7 @@ def _tell_changes(mirror: Mirror) -> None:
 
 
 def _print_comparison(tenant: str, found: SetComparison) -> bool:
-    """Print the differences, the first of them one by one; return whether there are none."""
+    """Print the number of differences and the first of them, and return whether there are none."""
     if found.is_equal:
         say_line(f"{tenant}: equal, {found.count} relationships and attributes")
         return True

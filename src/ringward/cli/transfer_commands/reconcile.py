@@ -91,7 +91,8 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
     Prints what is missing, extra or different in Ringward. The database is only read, and the application may keep
     running.
     """
-    if len(places) != 1:  # click would quote a surplus argument, which may hold a password
+    # Count the arguments here: click would quote a surplus one, which may hold a password.
+    if len(places) != 1:
         raise click.UsageError(f"expected one database, got {len(places)} arguments; a file of queries is --queries")
     if not repair:
         warn_of_ignored("max_deletions", "allow_empty", "allow_mass_deletion", reason="without --repair")
@@ -103,6 +104,7 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
         reason=node.access.reason or "reconciliation",
     )
     stored = StoredRows(Scope(node.address, node.tenant, DEPTH, node.access.timeout_s), node.run, writes_wildcards=True)
+    # A placeholder for errors that occur before the reconciler has its own report.
     report = ReconcileReport()
     collect_garbage_rarely()
     try:
@@ -152,5 +154,5 @@ def _schema(node: NodeClient) -> CompiledSchema:
 
 
 def _print(text: str, *, is_error: bool = False) -> None:
-    """As ``say_line``, which is too slow for a million lines."""
+    """Print one escaped line without rich, since ``say_line`` is too slow for a million lines."""
     click.echo(printable(one_line(text)), err=is_error)

@@ -109,7 +109,7 @@ class _CoverageResult:
 
 
 def _print_coverage(result: _CoverageResult) -> None:
-    """Each entity type with what is not covered, the totals, and SUCCESS or the failures and FAILED."""
+    """Print what each entity type leaves uncovered, the totals, any failures, and SUCCESS or FAILED."""
     say("\ncoverage", style="bold")
     for entity in result.coverage.entities:
         _print_entity(entity)
@@ -122,7 +122,7 @@ def _print_coverage(result: _CoverageResult) -> None:
 
 
 def _print_coverage_json(result: _CoverageResult) -> None:
-    """The same as one JSON object, for pipelines."""
+    """Print the result as one JSON object, for pipelines."""
     coverage = result.coverage
     report = {
         "result": "FAILED" if result.failures else "SUCCESS",

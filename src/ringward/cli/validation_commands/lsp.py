@@ -1,4 +1,4 @@
-"""The command ``ringward lsp``."""
+"""``ringward lsp``: runs the language server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``ringward replay``: whose access would change under another schema?"""
+"""``ringward replay``: reports whose access would change under another schema."""
 
 from __future__ import annotations
 
@@ -109,7 +109,12 @@ def _replay(
     *,
     calls: int,
 ) -> None:
-    """Replay all records. Raises UnusableFile if there are none, and CallFailed."""
+    """Replay all records, adding the results to the summary and the reports.
+
+    Raises:
+        UnusableFile: There are no records.
+        CallFailed: A call fails.
+    """
     checks = iter(reader)
     first = next(checks, None)
     if first is None:
@@ -132,7 +137,11 @@ def _replay(
 
 @contextmanager
 def _reports(files: Sequence[str], output: str) -> Iterator[Sequence[ReplayReport]]:
-    """The reports to write into files, and to print if that is not text for people. Raises UnusableFile."""
+    """Yield a report for each file, and one for standard output unless its format is ``text``.
+
+    Raises:
+        UnusableFile: A file cannot be written.
+    """
     place = ""
     try:
         with ExitStack() as stack:
@@ -143,6 +152,7 @@ def _reports(files: Sequence[str], output: str) -> Iterator[Sequence[ReplayRepor
                 reports.append(REPORTS[output](stack.enter_context(written_text(STANDARD_INPUT))))
             yield reports
     except OSError as error:
+        # An error without a file name, such as a broken pipe, is left to the common exit codes.
         if error.filename is None:
             raise
         raise UnusableFile(f"cannot write {place}: {(error.strerror or str(error)).lower()}") from error

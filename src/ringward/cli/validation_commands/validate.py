@@ -36,7 +36,7 @@ from ringward.validation.schema_files import is_folder, refuse_special_file
 
 UNUSABLE = 2  # the exit code for a file that cannot be run at all
 
-_LONG = 200  # assertions: from here on a person wants to see progress instead of every success
+_LONG = 200  # from this many assertions on, a terminal shows a progress bar instead of every success
 
 _EPILOG = """\b
 Examples:
@@ -65,9 +65,13 @@ def validate(files: tuple[str, ...]) -> None:
 
 
 async def outcomes_of(file: ValidationFile, *, is_reported: bool = True) -> list[AssertionResult]:
-    """Load a file into a private node and check its assertions, in order. is_reported: print each result as it comes.
+    """Load a file into a private node, check its assertions, and return the results in order.
 
-    Raises AuthzError if the file's schema or data is refused.
+    Args:
+        is_reported: Print each result as it arrives.
+
+    Raises:
+        AuthzError: The file's schema or data is refused.
     """
     for warning in file.warnings:
         warn(str(warning))
@@ -118,7 +122,12 @@ def _validate_folder(folder: str) -> int:
 
 
 def _validate_one(source: str, *, is_one_of_many: bool, found: Sequence[str] = ()) -> int:
-    """Run one file, print the results, and return the exit code. found: files that it reads, which must be regular."""
+    """Run one file, print the results, and return the exit code.
+
+    Args:
+        is_one_of_many: Print the file's name as a heading.
+        found: For a file that was found in a folder, the files that it reads. They must be regular files.
+    """
     if is_one_of_many:
         say()
         say_line(source, style="bold underline")
@@ -135,7 +144,10 @@ def _validate_one(source: str, *, is_one_of_many: bool, found: Sequence[str] = (
 
 
 async def _settle_all(server: ServiceClient, assertions: Sequence[Assertion]) -> list[AssertionResult]:
-    """The results in order. On a terminal, a long run shows a progress bar, and then only what did not pass."""
+    """Check the assertions, print the results, and return them in order.
+
+    On a terminal, a long run shows a progress bar, and then only what did not pass.
+    """
     if not (is_watched() and len(assertions) >= _LONG):
         return [outcome async for outcome in _told_one_by_one(server, assertions)]
     bar = track(assertions, description="checking", console=console(), transient=True)
@@ -163,18 +175,18 @@ async def _told_one_by_one(server: ServiceClient, assertions: Sequence[Assertion
 
 
 def _print_scenario(name: str) -> None:
-    """The heading of a scenario."""
+    """Print the heading of a scenario."""
     say()
     say_line(name, style="bold")
 
 
 def _print_kind(kind: str) -> None:
-    """The heading of a scenario's checks, entity filters or subject filters, as the file calls them."""
+    """Print the heading of a scenario's checks, entity filters or subject filters."""
     say_line(f"  {kind}:", style="dim")
 
 
 def _print_outcome(outcome: AssertionResult) -> None:
-    """``success:`` or ``fail:`` with the question, and for failures what was expected and what came."""
+    """Print the result of one assertion, with the expected and the actual answer if it failed."""
     if outcome.result is Result.PASSED:
         say_line(f"    success: {outcome.assertion.title} ({answer_text(outcome.assertion.expected)})", style="green")
     elif outcome.result is Result.NOT_CHECKED:
@@ -186,7 +198,7 @@ def _print_outcome(outcome: AssertionResult) -> None:
 
 
 def print_summary(source: str, outcomes: Sequence[AssertionResult]) -> None:
-    """All that did not pass, each with its place in the source, then SUCCESS or FAILED with the numbers."""
+    """Print each assertion that did not pass with its line, then SUCCESS or FAILED with the counts."""
     counts = Counter(outcome.result for outcome in outcomes)
     passed = counts[Result.PASSED]
     others = [outcome for outcome in outcomes if outcome.result is not Result.PASSED]

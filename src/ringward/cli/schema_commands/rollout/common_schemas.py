@@ -23,17 +23,24 @@ _LEAD = 2  # a smaller ratio between two groups of tenants counts as a tie
 
 
 class CommonSchemas:
-    """The histories of all visible tenants, also those that are not selected. target: the new schema's fingerprint."""
+    """Tells common schemas from customised ones.
+
+    Args:
+        histories: The histories of all visible tenants, including those that are not selected.
+        target: The fingerprint of the new schema.
+    """
 
     def __init__(self, histories: Iterable[SchemaHistory], target: str) -> None:
         self._target = target
         self._histories = Counter(filter(None, histories))
         self._total = self._histories.total()
+        # For each schema, the number of tenants that ever had it.
         self._had = Counter(schema for history in self._histories.elements() for schema in set(history))
+        # The schemas that the tenants now on the target ever had.
         self._had_by_current = {schema for history in self._histories if history[-1] == target for schema in history}
 
     def difference(self, history: SchemaHistory) -> str:
-        """Why the latest schema of a history must not be replaced unasked; empty if it may."""
+        """Return why a history's latest schema must not be replaced by default, or an empty string if it may be."""
         latest = history[-1]
         if not self._has_majority(latest) or self._had[latest] < _LEAD * self._largest_group_without(latest):
             return f"only {self._had[latest]} of {self._total} tenants with a schema ever had this one"
@@ -47,11 +54,12 @@ class CommonSchemas:
         return 2 * self._had[schema] > self._total
 
     def _largest_group_without(self, schema: str) -> int:
+        """Return the size of the largest group of tenants that share their latest schema and never had this one."""
         groups = Counter(history[-1] for history in self._histories.elements() if schema not in history)
         return max(groups.values(), default=0)
 
     def _was_rolled_back(self, history: SchemaHistory) -> bool:
-        """Whether it left a common schema for one that the others had before that."""
+        """Return whether the tenant went back from a common schema to one that the other tenants had before it."""
         latest = history[-1]
         common = (one for one in reversed(history) if one == self._target or self._has_majority(one))
         left = next((one for one in common if one != latest), None)
@@ -68,14 +76,19 @@ class CommonSchemas:
 
 
 def late_returns(versions: Mapping[str, Sequence[tuple[str, datetime]]]) -> set[str]:
-    """The tenants that went back to an earlier schema after most had left it. versions: fingerprints and times.
+    """Return the tenants that went back to an earlier schema after most tenants had left it.
 
-    Without the times, one that joined late looks as if it had only missed the last rollout.
+    This needs the times: without them, a tenant that joined late looks as if it had only missed the last rollout.
+
+    Args:
+        versions: Each tenant's versions as fingerprint and time of writing, oldest first.
     """
+    # Merge consecutive versions with the same fingerprint: writing a schema again is no change.
     changes = {name: [next(run) for _, run in groupby(own, itemgetter(0))] for name, own in versions.items() if own}
     left_at: defaultdict[str, list[datetime]] = defaultdict(list)
     returns = {}
     for tenant, own in changes.items():
+        # The dict keeps, for each schema, the last time at which the tenant left it.
         for schema, time in {schema: time for (schema, _), (_, time) in pairwise(own)}.items():
             if schema == own[-1][0]:
                 returns[tenant] = own[-1]
@@ -85,4 +98,5 @@ def late_returns(versions: Mapping[str, Sequence[tuple[str, datetime]]]) -> set[
 
 
 def _count_moves(history: SchemaHistory, first: str, later: str) -> int:
+    """Return how often the history moves from one schema to the other, ignoring any schemas between them."""
     return [*pairwise(one for one in history if one in (first, later))].count((first, later))

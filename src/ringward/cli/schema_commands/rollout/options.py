@@ -54,7 +54,11 @@ def rollout_options(command: _F) -> _F:
 
 
 def pop_rollout_options(values: dict[str, Any]) -> RolloutOptions | None:
-    """Remove them from a command's values; None if it is about one tenant. Raises click.UsageError."""
+    """Remove the rollout options from a command's values and return them, or None if it is about one tenant.
+
+    Raises:
+        click.UsageError: The options conflict, or need --all-tenants or --tenants.
+    """
     own = {each.name: values.pop(each.name) for each in fields(RolloutOptions)}
     source = click.get_current_context().get_parameter_source
     for names in _CONFLICTS:

@@ -1,4 +1,4 @@
-"""Prints the plan and the results of a rollout. What several tenants share is printed once."""
+"""Prints the plan and the results of a rollout, grouping the tenants that have the same result."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def by_schema(tenants: Tenants) -> list[list[TenantRollout]]:
 
 
 def lines_of(tenants: Tenants, texts: Callable[[TenantRollout], Iterable[str]]) -> list[str]:
-    """A line for each distinct text that is not empty, after the tenants that have it."""
+    """Return a line for each distinct non-empty text, prefixed with the tenants that have it."""
     groups: dict[str, list[TenantRollout]] = {}
     for tenant in tenants:
         for text in filter(None, texts(tenant)):
@@ -64,6 +64,7 @@ def print_access(tenants: Tenants, options: ImpactOptions) -> None:
     changed = [one for one in compared if any(each.may_widen or each.may_narrow for each in one.impacts or ())]
     if compared:
         say(f"access changes, or may, in {len(changed)} of {_counted(compared)} compared")
+    # Only a few are printed, so put the worst first: violations, then gains of access.
     changed.sort(key=lambda one: (not one.violations, not any(each.may_widen for each in one.impacts or ())))
     for tenant in changed[:_MAX_NAMED]:
         say(f"{_names([tenant])}:", style="bold")
@@ -73,7 +74,11 @@ def print_access(tenants: Tenants, options: ImpactOptions) -> None:
 
 
 def report_value(tenants: Tenants, pending: Tenants, draft: CompiledSchema) -> dict[str, object]:
-    """The result as a JSON value. pending: the tenants that the plan changes."""
+    """Return the result as a JSON value.
+
+    Args:
+        pending: The tenants that the plan changes.
+    """
     groups = [(group, _changes(group[0], draft)) for group in by_schema(pending)]
     counts = {status.value: count for status, count in _counts(tenants).items()}
     written = sum(one.is_written for one in tenants)

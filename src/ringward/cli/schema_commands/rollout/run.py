@@ -55,7 +55,7 @@ class Rollout:
     fail_on_orphans: bool = False
 
     def run(self, node: NodeClient, composed: ComposedSchema) -> None:
-        """Plan, compare and write. Ends the command unless its exit code is 0."""
+        """Plan, compare and write, and end the command if its exit code is not 0."""
         draft = compiled_in(composed)
         for warning in composed.warnings(draft):
             warn(str(warning))
@@ -72,6 +72,7 @@ class Rollout:
             if not self.dry_run:
                 self._write(pending, composed.text)
         finally:
+            # A script gets its JSON report also if the run fails or is interrupted.
             if self.output != "text":
                 print_one(report.report_value(tenants, pending, draft), "", self.output)
         # If most selected tenants were left out with one schema, the histories have probably misjudged it. So this
@@ -93,13 +94,17 @@ class Rollout:
             )
 
     def _plan(self, node: NodeClient, draft: CompiledSchema) -> Tenants:
-        """The selected tenants with their status. Ends the command if one cannot be read: it could change the plan."""
+        """Return the selected tenants with their status.
+
+        Ends the command if a tenant cannot be read, since its history could change the plan.
+        """
         previous = {fingerprint(compiled_in(schema_in([source])).text) for source in self.options.previous}
         ids, has_unregistered = list_tenant_ids(node)
         if not has_unregistered:
             warn(f"{node.address} lists only tenants that were created: name any others with --tenant")
         visible = {tenant: TenantRollout(client_for(node, tenant)) for tenant in ids}
         selected = [visible[tenant] for tenant in _matching(ids, self.options.tenants or ["*"])]
+        # Without --previous, the histories of all visible tenants decide which schemas are common.
         known = selected if previous else list(visible.values())
         _for_each(known, TenantRollout.read, "reading")
         _require_success(known, _NOT_STORED)
@@ -115,6 +120,7 @@ class Rollout:
             elif tenant.history[-1] not in previous:
                 tenant.reason = "not a schema that --previous names"
             tenant.status = SchemaStatus.DIFFERENT if tenant.reason else SchemaStatus.OUTDATED
+        # A tenant without a schema has nothing to compare with, yet its first schema may grant access.
         if self.impact.fail_on_gain:
             _for_each(
                 [one for one in selected if not one.history], lambda one: one.check_first_schema(draft), "reading"
@@ -139,7 +145,10 @@ class Rollout:
             report.print_access(tenants, self.impact)
 
     def _enforce(self, tenants: Tenants) -> None:
-        """End the command if a --fail-on option applies, or may. The codes take precedence as for one tenant."""
+        """End the command if a --fail-on option applies, or cannot be evaluated for some tenant.
+
+        The exit codes take precedence in the same order as for one tenant.
+        """
         outcome = () if self.dry_run else (_NOT_STORED,)
         if self.dry_run or self.fail_on_orphans or self.impact.may_fail:
             _require_success(tenants, *outcome)
@@ -153,7 +162,11 @@ class Rollout:
             give_up(*violations, *outcome, code=ACCESS_CHANGES)
 
     def _write(self, tenants: Tenants, text: str) -> None:
-        """Write the largest group first, so that after an interruption the current tenants have had its schema."""
+        """Write the schema to the tenants, the largest group first.
+
+        After an interruption the current tenants have then had that group's schema, so the next run still counts it as
+        common.
+        """
         ordered = [one for group in report.by_schema(tenants) for one in group if not one.error]
         try:
             _for_each(ordered, lambda one: one.write(text), "writing")
@@ -165,14 +178,14 @@ class Rollout:
 
 
 def _skipped_majority(tenants: Tenants) -> Tenants:
-    """The different tenants that share one schema, if they are more than half of those with a schema; else none."""
+    """Return the largest group of different tenants if it is over half of all tenants with a schema, else none."""
     with_schema = [one for one in tenants if one.history]
     groups = report.by_schema([one for one in with_schema if one.status is SchemaStatus.DIFFERENT])
     return groups[0] if groups and 2 * len(groups[0]) > len(with_schema) else ()
 
 
 def _matching(ids: Sequence[str], patterns: Sequence[str]) -> list[str]:
-    """The ids that match any pattern. Ends the command if a pattern matches none."""
+    """Return the ids that match any pattern, or end the command if a pattern matches none."""
     found: set[str] = set()
     for pattern in patterns:
         if not (matches := {tenant for tenant in ids if fnmatchcase(tenant, pattern)}):
@@ -187,7 +200,10 @@ def _require_success(tenants: Tenants, *outcome: str) -> None:
 
 
 def _for_each(tenants: Tenants, step: Callable[[TenantRollout], None], activity: str) -> None:
-    """Run a step for each tenant, show the progress, and record failures. Stops once the node does not answer."""
+    """Run a step for each tenant, show the progress, and record failures in the tenants.
+
+    Once the node is unavailable or has timed out repeatedly, the remaining tenants are not tried.
+    """
     stopped = Event()
     timeouts = []
 

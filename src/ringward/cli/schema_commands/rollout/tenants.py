@@ -1,4 +1,7 @@
-"""Reads, compares and writes the schema of one tenant in a rollout. Runs on threads, and prints nothing."""
+"""Reads, compares and writes the schema of one tenant in a rollout.
+
+This code runs on worker threads, and prints nothing.
+"""
 
 from __future__ import annotations
 
@@ -43,9 +46,19 @@ class SchemaStatus(StrEnum):
 
 @dataclass(slots=True)
 class TenantRollout:
-    """What is known of one tenant; each method adds to it, and raises CallFailed or one of UNUSABLE_SCHEMA.
+    """The state of one tenant in a rollout, which each method adds to.
 
-    text: of the latest version when it was read. reason: why it is different. Findings are None until compared.
+    The methods raise CallFailed or one of UNUSABLE_SCHEMA.
+
+    Attributes:
+        written_at: The time of each version in ``history``.
+        version: The id of the latest version.
+        text: The text of the latest version when the tenant was read.
+        reason: Why the tenant counts as different.
+        orphans: The rows that stop counting; None until compared.
+        revived: The rows that start counting; None until compared.
+        impacts: Who gains or loses access; None until compared.
+        violations: A line for each --fail-on option for access that applies.
     """
 
     node: NodeClient
@@ -77,7 +90,10 @@ class TenantRollout:
             self.text = versions[-1].text
 
     def check_first_schema(self, draft: CompiledSchema) -> None:
-        """Mark a tenant without a schema as different if the draft may allow anything. A node cannot compare these."""
+        """Mark a tenant without a schema as different if the draft may allow anything in it.
+
+        A node cannot compare access for such a tenant.
+        """
         if any(any(read_items(self.node, DataPattern(name), page_size=1)) for name in draft.entities):
             self.status = SchemaStatus.DIFFERENT
             self.reason = "no schema, but data that may grant access"
@@ -121,12 +137,14 @@ class TenantRollout:
         latest = read_latest_version(self.node)
         planned = self.version
         self.version = latest.version if latest else ""
-        if latest and fingerprint(latest.text) == fingerprint(text):  # by another run
+        # Another run has already written this schema.
+        if latest and fingerprint(latest.text) == fingerprint(text):
             return
         if self.version != planned:
             raise CallFailed("its schema was changed meanwhile, and is not overwritten", grpc.StatusCode.ABORTED)
         self.version = write_version(self.node, text).version
         self.is_written = True
+        # Versions are listed newest first, so ours must directly follow the planned one. "" stands for no schema.
         if [*schema_versions(self.node), ""][:2] != [self.version, planned]:
             self._refuse_others_since(planned, text)
 
@@ -141,7 +159,10 @@ class TenantRollout:
 
 @lru_cache(maxsize=1024)
 def fingerprint(text: str) -> str:
-    """A digest that ignores comments, layout and the order of statements. An unusable text equals only itself."""
+    """Return a digest of a schema that ignores comments, layout and the order of statements.
+
+    A text that does not compile has the same digest only as itself.
+    """
     try:
         content = ascii(statements_of(schema_to_proto(compile_cached(text))))
     except UNUSABLE_SCHEMA:
@@ -150,7 +171,10 @@ def fingerprint(text: str) -> str:
 
 
 def _needs_no_data(rewrite: Rewrite) -> bool:
-    """Whether rules alone may satisfy it. Permissions that it refers to are left to their own call."""
+    """Return whether rules alone, without stored data, may satisfy a permission.
+
+    References to other permissions count as False, since the caller tests each permission.
+    """
     match rewrite:
         case SetOperation(RewriteOperator.EXCLUSION, operands):
             return _needs_no_data(operands[0])
