@@ -181,7 +181,8 @@ class SubjectEraser:
     def _report_ids(self) -> None:
         id_ = self._mentions.subject.id
         for type_, ids in sorted(self._similar_ids.items()):
-            if is_left := id_ in ids and is_distinctive(id_):
+            is_left = id_ in ids and is_distinctive(id_)
+            if is_left:
                 self._remains(f"an entity of the type {type_} has the same id; erase it too")
             self._report.similar[f"ids of the type {type_}"] += len(ids) - is_left
 

@@ -94,7 +94,8 @@ async def read_rows_by_key(
     scanner: KeyScanner, tenant: str, snapshot: Snapshot, *, where: KeyFilter, page: PageRequest
 ) -> Page[Sequence[Any]]:
     """Return a page of rows, with the table's columns. Raises InvalidRequest for a malformed token."""
-    scan, rows = _SkipScan(where), list[Sequence[Any]]()
+    scan = _SkipScan(where)
+    rows: list[Sequence[Any]] = []
     if page.token:
         scan.resume(page)
     async with aclosing(scan.run(scanner, tenant, snapshot, only_counts=False)) as results:
@@ -144,7 +145,8 @@ class _SkipScan:
         return tuple(row[place] for place in self._places)
 
     def resume(self, page: PageRequest) -> None:
-        self._start, self._first_size = tuple(lower_bound_of(page.token).split("\0")), max(page.size + 1, _MIN_STEP)
+        self._start = tuple(lower_bound_of(page.token).split("\0"))
+        self._first_size = max(page.size + 1, _MIN_STEP)
         if len(self._start) != len(self._places):
             raise bad_token(page.token)
 
@@ -160,7 +162,9 @@ class _SkipScan:
         while start:
             size = min(size, max_step)
             step = KeyStep(where.table, self._index, start, fixed, size, rest, where.prefix, only_counts)
-            yield (result := await scanner.step(tenant, snapshot, step))
+            result = await scanner.step(tenant, snapshot, step)
+            yield result
+            # Steps grow while one range goes on, and are small again at the start of the next.
             size = _MIN_STEP if result.last_key is None else size * _GROWTH
             start = self._seek_after((*start[:fixed], *(result.last_key or ())))
 
@@ -184,10 +188,13 @@ class _SkipScan:
 
     def _lowest(self, column: str, value: str) -> str | None:
         if column in self._allowed:
-            place = bisect_left(allowed := self._allowed[column], value)
+            allowed = self._allowed[column]
+            place = bisect_left(allowed, value)
             return allowed[place] if place < len(allowed) else None
         prefix = self._where.prefix if column == "entity_id" else ""
-        return value if value.startswith(prefix) else prefix if value < prefix else None
+        if value.startswith(prefix):
+            return value
+        return prefix if value < prefix else None
 
     def _padded(self, leading: Key) -> Key:
         return leading + ("",) * (len(self._places) - len(leading))
@@ -195,7 +202,7 @@ class _SkipScan:
 
 def _index_for(where: KeyFilter) -> Index:
     """Ids narrow a search most, then a type."""
-    by_entity, by_subject = (*where.table.indexes, *where.table.scan_indexes)
+    by_entity, by_subject = where.table.indexes + where.table.scan_indexes
     columns = ("entity_id", "subject_id", "entity_type", "subject_type")
     first = next((each for each in columns if each in where.restriction), "entity_type")
     return by_entity if first.startswith("entity") else by_subject

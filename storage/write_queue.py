@@ -92,7 +92,9 @@ class QueuedWrite:
     @property
     def is_awaited(self) -> bool:
         """Whether the caller still waits."""
-        return (outcome := self.outcome) is not None and not outcome.done()
+        # Read once: SQLite's writer thread asks too, while the event loop may set the field to None.
+        outcome = self.outcome
+        return outcome is not None and not outcome.done()
 
     @property
     def is_wanted(self) -> bool:
@@ -134,8 +136,11 @@ class WriteGroup:
 
     def seal(self, writes: Sequence[QueuedWrite]) -> None:
         """Begin the commit of these writes. Raises Regroup if none is wanted, or a ``not_after`` has passed."""
-        self.committing = writes  # before the test, so that either this or ``_expire`` sees the other
-        self.sealed_s, now = time.monotonic(), time.time()
+        # Set before the test below, since ``_expire`` may run on another thread. Either it finds the write committing
+        # and lets the caller wait, or the test finds ``not_after`` passed and rolls back.
+        self.committing = writes
+        self.sealed_s = time.monotonic()
+        now = time.time()
         if any(write.not_after <= now for write in writes) or not any(write.is_wanted for write in writes):
             raise Regroup
 
@@ -164,7 +169,8 @@ class _TenantQueue:
         come last, those with the most time left first. A write with ``not_after`` risks a rollback if it is late, or
         has less time than one transaction needs. It then shares a group only with writes that have the same risk.
         """
-        now_s, now = time.monotonic(), time.time()
+        now_s = time.monotonic()
+        now = time.time()
 
         def rank(write: QueuedWrite) -> tuple[bool, float]:
             waited_s = now_s - write.arrived_s
@@ -285,7 +291,8 @@ class WriteQueue:
                 write.group = group
             queue.waiting = [write for write in queue.waiting if write.group is None]
             context.run(set_call, _GroupCall(group.writes))
-            task = queue.running[group] = asyncio.get_running_loop().create_task(self._commit(group), context=context)
+            task = asyncio.get_running_loop().create_task(self._commit(group), context=context)
+            queue.running[group] = task
             task.add_done_callback(partial(self._finish, group), context=context)
         if not queue.running:
             del self._queues[tenant]
@@ -308,7 +315,8 @@ class WriteQueue:
         queue.note_end(group)
         error = OutcomeUnknown("the write was interrupted") if task.cancelled() else task.exception()
         if error is None:
-            self.writes, self.commits = self.writes + len(group.committing), self.commits + 1
+            self.writes += len(group.committing)
+            self.commits += 1
             for write, result in zip(group.committing, task.result(), strict=True):
                 write.end(result)
         is_final = len(group.writes) == 1 or not group.has_begun or isinstance(error, OutcomeUnknown)
@@ -360,7 +368,9 @@ def _next_group(candidates: Iterator[QueuedWrite]) -> Sequence[QueuedWrite]:
     schema = first.schema
     written = None
     for write in islice(candidates, first.max_group_size - 1):
-        if (rows := rows + write.rows) > MAX_GROUP_ROWS:  # skipped writes count too, which bounds the work here
+        # Skipped writes count too, which bounds the work of this loop.
+        rows += write.rows
+        if rows > MAX_GROUP_ROWS:
             break
         if write.max_group_size < first.max_group_size or (schema and write.schema and schema != write.schema):
             continue

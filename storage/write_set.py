@@ -33,7 +33,9 @@ class WriteSet:
         """Add a change and return True, unless its keys, deletes or preconditions may match a row that is here."""
         if self._keys is not None:
             if not change.preconditions and all(isinstance(where, RelationTuple) for where in change.deletes):
-                if is_disjoint := self._keys.isdisjoint(keys := [*_written_by(change)]):
+                keys = [*_written_by(change)]
+                is_disjoint = self._keys.isdisjoint(keys)
+                if is_disjoint:
                     self._keys.update(keys)
                 return is_disjoint
             for key in self._keys:
@@ -54,7 +56,8 @@ class WriteSet:
                 matching = self._unrestricted[column]
                 for value in values:
                     matching |= self._by_value[column].get(value, 0)
-                if not (candidates := candidates & matching):
+                candidates &= matching
+                if not candidates:
                     return False
         return True
 
