@@ -10,7 +10,7 @@ from ringward.model.errors import FailedPrecondition
 from ringward.model.tuples import RelationTuple
 from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 
-_MAX_SHOWN = 5  # ids of one list, in a message
+_MAX_SHOWN = 5  # how many ids of one list a message shows
 
 
 class Precondition(NamedTuple):
@@ -25,7 +25,7 @@ class Precondition(NamedTuple):
             raise FailedPrecondition(f"precondition failed: {self}")
 
     def __str__(self) -> str:
-        """The filter, and what is required of it."""
+        """Return the filter and whether a match must exist."""
         return f"{filter_text(self.where)} must {'exist' if self.must_exist else 'not exist'}"
 
 
@@ -48,6 +48,7 @@ def deletions_of(filters: Sequence[DataFilter], written: Sequence[RelationTuple]
             by_id[name].append(row)
     for where in filters:
         if isinstance(where, RelationTuple):
+            # A tuple that is both deleted and written stays as it is, so it needs no deletion.
             if where not in by_id[where.entity_id]:
                 yield Deletion(where)
         elif isinstance(where, AttributeFilter):

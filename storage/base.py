@@ -41,10 +41,13 @@ class Changeset:
     """Changes that are applied in this order: write tuples, write attributes, delete tuples, delete attributes.
 
     Writing an existing tuple and deleting a missing item change nothing. Writing an attribute replaces its value; if
-    one attribute is written twice, the last value wins. periods: the times of some of the written tuples. Writing or
-    deleting a tuple replaces the times it had; one that does not hold at the time of the transaction is deleted.
-    additions: some of ``tuples_written``, with times that are joined with the stored ones, in place of
-    ``periods``; see ``schedule.with_additions``.
+    one attribute is written twice, the last value wins.
+
+    Attributes:
+        periods: The times of some of the written tuples. Writing or deleting a tuple replaces the times it had. A
+            written tuple that does not hold at the time of the transaction is deleted.
+        additions: Some of ``tuples_written``, with times that are joined with the stored ones instead of replacing
+            them; see ``schedule.with_additions``.
     """
 
     tuples_written: Sequence[RelationTuple] = ()
@@ -64,7 +67,7 @@ class Changeset:
 
     @property
     def keys(self) -> Sequence[RelationTuple | EntityAttribute]:
-        """What it writes or deletes."""
+        """The keys of all tuples and attributes that are written or deleted."""
         attributes = [attribute.key for attribute in self.attributes_written]
         return [*self.tuples_written, *attributes, *self.tuples_deleted, *self.attributes_deleted]
 
@@ -83,19 +86,27 @@ class AtomicChange:
 
     @property
     def tuples_written(self) -> Sequence[RelationTuple]:
-        """Those of all changesets."""
+        """The tuples that any of the changesets writes."""
         return [row for changes in self.writes for row in changes.tuples_written]
 
 
 class AppliedChange(NamedTuple):
-    """The result of an atomic change. deleted: how many items its filters removed, pending relationships included."""
+    """The result of an atomic change.
+
+    Attributes:
+        deleted: How many items its filters removed, pending relationships included.
+    """
 
     snapshot: Snapshot
     deleted: int
 
 
 class RequiredSchema(NamedTuple):
-    """The schema version that admitted a write. The tenant must still have it, as its latest if ``must_be_latest``."""
+    """The schema version that admitted a write, which the tenant must still have when the write is applied.
+
+    Attributes:
+        must_be_latest: Whether it must also still be the tenant's latest version.
+    """
 
     version: str
     must_be_latest: bool = False
@@ -107,7 +118,10 @@ class RequiredSchema(NamedTuple):
 
 
 class DataWriter(Protocol):
-    """Changes tuples and attributes. A write without changes is a transaction too and returns a new snapshot."""
+    """Changes tuples and attributes.
+
+    A write without changes is a transaction too, and returns a new snapshot.
+    """
 
     async def apply(
         self,
@@ -118,7 +132,9 @@ class DataWriter(Protocol):
         author: Author = UNKNOWN_AUTHOR,
         not_after: float = inf,
     ) -> AppliedChange:
-        """Apply a change in one transaction. No other write of the tenant comes between its preconditions and its end.
+        """Apply a change in one transaction.
+
+        No other write of the tenant comes between its preconditions and its end.
 
         Raises FailedPrecondition for the first precondition that does not hold, and NotFound (SCHEMA_NOT_FOUND) if the
         tenant lacks ``schema`` inside the transaction. Raises DeadlineExceeded if the commit has not begun by the Unix
@@ -149,9 +165,12 @@ class ChangeKind(Enum):
 
 
 class Change(NamedTuple):
-    """One created or deleted item. A replaced value is a DELETE of the old and a CREATE of the new attribute.
+    """One created or deleted item.
 
-    item: a ``Relationship`` only in ``Commit.with_times``.
+    A replaced value is a DELETE of the old attribute and a CREATE of the new one.
+
+    Attributes:
+        item: It is a ``Relationship`` only in ``Commit.with_times``.
     """
 
     operation: ChangeKind
@@ -161,12 +180,15 @@ class Change(NamedTuple):
 class Commit(NamedTuple):
     """The changes of one transaction: tuples, then attributes, each in the order they were written.
 
-    snapshot: includes this transaction and every earlier one of the feed, so the feed can be resumed from it. changes:
-    empty if the transaction changed nothing. with_times: the same with the times of created tuples, followed by the
-    relationships of which only times or a pending start changed; None if no times changed.
+    A large transaction comes as a chain of parts, each of which is a ``Commit`` and may be empty.
 
-    Of a large transaction this is only a part, which may be empty. rest: then returns the next part, as often as it is
-    called. It raises SnapshotExpired if rows of the transaction may have been removed or lost meanwhile.
+    Attributes:
+        snapshot: Includes this transaction and every earlier one of the feed, so the feed can be resumed from it.
+        changes: Empty if the transaction changed nothing.
+        with_times: The same changes with the times of created tuples, followed by the relationships of which only times
+            or a pending start changed. None if no times changed.
+        rest: Returns the next part, and can be called more than once; None if no part follows. It raises
+            SnapshotExpired if rows of the transaction may have been removed or lost meanwhile.
     """
 
     snapshot: Snapshot
@@ -186,7 +208,9 @@ class ChangeFeed(Protocol):
         """
 
     async def wait_for_commit(self, tenant: str, since: Snapshot) -> None:
-        """Wait until ``commits_since`` may return a transaction. May return too early, never too late.
+        """Wait until ``commits_since`` may return a transaction.
+
+        The call may return too early, but never misses a commit.
 
         May raise what ``commits_since`` would raise, also for a deletion of the tenant that overlaps with the call.
         """
@@ -196,14 +220,21 @@ class ChangeFeed(Protocol):
 
 
 class StoredSince(NamedTuple):
-    """When something was written. is_at_latest: True if it may have been earlier, since only that time is known."""
+    """When a tuple or attribute was written.
+
+    Attributes:
+        is_at_latest: Whether the time is only an upper bound, since the exact one has been collected.
+    """
 
     time: datetime
     is_at_latest: bool
 
 
 class TimeReader(Protocol):
-    """Relates times to snapshots. Garbage collection leaves the time of one transaction an hour for ever."""
+    """Relates times to snapshots.
+
+    Garbage collection keeps the time of one transaction per hour for ever.
+    """
 
     async def snapshot_at(self, time: datetime) -> Snapshot:
         """Return the state at a time; for a future time the newest.
@@ -227,7 +258,11 @@ class TimeReader(Protocol):
 
 
 def state_expired(time: datetime, oldest: datetime | None) -> SnapshotExpired:
-    """Return the error for a time whose state has been collected. oldest: the oldest that can be read, if known."""
+    """Return the error for a time whose state has been collected.
+
+    Args:
+        oldest: The oldest time that can still be read, if known.
+    """
     text = f"the state of {_text_of(time)} has been collected"
     return SnapshotExpired(f"{text}; the oldest is that of {_text_of(oldest)}" if oldest else text)
 
@@ -259,7 +294,7 @@ class ScheduleStore(Protocol):
     async def read_periods(
         self, tenant: str, snapshot: Snapshot, tuples: Sequence[RelationTuple]
     ) -> Mapping[RelationTuple, Period]:
-        """Return the times of those tuples that have any."""
+        """Return the periods of the given tuples, leaving out tuples without times."""
 
     async def read_pending(
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
@@ -285,7 +320,7 @@ class SchemaRecord:
 
 
 class SchemaStore(Protocol):
-    """Stores schema versions. A version never changes."""
+    """Stores schema versions, which never change once written."""
 
     async def write(
         self, tenant: str, text: str, *, replacing: str | None = None, author: Author = UNKNOWN_AUTHOR
@@ -305,7 +340,10 @@ class SchemaStore(Protocol):
         """Return a version, or None if the tenant does not have it."""
 
     async def read_page(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
-        """Return versions, newest first. Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token."""
+        """Return a page of versions, newest first.
+
+        Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token.
+        """
 
     async def version_at(self, tenant: str, time: datetime) -> str:
         """Return the version that was the latest at a time; empty if there was none.
@@ -327,7 +365,11 @@ async def schema_versions(store: SchemaStore, tenant: str) -> AsyncIterator[Sche
 
 @dataclass(frozen=True, slots=True)
 class Tenant:
-    """A registered tenant. created_at is in UTC."""
+    """A registered tenant.
+
+    Attributes:
+        created_at: In UTC.
+    """
 
     id: str
     name: str
@@ -335,10 +377,16 @@ class Tenant:
 
 
 class TenantStore(Protocol):
-    """Stores the list of registered tenants. Unregistered tenants work as well."""
+    """Stores the list of registered tenants.
+
+    A tenant can be used without being registered.
+    """
 
     async def create(self, tenant_id: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> Tenant:
-        """Register a tenant. Raises Conflict (UNIQUE_CONSTRAINT) if the id is taken."""
+        """Register a tenant.
+
+        Raises Conflict (UNIQUE_CONSTRAINT) if the id is taken.
+        """
 
     async def restore(self, tenant: Tenant, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """Register a tenant with its time, or replace the name and time of a registered one."""
@@ -353,13 +401,17 @@ class TenantStore(Protocol):
         """
 
     async def delete(self, tenant_id: str, *, author: Author = UNKNOWN_AUTHOR) -> None:
-        """Delete a tenant and all its data. Raises NotFound (NOT_FOUND) if it is neither registered nor has any.
+        """Delete a tenant and all its data.
 
-        It is a commit, so the head moves. Snapshots from before it are refused for this tenant, in the feed too.
+        The deletion is a commit, so the head moves. Snapshots from before it are refused for this tenant, in the feed
+        too. Raises NotFound (NOT_FOUND) if the tenant is not registered and has no data.
         """
 
     async def read_page(self, page: PageRequest) -> Page[Tenant]:
-        """Return tenants in order of id. Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token."""
+        """Return a page of tenants, in order of id.
+
+        Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token.
+        """
 
 
 @dataclass(frozen=True, slots=True)
@@ -391,7 +443,10 @@ class BundleStore(Protocol):
         """Return the bundle, or None if there is none of that name."""
 
     async def read_page(self, tenant: str, page: PageRequest) -> Page[Bundle]:
-        """Return bundles in order of name. Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token."""
+        """Return a page of bundles, in order of name.
+
+        Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token.
+        """
 
     async def delete(self, tenant: str, name: str, *, author: Author = UNKNOWN_AUTHOR) -> bool:
         """Delete the bundle; return False if there is none of that name."""
@@ -401,22 +456,25 @@ class BundleStore(Protocol):
 
 
 class HistoryStore(Protocol):
-    """Keeps an entry for each item that a transaction changed. Garbage collection does not remove entries.
+    """Keeps an entry for each item that a transaction changed.
 
-    Deleting a tenant removes its entries, except those of the kinds TENANT and ERASURE.
+    Garbage collection does not remove entries. Deleting a tenant removes its entries, except those of the kinds TENANT
+    and ERASURE.
     """
 
     async def read(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
-        """Return entries, newest first. The work for a page is limited, so any page may be short or empty.
+        """Return a page of entries, newest first.
 
-        Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token.
+        The work for a page is limited, so any page may be short or empty. Raises InvalidRequest
+        (INVALID_CONTINUOUS_TOKEN) for a malformed token.
         """
 
     async def remove(self, retention_s: float) -> int:
-        """Remove the entries of all tenants that are older than so many seconds; return how many there were.
+        """Remove the entries of all tenants that are older than ``retention_s``; return how many were removed.
 
-        Kept are the deletions of tenants, the entries of relationships that hold or are pending, and the writes of
-        stored values. Once these are deleted, their old entries may stay for a day, or for the retention if shorter.
+        It keeps the deletions of tenants, the entries of relationships that hold or are pending, and the writes of
+        stored values. Once such a relationship or value is deleted, its old entries may stay for a day, or for the
+        retention if that is shorter.
         """
 
 
@@ -425,7 +483,11 @@ class HistoryStore(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class CollectionReport:
-    """The result of a garbage collection. horizon: snapshots older than this are rejected from now on."""
+    """The result of a garbage collection.
+
+    Attributes:
+        horizon: Snapshots older than this are rejected from now on.
+    """
 
     horizon: Snapshot
     tuples_removed: int
@@ -433,7 +495,10 @@ class CollectionReport:
 
 
 class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
-    """An open store. It reads and writes relationships and attributes itself, and has a part for everything else."""
+    """An open store.
+
+    It reads and writes relationships and attributes itself. Everything else is in one of its attributes.
+    """
 
     schedule: ScheduleStore
     keys: KeyScanner
@@ -446,29 +511,34 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
 
     @property
     def mark(self) -> int:
-        """The number of the database, which its snap tokens carry. Copies of a database have the same."""
+        """The number that identifies the database in its snap tokens; a copy of the database has the same one."""
 
     async def head(self, tenant: str) -> Head:
-        """Return the newest state. It includes every write that was acknowledged before the call.
+        """Return the newest state, which includes every write that was acknowledged before the call.
 
         Raises Unavailable if the server does not accept writes, since another server may.
         """
 
     async def collect_garbage(self, window_s: float) -> CollectionReport:
-        """Move the horizon to the newest commit older than ``window_s`` seconds, then remove the rows that no later
-        snapshot can see. Reads and writes may run at the same time. The horizon never moves back.
+        """Move the horizon to the newest commit older than ``window_s`` seconds, and remove what lies behind it.
+
+        That is the rows that no later snapshot can see. Reads and writes may run at the same time. The horizon never
+        moves back.
         """
 
     async def erase(self, erasure: Erasure, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR) -> None:
         """Remove the deleted rows, the history and the decisions of a subject, and redact its id in those of others.
 
-        deletion: returned by the write that deleted the subject's data; in a dry run, the head. If rows are removed,
-        snapshots that don't see it are refused for this tenant from now on, in the feed too. Adds an entry of the kind
-        ERASURE if the report has changes. After an error, a part may be done.
+        Adds a history entry of the kind ERASURE if the report has changes. After an error, the erasure may be partly
+        done.
+
+        Args:
+            deletion: The snapshot returned by the write that deleted the subject's data; in a dry run, the head. If
+                rows are removed, snapshots that don't see it are refused for this tenant from now on, in the feed too.
         """
 
     async def ping(self) -> None:
         """Raise Unavailable or StorageFailed, with the reason, if the store can't read and write now."""
 
     async def close(self) -> None:
-        """Finish running writes and release all resources. Idempotent."""
+        """Finish running writes and release all resources; idempotent."""

@@ -25,7 +25,7 @@ MAX_WHOLE_ROWS = 5_000
 """The most rows that one read returns as whole transactions. A larger transaction comes in parts."""
 
 VALUE_BYTES_PER_ROW = 500
-"""An attribute counts as one more row for so many bytes of its value."""
+"""Each time that an attribute's value has this many bytes, it counts as one more row."""
 
 _ROWS_PER_PART = 1_000
 _ATTRIBUTES_PER_PART = 100  # values may be long
@@ -38,7 +38,7 @@ class Section(IntEnum):
 
     @property
     def table(self) -> Table:
-        """Where its rows are."""
+        """The table that holds the section's rows."""
         return (TUPLES, SCHEDULE, ATTRIBUTES)[self // 2]
 
     @property
@@ -64,12 +64,16 @@ _TWINS: Mapping[Section, Sequence[Section]] = {
 
 
 def count_whole(sizes: Sequence[Sequence[int]]) -> int:
-    """Return how many transactions can be read whole together. sizes: of each section of each, in rows."""
+    """Return how many of the first transactions fit whole into one read.
+
+    Args:
+        sizes: For each transaction, the number of rows in each section.
+    """
     return len([*takewhile(lambda total: total <= MAX_WHOLE_ROWS, accumulate(map(sum, sizes)))])
 
 
 class CommitChanges:
-    """Collects rows of one transaction, those of each section in order."""
+    """Collects the rows of one transaction, which must be added in order within each section."""
 
     def __init__(self) -> None:
         self._rows: list[dict[Any, Any]] = [{} for _ in Section]  # by key
@@ -87,18 +91,19 @@ class CommitChanges:
             self._rows[section][attribute.key] = attribute
 
     def commit(self, snapshot: Snapshot) -> Commit:
-        """Return the transaction, of which all rows were added."""
+        """Return the whole transaction, once all its rows have been added."""
         return self.part(snapshot, [*Section], has_times=any(self._rows[each] for each in _TIMES))
 
     def part(self, snapshot: Snapshot, sections: Collection[Section], *, has_times: bool) -> Commit:
-        """Return the changes of some sections. Rows of the others only serve as twins."""
+        """Return the changes of the given sections; rows of the other sections only serve as twins."""
         plain = [change for each in sections if each not in _TIMES for change in self._changes(each)]
         timed = [change for each in sections for change in self._timed_changes(each)] if has_times else None
         return Commit(snapshot, plain, timed)
 
     def _changes(self, section: Section) -> Iterator[Change]:
-        """The old value of a replaced attribute comes right before the new one."""
+        """Yield the changes of a section, with the old value of a replaced attribute right before the new one."""
         rows = self._rows[section]
+        # ``section ^ 1`` is the other section of the same table: the deleted rows for the created, and vice versa.
         twins = self._rows[section ^ 1] if section.table is ATTRIBUTES else {}
         operation = ChangeKind.CREATE if section.is_created else ChangeKind.DELETE
         for key, item in rows.items():
@@ -108,6 +113,7 @@ class CommitChanges:
                 yield from (Change(ChangeKind.DELETE, twins[key]), Change(operation, item))
 
     def _timed_changes(self, section: Section) -> Iterator[Change]:
+        """Yield the changes of a section as ``Commit.with_times`` has them."""
         deleted, created, old, new = self._rows[: Section.DELETED_ATTRIBUTES]
         if section is Section.CREATED_TUPLES:
             for key in created:
@@ -115,34 +121,53 @@ class CommitChanges:
         elif section not in _TIMES:
             yield from self._changes(section)
         for key in self._rows[section] if section in _TIMES else ():
+            # An earlier section has reported this relationship, with its new times.
             if key in created or (section is Section.NEW_TIMES and key in old):
-                continue  # an earlier section has told it
+                continue
             if key in new:
                 kind = ChangeKind.SCHEDULE if new[key].state == PENDING else ChangeKind.CREATE
                 yield Change(kind, Relationship(key, new[key].period))
-            elif key not in deleted:  # a start was cancelled, or an end
+            elif key not in deleted:
+                # Only the times were removed. A pending relationship will never start, and an active one is permanent.
                 yield Change(ChangeKind.DELETE if old[key].state == PENDING else ChangeKind.CREATE, key)
 
 
 class CommitRows(Protocol):
-    """Reads the rows of one transaction. Methods raise SnapshotExpired if some may have been removed or lost."""
+    """Reads the rows of one transaction.
+
+    Methods raise SnapshotExpired if some rows may have been removed or lost.
+    """
 
     async def ids(self, section: Section, *, after: int) -> Sequence[int]:
-        """Return the next row ids of a section in order, as many as the store likes; empty at the end."""
+        """Return the next row ids of a section, in order; empty at the end.
+
+        The store chooses how many.
+        """
 
     async def read(self, section: Section, ids: Sequence[int], *, twins: Sequence[Section]) -> CommitChanges:
         """Return the rows of a section that have these ids, and their twins in other sections."""
 
 
 def first_part(snapshot: Snapshot, rows: CommitRows, sizes: Sequence[int]) -> Commit:
-    """Return the empty part that begins a large transaction. sizes: of each section; only 0 is told from more."""
+    """Return the empty part that begins a large transaction.
+
+    Args:
+        sizes: The number of rows in each section. It only matters which of them are 0.
+    """
     sections = [each for each in Section if sizes[each]]
     has_times = not _TIMES.isdisjoint(sections)
     return Commit(snapshot, (), () if has_times else None, _PartStart(snapshot, rows, sections).read)
 
 
 class _PartStart(NamedTuple):
-    """Where a part begins. sections: those that have rows. place: among these. ids, start: ids that are known."""
+    """The position at which a part of a large transaction begins.
+
+    Attributes:
+        sections: The sections that have rows.
+        place: The index of the part's section in ``sections``.
+        ids: The row ids that were last fetched for that section.
+        start: The index in ``ids`` of the part's first row.
+    """
 
     snapshot: Snapshot
     rows: CommitRows

@@ -29,7 +29,7 @@ def decode_value(kind: int, text: str) -> AttributeValue:
 
 
 def attribute_of(row: Sequence[Any]) -> Attribute:
-    """Return the attribute in a row of the table's columns. The driver types them as Any."""
+    """Return the attribute for a row with the columns of ``ATTRIBUTES``."""
     entity_type, entity_id, name, kind, value = row
     return Attribute(entity_type, entity_id, name, decode_value(kind, value))
 

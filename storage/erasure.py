@@ -25,9 +25,12 @@ _NO_TENANT = "'(erasure)'"  # no tenant's id has parentheses
 
 
 class SubjectEraser:
-    """Erases one subject from one tenant, or in a dry run only counts. Can be repeated. Raises as the runner.
+    """Erases one subject from one tenant, or in a dry run only counts what it would erase.
 
-    deletion: the stored number of the commit that deleted the subject's data.
+    An erasure can be repeated. Methods raise what the runner raises.
+
+    Args:
+        deletion: The stored number of the commit that deleted the subject's data.
     """
 
     def __init__(self, runner: SqlRunner, erasure: Erasure, deletion: int) -> None:
@@ -59,9 +62,10 @@ class SubjectEraser:
                 self._report.decisions += len(removed)
 
     async def erase(self, author: Author, *, set_number: str) -> None:
-        """Remove the subject's rows and history, record that, and report where its id remains.
+        """Remove the subject's rows and history, record the erasure, and report where the subject's id remains.
 
-        set_number: SQL that assigns the deletion, as ``$2``, to a row of ``deletions_of_tenants``.
+        Args:
+            set_number: SQL that assigns the deletion, as ``$2``, to a row of ``deletions_of_tenants``.
         """
         await self._redact_history()
         statements = [*await self._removals_of_values(), *await self._removals_of_rows()]
@@ -101,6 +105,7 @@ class SubjectEraser:
         texts = ("caller", "request_id", "reason", "value")
         columns = ", ".join(("id", *TUPLES.columns, "kind", *texts))
         async for window, rows in self._candidates("history", columns, [*texts, "entity_id", "subject_id"]):
+            # Entries with the same author and value are redacted by one statement.
             alike: dict[tuple[Any, ...], list[int]] = defaultdict(list)
             for row in rows:
                 if self._is_own(row[1:7]):
@@ -155,8 +160,10 @@ class SubjectEraser:
             key = ", ".join(TUPLES.columns) if sides == _BOTH else "entity_type, entity_id, name"
             async for _, rows in self._candidates(table, f"expired, {key}", [f"{side}_id" for side in sides]):
                 for expired, *row in rows:
+                    # Skip the rows of other subjects, and the live rows that the erasure was asked to keep.
                     if not self._is_own(row) or (expired > self._deletion and tuple(row) in self._erasure.kept):
                         continue
+                    # A dry run has deleted nothing, so live rows count too. Otherwise a live row is a later write.
                     if expired <= self._deletion or self._erasure.is_dry_run:
                         self._report.rows += 1
                     else:
@@ -166,10 +173,15 @@ class SubjectEraser:
         if is_written_again:
             self._remains("the subject was written again during the erasure; stop what writes it, and erase again")
         entries = [self._rows_of(side).after("DELETE FROM ringward.history WHERE") for side in _BOTH]
-        return [*removals, *entries] if self._report.rows else entries  # no row goes without a horizon
+        # Rows are removed only together with a new horizon, which ``_horizon_and_entry`` sets if rows were counted.
+        return [*removals, *entries] if self._report.rows else entries
 
     def _is_own(self, key: Sequence[str]) -> bool:
-        """Whether the key of a relationship or attribute names the subject. Collects the similar ids of other keys."""
+        """Return whether the key of a relationship or attribute names the subject.
+
+        For other keys, this collects the ids that resemble the subject's.
+        """
+        # Types are at the places 0 and 3 of a key, and ids at 1 and 4. An attribute's key has only the first pair.
         references = list(zip(key[::3], key[1::3], strict=True))
         if self._mentions.subject in references:
             return True
@@ -187,6 +199,7 @@ class SubjectEraser:
             self._report.similar[f"ids of the type {type_}"] += len(ids) - is_left
 
     async def _report_definitions(self) -> None:
+        """Report the schema versions and bundles that contain the subject's id."""
         mentions = self._mentions
         async for _, rows in self._candidates("schemas", "version, text", ["text"]):
             for version, text in rows:

@@ -63,7 +63,9 @@ _DATA_KINDS = frozenset({ItemKind.RELATIONSHIP, ItemKind.ATTRIBUTE})
 class HistoryTable(Protocol):
     """Runs statements on the history table of one store.
 
-    window_rows: how many rows one statement may scan. max_rows: how many it may return.
+    Attributes:
+        window_rows: How many rows one statement may scan.
+        max_rows: How many rows one statement may return.
     """
 
     window_rows: int
@@ -80,7 +82,7 @@ class HistoryTable(Protocol):
 
 
 class _HistoryPosition(NamedTuple):
-    """The place of a row in every index."""
+    """The sort key of a row, which is the same in every index."""
 
     time: datetime
     id: int
@@ -90,7 +92,12 @@ class _HistoryPosition(NamedTuple):
 
 
 class _ScannedRows(NamedTuple):
-    """Rows, newest first. rest: where the scan would continue, inclusive; None at its end."""
+    """The result of scanning one index.
+
+    Attributes:
+        rows: Newest first.
+        rest: Where the scan would continue, inclusive; None at its end.
+    """
 
     rows: Sequence[Sequence[Any]]
     rest: _HistoryPosition | None
@@ -102,7 +109,10 @@ async def read_history(table: HistoryTable, tenant: str, where: HistoryFilter, p
     if page.token:
         start = min(start, _position_in(page.token))
     scans = [await _HistoryScan(table, tenant, part).run(start, page.size + 1) for part in _parts_of(where)]
+    # With ``involving`` there are two scans. The page is complete only down to where the first of them stopped, so
+    # older rows of the other are left for the next page.
     rest = max((scan.rest for scan in scans if scan.rest), default=None)
+    # Keyed by position, since both scans find an entry whose entity is also its subject.
     rows = {_HistoryPosition(*row[:2]): row for scan in scans for row in scan.rows}
     positions = sorted((position for position in rows if rest is None or position > rest), reverse=True)
     if len(positions) > page.size:
@@ -120,9 +130,10 @@ def stored_author(author: Author) -> tuple[str, str, str]:
 
 
 class RetentionProgress:
-    """Remembers up to when old entries were examined, since those that are kept may be millions.
+    """Remembers up to which time old entries were examined, since the retention may keep millions of them.
 
-    All are examined again once a day, or after the retention if that is shorter. Times are microseconds since 1970.
+    All entries are examined again once a day, or after the retention if that is shorter. Times are microseconds since
+    1970.
     """
 
     def __init__(self) -> None:
@@ -156,7 +167,7 @@ def time_of(microseconds: int) -> datetime:
 
 
 def _parts_of(where: HistoryFilter) -> Sequence[HistoryFilter]:
-    """Return filters without ``involving`` that together select the same."""
+    """Return filters without ``involving`` that together select the same entries."""
     if where.involving is None:
         return [where]
     type_, id_ = where.involving
@@ -209,7 +220,7 @@ class _HistoryScan:
         return _ScannedRows(rows, start)
 
     async def _window_end(self, start: _HistoryPosition) -> _HistoryPosition | None:
-        """Return the last position of the window that begins at one; None if it reaches the end of the scan."""
+        """Return the last position of the window that begins at ``start``; None if it reaches the end of the scan."""
         if not self._others and not self._tests:
             return None  # every row matches
         statement = self._select("changed_at, id", self._key, ())
@@ -269,6 +280,7 @@ def _entry_of(tenant: str, row: Sequence[Any]) -> HistoryEntry:
         case ItemKind.TENANT:
             item = tenant
     reason, separator, bundle = reason.rpartition(_BUNDLE_SEPARATOR)
+    # Without a separator, ``rpartition`` has put the whole reason into ``bundle``.
     author = Author(caller, request_id, reason, bundle) if separator else Author(caller, request_id, bundle)
     is_deletion = bool(is_deletion) or kind is ItemKind.ERASURE
     period = decode_period(value if kind is ItemKind.RELATIONSHIP else None)

@@ -2,8 +2,8 @@
 
 This is a skip scan. Each step reads a limited range of index entries, and the next one starts at the lowest key that
 can still match. So counting the owners of a team does not read its million members, and a page continues where the
-last one ended. Only rows that lie between matches in small groups are read in vain, such as the other relations of
-the entities with a prefix.
+last one ended. The only rows read needlessly are those that lie between matches in small groups, such as the other
+relations of the entities with a prefix.
 """
 
 from __future__ import annotations
@@ -29,7 +29,11 @@ _NEXT = "\x01"  # no stored text contains NUL, so nothing lies between a text an
 
 
 class KeyFilter(NamedTuple):
-    """Selects the rows of a table of relationships. prefix: of the entity's id."""
+    """Selects the rows of a table of relationships.
+
+    Attributes:
+        prefix: What the entity's id must begin with.
+    """
 
     table: Table
     restriction: Restriction
@@ -37,15 +41,21 @@ class KeyFilter(NamedTuple):
 
     @classmethod
     def of(cls, table: Table, where: TupleFilter, *, prefix: str, relations: Sequence[str]) -> KeyFilter:
-        """Return a filter with several relations in place of its one, if any are given."""
+        """Return the filter for ``where``, with ``relations`` in place of its relation if any are given."""
         return cls(table, {**restriction_of(where), **({"relation": relations} if relations else {})}, prefix)
 
 
 class KeyStep(NamedTuple):
-    """Reads ``size`` entries of the index ``order`` from ``start`` on, and all further versions of the last one.
+    """One step of a skip scan: a range of index entries, and the conditions on them.
 
-    fixed: how many leading columns keep their value of ``start``. rest: what other columns must be for a row to match.
-    prefix: of a match's entity id. only_counts: no rows are returned.
+    Attributes:
+        order: The index to read.
+        start: The first key to read.
+        fixed: How many leading columns keep the value that they have in ``start``.
+        size: How many entries to read. All further versions of the last one are read too.
+        rest: The values that the other columns must have for a row to match.
+        prefix: What the entity id of a match must begin with.
+        only_counts: Whether to count the matches without returning rows.
     """
 
     table: Table
@@ -59,9 +69,11 @@ class KeyStep(NamedTuple):
 
 
 class KeyStepResult(NamedTuple):
-    """The matches of a step, in any order; each has the table's columns, and then its id.
+    """The matches of a step.
 
-    last_key: its columns after the fixed ones; None if the range has ended.
+    Attributes:
+        rows: In any order. Each has the table's columns, and then its id.
+        last_key: The last key that was read, without the fixed columns; None if the range has ended.
     """
 
     rows: Sequence[Sequence[Any]]
@@ -76,11 +88,17 @@ class KeyScanner(Protocol):
         """Return the most entries that one step should read."""
 
     async def step(self, tenant: str, snapshot: Snapshot, step: KeyStep) -> KeyStepResult:
-        """Return the matches that a snapshot shows. Raises as a ``SnapshotReader``."""
+        """Return the matches of a step that a snapshot shows.
+
+        Raises as a ``SnapshotReader`` does.
+        """
 
 
 def prefix_end(prefix: str) -> str:
-    """Return a text above all ids with the prefix, and below all later ones. No id has the last code point."""
+    """Return a text that sorts after all ids with the prefix, and before all later ones.
+
+    This relies on no id containing the last code point.
+    """
     return f"{prefix}\U0010ffff"
 
 
@@ -93,7 +111,10 @@ async def count_rows(scanner: KeyScanner, tenant: str, snapshot: Snapshot, where
 async def read_rows_by_key(
     scanner: KeyScanner, tenant: str, snapshot: Snapshot, *, where: KeyFilter, page: PageRequest
 ) -> Page[Sequence[Any]]:
-    """Return a page of rows, with the table's columns. Raises InvalidRequest for a malformed token."""
+    """Return a page of rows, with the table's columns.
+
+    Raises InvalidRequest for a malformed token.
+    """
     scan = _SkipScan(where)
     rows: list[Sequence[Any]] = []
     if page.token:
@@ -109,10 +130,10 @@ async def read_rows_by_key(
 async def few_rows(
     scanner: KeyScanner, tenant: str, snapshot: Snapshot, where: KeyFilter
 ) -> Sequence[tuple[Any, ...]] | None:
-    """Return all rows in order of id, each with its id first; None if there are too many to sort.
+    """Return all matching rows in order of id, each with its id first; None if there are too many to sort.
 
-    For an entity or subject that has many rows, of which the rest of the filter may leave few. Nothing is read if the
-    filter is only the leading columns of the index: the caller has searched by those, and found too many.
+    This serves an entity or subject that has many rows, of which the rest of the filter may leave few. Nothing is read
+    if the filter restricts only the leading columns of the index: the caller has searched by those, and found too many.
     """
     columns = _index_for(where).columns
     leading = {*takewhile(where.restriction.__contains__, columns[:-1])}
@@ -128,6 +149,8 @@ async def few_rows(
 
 
 class _SkipScan:
+    """One skip scan over the index that suits a filter best."""
+
     def __init__(self, where: KeyFilter) -> None:
         self._where = where
         self._index = _index_for(where)
@@ -157,6 +180,7 @@ class _SkipScan:
         fixed = self._fixed
         max_step = scanner.max_step(only_counts=only_counts)
         rest = {column: each for column, each in self._allowed.items() if column not in self._index.columns[:fixed]}
+        # A column without allowed values matches nothing, as when all its values contained NUL.
         start = self._seek(self._start) if all(self._allowed.values()) else None
         size = self._first_size
         while start:
@@ -169,7 +193,10 @@ class _SkipScan:
             start = self._seek_after((*start[:fixed], *(result.last_key or ())))
 
     def _is_fixed(self, column: str) -> bool:
-        """Each of several ids gets steps of its own, since unrelated entities lie between them."""
+        """Return whether a column keeps one value during a step.
+
+        Each of several ids gets steps of its own, since unrelated entities lie between them.
+        """
         return column in self._allowed and (len(self._allowed[column]) == 1 or column == self._index.columns[1])
 
     def _seek(self, key: Key) -> Key | None:
@@ -201,7 +228,7 @@ class _SkipScan:
 
 
 def _index_for(where: KeyFilter) -> Index:
-    """Ids narrow a search most, then a type."""
+    """Return the index that narrows the search most: by ids if the filter has any, otherwise by a type."""
     by_entity, by_subject = where.table.indexes + where.table.scan_indexes
     columns = ("entity_id", "subject_id", "entity_type", "subject_type")
     first = next((each for each in columns if each in where.restriction), "entity_type")

@@ -1,9 +1,9 @@
 """Merges sorted runs of ids into one list, reading only as much of each run as is needed.
 
 An index gives the ids for one key in order; a list may need many keys, such as the entities that any of a thousand
-groups can view. Every run is read a little at first. Those that hold the merge back are read further, in growing
-portions. So part of a list costs a look at each run and little more than its own length, whether a few runs are long or
-many are short. The stores read the runs; this module says which to read, and how far.
+groups can view. Every run is read a little at first. The runs that lag behind the others are read further, in growing
+portions. So part of a list costs one short read of each run and little more than its own length, whether a few runs are
+long or many are short. The stores read the runs; this module says which to read, and how far.
 """
 
 from __future__ import annotations
@@ -37,7 +37,13 @@ class RunQuery(NamedTuple):
 
 
 class SortedRun(Generic[Q]):
-    """A sorted source of ids. query, key: what is read. last: the id up to which it has been read."""
+    """A sorted source of ids.
+
+    Attributes:
+        query: The statement that reads the run.
+        key: The parameter that selects this run among those of the query.
+        last: The id up to which the run has been read.
+    """
 
     __slots__ = ("is_done", "key", "last", "query")
 
@@ -49,7 +55,10 @@ class SortedRun(Generic[Q]):
 
 
 class ListStatements(NamedTuple):
-    """The statements of a store, by what they read. The comments name the shared parameters and the key."""
+    """The statements of a store, one for each kind of run.
+
+    The comments name the shared parameters, and after a semicolon the key.
+    """
 
     entities_holding: str  # subject type, subject relation, entity type, relation; subject id
     subjects_held: str  # entity type, relation, subject type, subject relation; entity id
@@ -88,10 +97,17 @@ class ListStatements(NamedTuple):
 
 
 class Merge(Generic[Q]):
-    """Merges runs into a list of about ``about`` ids. It is finished when ``pending`` is empty.
+    """Merges runs into a list of about ``about`` ids.
 
-    pending: the runs to read next, each from its ``last`` on. portion: how many ids to read of each, at most ``most``;
-    in the first round at most ``first``, if given, unless that is very few.
+    In each round, the caller reads ``portion`` ids of each pending run, passes them to ``add``, and calls
+    ``end_round``.
+
+    Args:
+        max_portion: The most ids to read of a run in one round.
+        first: The same for the first round, if given. Values below ``_MIN_PORTION`` count as that.
+
+    Attributes:
+        pending: The runs to read next, each from its ``last`` on. The merge is finished when this is empty.
     """
 
     def __init__(self, runs: Sequence[SortedRun[Q]], about: int, *, most: int, first: int | None = None) -> None:
@@ -115,10 +131,14 @@ class Merge(Generic[Q]):
         ids: Sequence[str],
         counts: Sequence[bool] | None = None,
     ) -> None:
-        """Add what was read of these runs: for each id, the place of its run among them, counted from 1.
+        """Add the ids that were read from some runs.
 
-        counts: whether each id belongs to the list; None if all do. A run continues after ids that don't. A run with
-        less than a portion is at its end.
+        A run that returned less than a portion is at its end.
+
+        Args:
+            places: For each id, the place of its run in ``runs``, counted from 1.
+            counts: For each id, whether it belongs to the list; None if all do. An id that doesn't still advances its
+                run.
         """
         portion = self.portion
         self._ids.update(ids if counts is None else compress(ids, counts))
@@ -139,6 +159,7 @@ class Merge(Generic[Q]):
         self._open = [run for run in self._open if not run.is_done]
         if self._open and len(self._ids) >= self._about:
             self._bound = sorted(self._ids)[self._about - 1]
+        # A run that was read up to the bound cannot add an id below it.
         self.pending = [run for run in self._open if self._bound is None or run.last < self._bound]
 
     def result(self) -> IdRange:

@@ -27,7 +27,12 @@ SortedRows = Callable[[], Awaitable[Sequence[PageRow] | None]]
 
 
 class Scan(NamedTuple):
-    """An ordered range of an index. fixed: the leading columns, which have one value each. key: the other columns."""
+    """An ordered range of an index.
+
+    Attributes:
+        fixed: The leading columns, which have one value each.
+        key: The other columns.
+    """
 
     index_name: str
     fixed: tuple[str, ...]
@@ -35,7 +40,14 @@ class Scan(NamedTuple):
 
 
 class ScanStep(NamedTuple):
-    """Reads ``size`` entries after a key, for the ``limit`` matches of lowest id from ``first`` on."""
+    """One step of a scan.
+
+    Attributes:
+        after: The key after which to read.
+        size: How many entries to read.
+        first: The lowest row id that may match.
+        limit: How many matches to return, those of lowest id.
+    """
 
     scan: Scan
     after: tuple[object, ...]
@@ -54,7 +66,11 @@ The versions of an item share a key, so a step includes all entries of its last 
 async def scan_page(
     run: RunStep, *, table: Table, restriction: Restriction, first: int, limit: int, max_step: int
 ) -> Sequence[PageRow]:
-    """Return the ``limit`` matches of lowest id from ``first`` on. max_step: the most rows that one step reads."""
+    """Return the ``limit`` matches of lowest id from ``first`` on.
+
+    Args:
+        max_step: The most rows that one step reads.
+    """
     by_id = Scan(f"{table.name}_by_tenant", (), ("id",))
     positions: dict[Scan, tuple[object, ...]] = {scan: ("",) * len(scan.key) for scan in _scans(table, restriction)}
     last_id: tuple[object, ...] | None = (first - 1,)
@@ -65,7 +81,9 @@ async def scan_page(
         size = min(size, max_step // _ROWS_PER_ENTRY)
         for scan, after in positions.items():
             rows, last_key = await run(ScanStep(scan, after, size, first, limit))
+            # Keyed by id, since the scans by entity type and by subject type find the same rows.
             lowest = nsmallest(limit, {row[0]: row for row in (*lowest, *rows)}.values())
+            # An index scan that has ended has seen every match.
             if last_key is None:
                 return lowest
             positions[scan] = last_key

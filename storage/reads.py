@@ -20,13 +20,17 @@ FIRST_SUBJECTS = 32
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Wanted:
-    """Selects the facts to read about an entity. The schema's plans create each selection once and share it.
+    """Selects the facts to read about an entity.
 
-    Compared by identity, so that a store can cache its prepared statements by selection.
+    The schema's plans create each selection once and share it. Selections are compared by identity, so that a store can
+    cache its prepared statements by selection. Each list of names is sorted and has no duplicates.
 
-    memberships: relations that may hold the subject itself. usersets: relations whose usersets are read. subjects:
-    relations whose subjects are all read. attributes: names. Each is sorted and has no duplicates. is_partial: the
-    store may end each list of usersets or subjects after ``FIRST_SUBJECTS``.
+    Attributes:
+        memberships: Relations that are tested for the subject itself.
+        usersets: Relations whose usersets are read.
+        subjects: Relations whose subjects are all read.
+        attributes: Names of the attributes that are read.
+        is_partial: Whether the store may end each list of usersets or subjects after ``FIRST_SUBJECTS``.
     """
 
     memberships: tuple[str, ...] = ()
@@ -46,10 +50,14 @@ class EntityRead(NamedTuple):
 
 
 class Facts(NamedTuple):
-    """The stored facts that an EntityRead selects. Relations and attributes without stored values are left out.
+    """The stored facts that an EntityRead selects.
 
-    memberships: the relations that hold exactly the subject. usersets, subjects: by relation, in byte order of
-    (relation, type, id).
+    Relations and attributes without stored values are left out.
+
+    Attributes:
+        memberships: The relations that hold exactly the subject.
+        usersets: By relation; each list is in byte order of (relation, type, id).
+        subjects: By relation, in the same order.
     """
 
     memberships: Set[str]
@@ -109,7 +117,10 @@ class KnownSubjects:
 
 @dataclass(frozen=True, slots=True)
 class WithSeveral:
-    """Entities of a type whose relation holds more than one subject of a type and relation. Reads all of the type."""
+    """Entities of a type whose relation holds more than one subject of a type and relation.
+
+    Listing them reads all tuples of the entity type.
+    """
 
     entity_type: str
     relation: str
@@ -137,7 +148,8 @@ TimedPair = tuple[str, str]
 class IdRange(NamedTuple):
     """Part of a list of ids, in byte order and without duplicates.
 
-    through: the list is complete up to this id, including it; None if it is complete to its end.
+    Attributes:
+        through: The list is complete up to and including this id; None if it is complete to its end.
     """
 
     ids: Sequence[str]
@@ -145,7 +157,10 @@ class IdRange(NamedTuple):
 
 
 def just_before(prefix: str) -> str:
-    """Return the ``beyond`` from which a list starts at a prefix. No id lies between: none has the last code point."""
+    """Return the value of ``beyond`` that makes a list start at a prefix.
+
+    No id lies between the result and the prefix, since no id contains the last code point.
+    """
     if not prefix:
         return ""
     before = "\ud7ff" if prefix[-1] == "\ue000" else chr(ord(prefix[-1]) - 1)  # surrogates cannot be encoded
@@ -215,7 +230,7 @@ class GraphReader(Protocol):
     """
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
-        """Return the facts for each read, in the same order. The same read may occur twice.
+        """Return the facts for each read, in the same order; the same read may occur twice.
 
         The cost of memberships and usersets does not grow with the number of direct subjects of their relations.
         """
@@ -231,7 +246,10 @@ class GraphReader(Protocol):
 
 
 class SnapshotReader(GraphReader, Protocol):
-    """Reads data as of a snapshot. Raises as ``GraphReader``."""
+    """Reads data as of a snapshot.
+
+    Methods raise as those of ``GraphReader``.
+    """
 
     async def read_tuples(
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
@@ -244,4 +262,7 @@ class SnapshotReader(GraphReader, Protocol):
     async def read_attributes(
         self, tenant: str, snapshot: Snapshot, where: AttributeFilter, page: PageRequest
     ) -> Page[Attribute]:
-        """Return matching attributes in the order they were written. Raises as ``read_tuples``."""
+        """Return matching attributes in the order they were written.
+
+        Raises as ``read_tuples``.
+        """

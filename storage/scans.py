@@ -1,4 +1,7 @@
-"""Scans a tenant's rows in windows, with SQL that both stores accept. Erasure and the history's retention use it."""
+"""Scans a tenant's rows in windows, with SQL that both stores accept.
+
+Erasure and the history's retention use it.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,10 @@ _KEYS: Mapping[str, Sequence[str]] = {  # what follows the tenant in a unique in
 
 
 class Sql(NamedTuple):
-    """A statement or a condition. It names tables as ``ringward.TABLE``, and its arguments as ``$1``, ``$2`` …"""
+    """A statement or a condition, with its arguments.
+
+    The text names tables as ``ringward.TABLE``, and its arguments as ``$1``, ``$2`` …
+    """
 
     text: str
     arguments: Sequence[object] = ()
@@ -30,15 +36,18 @@ class Sql(NamedTuple):
         return Sql(f"{self.text} {text.format(*names)}", (*self.arguments, *arguments))
 
     def after(self, text: str, *arguments: object) -> Sql:
-        """As ``then``, with the text in front."""
+        """Return this with more text in front, whose arguments are written as for ``then``."""
         added = Sql("", self.arguments).then(text, *arguments)
         return Sql(f"{added.text} {self.text}", added.arguments)
 
 
 class SqlRunner(Protocol):
-    """Runs statements on the database of a store. Values keep the types of its driver.
+    """Runs statements on the database of a store.
 
-    window_rows: how many rows one statement may scan.
+    Values keep the types of its driver.
+
+    Attributes:
+        window_rows: How many rows one statement may scan.
     """
 
     window_rows: int
@@ -53,7 +62,7 @@ class SqlRunner(Protocol):
         """Run a statement in a transaction of its own; return how many rows it changed."""
 
     async def commit(self, tenant: str, statements: Sequence[Sql], author: Author) -> Sequence[int]:
-        """Run statements as one commit that has the tenant to itself; return how many rows each changed."""
+        """Run statements as one commit that excludes the tenant's other writes; return the rows changed by each."""
 
 
 async def windows(
@@ -61,11 +70,14 @@ async def windows(
 ) -> AsyncIterator[Sql]:
     """Yield conditions that divide a tenant's rows into windows, in the order of an index.
 
-    after, until: keys that bound the scan, if given; the second is inclusive.
+    Args:
+        after: The key after which the scan begins, if given.
+        until: The last key of the scan, if given.
     """
     key = ", ".join(_KEYS[table])
 
-    def between(*bounds: Sequence[object]) -> Sql:  # with a second bound on one side, an index may use the wider
+    # Each condition has at most one bound on each side: given two, an index scan may use the wider one.
+    def between(*bounds: Sequence[object]) -> Sql:
         condition = Sql("tenant = $1", (tenant,))
         for operator, bound in zip((">", "<="), bounds, strict=True):
             if values := ", ".join(f"{{{place}}}" for place in range(len(bound))):

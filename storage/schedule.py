@@ -32,15 +32,25 @@ TRANSITIONS_PER_COMMIT = 1000  # more would keep checks waiting for the event lo
 
 
 class TransitionsDue(Exception):
-    """A transaction has to wait until the tenant's due transitions are applied. Never leaves a store."""
+    """Signals that a transaction has to wait until the tenant's due transitions are applied.
+
+    It never leaves a store.
+    """
 
 
 class NothingDue(Exception):
-    """Undoes a transaction that found no transition to apply. Never leaves a store."""
+    """Rolls back a transaction that found no transition to apply.
+
+    It never leaves a store.
+    """
 
 
 class ScheduleRow(NamedTuple):
-    """A row of the schedule. state: PENDING before the start is applied, then ACTIVE."""
+    """A row of the schedule.
+
+    Attributes:
+        state: PENDING before the start is applied, then ACTIVE.
+    """
 
     relationship: RelationTuple
     period: Period
@@ -72,14 +82,15 @@ def relationship_of(values: Iterable[Any]) -> Relationship:
 
 
 def has_periods(changesets: Iterable[Changeset]) -> bool:
-    """Whether a write gives times to any relationship."""
+    """Return whether a write gives times to any relationship."""
     return any(changes.periods or changes.additions for changes in changesets)
 
 
 def with_additions(changes: Changeset, stored: Iterable[Relationship], time: float) -> Changeset:
-    """Return the write that joins the times of the additions with the stored ones. What has ended counts for nothing.
+    """Return the changeset with the periods of its additions joined with the stored ones.
 
-    Raises FailedPrecondition for a relationship that would have two periods.
+    Periods that have ended are ignored. Raises FailedPrecondition for a relationship that would have two separate
+    periods.
     """
     periods = {key: period for key, period in stored if not period.has_ended(time)}
     added = [each for each in changes.additions if not each.period.has_ended(time)]
@@ -117,7 +128,7 @@ def periods_after(changesets: Sequence[Changeset]) -> Mapping[RelationTuple, Per
 def schedule_change(
     periods: Mapping[RelationTuple, Period], stored: Collection[ScheduleRow], time: float
 ) -> ScheduleChange:
-    """Return what replaces the stored rows of some relationships by their periods, as of a time."""
+    """Return the change that replaces the stored rows of some relationships by their periods, as of a time."""
     wanted = [
         ScheduleRow(relationship, period, ACTIVE if period.holds_at(time) else PENDING)
         for relationship, period in periods.items()
@@ -133,7 +144,7 @@ def encode_period(period: Period) -> str:
 
 
 def decode_period(value: str | None) -> Period:
-    """Return what ``encode_period`` was given; ALWAYS for None."""
+    """Return the period that ``encode_period`` encoded; ALWAYS for None."""
     return Period(*(int(bound) if bound else None for bound in value.split(".."))) if value else ALWAYS
 
 

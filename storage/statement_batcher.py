@@ -1,12 +1,12 @@
 """Combines the questions of many callers into one statement, which costs little more for fifty than for one.
 
-A caller waits for others only until the event loop has run all tasks that are ready. If few statements are running, it
-asks then. If not, it waits, and the next statement takes all who wait. So the busier the store, the larger its
-statements; an idle store serves each caller alone.
+A caller waits for others only until the event loop has run all tasks that are ready. If few statements are running, its
+statement starts then. Otherwise it is queued, and the next statement takes all queued callers. So the busier the store,
+the larger its statements; an idle store serves each caller alone.
 
-There is no background task: one of the waiting callers becomes the leader, asks for all, and then passes the lead on. A
-leader that is cancelled puts the others back first. The lead is always held by a running caller, by a waiter that was
-given it and has not run yet, or is free.
+There is no background task: one of the callers becomes the leader, runs the statement for its batch, and then passes
+the lead on. A leader that is cancelled first puts its batch back into the queue. The lead is always held by a running
+caller, by a waiter that was given it and has not run yet, or is free.
 """
 
 from __future__ import annotations
@@ -24,11 +24,15 @@ Q = TypeVar("Q")
 A = TypeVar("A")
 
 Ask = Callable[[Sequence[Q]], Awaitable[Sequence[A] | None]]
-"""Answers aligned with the questions; None if they are too much to be answered together."""
+"""Returns an answer for each question, in order; None if the answers are too large for one statement."""
 
 
 class _BatchWaiter(Generic[Q, A]):
-    """The questions of one caller. outcome: the answers, or the lead, which means: ask for all who wait."""
+    """The questions of one queued caller.
+
+    Attributes:
+        outcome: Resolves to the answers, or to ``_LEAD`` if this caller is to run the next statement.
+    """
 
     __slots__ = ("outcome", "questions")
 
@@ -38,7 +42,7 @@ class _BatchWaiter(Generic[Q, A]):
 
 
 class _BatchLeader:
-    """What a waiter gets instead of answers: the lead."""
+    """The type of ``_LEAD``, which a waiter gets instead of answers when it becomes the leader."""
 
 
 _LEAD = _BatchLeader()
@@ -47,15 +51,18 @@ _LEAD = _BatchLeader()
 class StatementBatcher(Generic[Q, A]):
     """Combines questions that one statement can answer: reads of one tenant at one snapshot, or heads.
 
-    at_once: how many statements may run at the same time; more use more of the database's cores and combine less. most:
-    the size of one statement, unless a single caller has more. size_of: by default the number of questions.
+    Args:
+        at_once: How many statements may run at the same time. More use more of the database's cores, and combine less.
+        most: The largest size of one statement, unless a single caller's questions are larger.
+        size_of: Returns the size of some questions; by default their number.
     """
 
     def __init__(self, ask: Ask[Q, A], *, at_once: int, most: int, size_of: Callable[[Sequence[Q]], int] = len) -> None:
         self._ask = ask
         self._size_of = size_of
         self._free = at_once
-        self._is_leader_waiting = False  # for the other ready tasks to run
+        # True while a leader waits for the other ready tasks to run. New callers then join its batch.
+        self._is_leader_waiting = False
         self._at_once = at_once
         self._most = most
         self._gathered: list[_BatchWaiter[Q, A]] = []
@@ -71,10 +78,9 @@ class StatementBatcher(Generic[Q, A]):
         return len(self._gathered)
 
     async def ask(self, questions: Sequence[Q]) -> Sequence[A] | None:
-        """Return the answers; None if they are too many for one statement, with those of the callers combined with this
-        one.
+        """Return the answers; None if those of the whole batch are too large for one statement.
 
-        Raises what the statement raises, to all callers combined in it.
+        An error of the statement is raised to every caller in the batch.
         """
         if self._free and not self._is_leader_waiting:
             self._give_lead()
@@ -90,6 +96,7 @@ class StatementBatcher(Generic[Q, A]):
         return await self._lead(questions) if isinstance(outcome, _BatchLeader) else outcome
 
     async def _lead(self, questions: Sequence[Q]) -> Sequence[A] | None:
+        """Run one statement for these questions and those of queued callers, and distribute its answers."""
         company = await self._company_of(questions)
         try:
             answers = await self._ask([*questions, *(one for waiter in company for one in waiter.questions)])
@@ -98,6 +105,8 @@ class StatementBatcher(Generic[Q, A]):
                 waiter.outcome.set_exception(error)
             raise
         except BaseException:
+            # The leader was cancelled, or failed for a reason that is not the store's. Its batch goes back to the front
+            # of the queue, for the next leader.
             self._gathered[:0] = _still_waiting(company)
             raise
         finally:
@@ -111,7 +120,7 @@ class StatementBatcher(Generic[Q, A]):
         return answers and answers[: len(questions)]
 
     async def _company_of(self, questions: Sequence[Q]) -> list[_BatchWaiter[Q, A]]:
-        """Return the callers to ask for as well: those waiting, and those that come before all ready tasks have run."""
+        """Return the other callers of this batch: those queued now, and those that come while the ready tasks run."""
         try:
             await asyncio.sleep(0)
         except BaseException:
@@ -120,11 +129,12 @@ class StatementBatcher(Generic[Q, A]):
             raise
         self._is_leader_waiting = False
         company = self._take(self._most - self._size_of(questions))
-        self._pass_lead_on()  # to those that did not fit
+        # Callers that did not fit can start a statement of their own.
+        self._pass_lead_on()
         return company
 
     def _take(self, most: int) -> list[_BatchWaiter[Q, A]]:
-        """Remove and return those who have waited longest, as many as fit."""
+        """Remove and return the callers that have waited longest, as many as fit."""
         taken = 0
         for waiter in self._gathered:
             most -= self._size_of(waiter.questions)
@@ -146,21 +156,24 @@ class StatementBatcher(Generic[Q, A]):
     def _pass_lead_on(self) -> None:
         while self._gathered and self._free and not self._is_leader_waiting:
             waiter = self._gathered.pop(0)
-            if not waiter.outcome.done():  # cancelled, but has not run yet
+            # A waiter that was cancelled stays in the queue until its task runs.
+            if not waiter.outcome.done():
                 waiter.outcome.set_result(_LEAD)
                 self._give_lead()
 
     def _leave(self, waiter: _BatchWaiter[Q, A]) -> None:
+        """Remove a cancelled caller from the queue."""
         if waiter in self._gathered:
             self._gathered.remove(waiter)
         outcome = waiter.outcome
         if outcome.done() and not outcome.cancelled() and outcome.exception() is None and outcome.result() is _LEAD:
-            self._is_leader_waiting = False  # it got the lead just when it was cancelled
+            # The caller got the lead just before it was cancelled. Unless that is passed on, the queue would stall.
+            self._is_leader_waiting = False
             self._take_lead_back()
 
 
 class KeyedStatementBatcher(Generic[K, Q, A]):
-    """Joint questions for each of the keys that anybody asks for now, as ``StatementBatcher`` has them."""
+    """Keeps a ``StatementBatcher`` for each key that has callers."""
 
     def __init__(
         self,
@@ -176,9 +189,9 @@ class KeyedStatementBatcher(Generic[K, Q, A]):
         self._joint: dict[tuple[K, bool], StatementBatcher[Q, A]] = {}
 
     async def ask(self, key: K, questions: Sequence[Q]) -> Sequence[A] | None:
-        """As ``StatementBatcher.ask``, together with others of the same key.
+        """Return the answers as ``StatementBatcher.ask`` does, in a batch with other callers of the same key.
 
-        Calls that are answered without the writer go apart: others may be waiting for it.
+        Calls that are answered without the writer get batches of their own, since other batches may be waiting for it.
         """
         place = key, is_writer_lost()
         joint = self._joint.get(place)
@@ -188,6 +201,7 @@ class KeyedStatementBatcher(Generic[K, Q, A]):
         try:
             return await joint.ask(questions)
         finally:
+            # Another caller of the same batch may have removed this batcher already, and a new one may be in its place.
             if joint.is_idle and self._joint.get(place) is joint:
                 del self._joint[place]
 

@@ -13,16 +13,21 @@ Restriction = Mapping[str, Sequence[str]]
 
 
 class Index(NamedTuple):
-    """An index that starts with the tenant and then these columns. Filters give lists for the second one."""
+    """An index that starts with the tenant and then these columns.
+
+    The second of them is an id, for which a filter may give a list of values.
+    """
 
     name: str
     columns: tuple[str, ...]
 
 
 class Table(NamedTuple):
-    """A table with a row for each version of an item. columns: those that the item is made of, in order.
+    """A table with a row for each version of an item.
 
-    scan_indexes: further indexes, which only ``paging.py`` chooses from.
+    Attributes:
+        columns: The columns that make up the item, in order.
+        scan_indexes: Further indexes, which only ``paging.py`` and ``key_scans.py`` choose from.
     """
 
     name: str

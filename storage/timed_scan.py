@@ -20,7 +20,13 @@ IN_RELATION = "entity_type = $3 AND relation = $4 AND subject_type = $5 AND subj
 
 
 class IndexScan(NamedTuple):
-    """Rows in the order of an index. where: selects a range of it. key: its next columns. wanted: tests each row."""
+    """A scan of rows in the order of an index.
+
+    Attributes:
+        where: SQL that selects a range of the index.
+        key: The index's columns after those in ``where``.
+        wanted: SQL that tests each row.
+    """
 
     table: str
     index_name: str
@@ -50,7 +56,11 @@ Fetch = Callable[[str, Sequence[object]], Awaitable[Sequence[Any]]]
 async def timed_pages(
     fetch: Fetch, scan: IndexScan, *, source: str, after: Sequence[object] = ()
 ) -> AsyncIterator[Sequence[TimedPair]]:
-    """Yield the wanted rows after a key. source: what follows FROM, with ``{table}`` and ``{index}``."""
+    """Yield the wanted rows after a key, a page at a time.
+
+    Args:
+        source: The SQL that follows FROM, with ``{table}`` and ``{index}`` to fill in.
+    """
     key = ", ".join(scan.key)
     table = source.format(table=scan.table, index=scan.index_name)
     following = f"AND ({key}) > ({', '.join(f'${7 + place}' for place in range(len(scan.key)))})"

@@ -23,7 +23,10 @@ def token_of(lower_bound: str) -> str:
 
 
 def lower_bound_of(token: str) -> str:
-    """Return what ``token_of`` was given. Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token."""
+    """Return the lower bound that ``token_of`` encoded.
+
+    Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token.
+    """
     try:
         return base64.b64decode(token, validate=True).decode()
     except (binascii.Error, ValueError) as error:
@@ -36,7 +39,10 @@ def bad_token(token: str) -> InvalidRequest:
 
 
 def row_id_of(token: str) -> int:
-    """Return the row id in a token, 0 for an empty token. Raises as ``lower_bound_of``."""
+    """Return the row id in a token, 0 for an empty token.
+
+    Raises as ``lower_bound_of``.
+    """
     text = lower_bound_of(token) if token else "0"
     if not (text.isascii() and text.isdecimal() and len(text) <= 19 and int(text) < 2**63):
         raise bad_token(token)
@@ -44,7 +50,11 @@ def row_id_of(token: str) -> int:
 
 
 async def page_of_rows(rows: Sequence[tuple[Any, ...]], size: int, *, make: Callable[[tuple[Any, ...]], T]) -> Page[T]:
-    """As ``page_of`` for many rows that start with their id, in turns. make: gets the other columns."""
+    """Return a page as ``page_of`` does, for rows that start with their id, and let the event loop run meanwhile.
+
+    Args:
+        make: Turns the columns after the id into an item.
+    """
     items: list[T] = []
     async for some in in_turns(rows[:size], _ROWS_PER_TURN):
         items += [make(row[1:]) for row in some]
@@ -52,9 +62,11 @@ async def page_of_rows(rows: Sequence[tuple[Any, ...]], size: int, *, make: Call
 
 
 def page_of(rows: Sequence[R], size: int, *, make: Callable[[R], T], start: Callable[[R], object]) -> Page[T]:
-    """Return the first ``size`` rows as a page; a row more than that tells that there is a next page.
+    """Return the first ``size`` rows as a page; one more row means that there is a next page.
 
-    make: turns a row into an item. start: what the token holds of the row that a page begins with.
+    Args:
+        make: Turns a row into an item.
+        start: Returns the value that the token stores for the first row of the next page.
     """
     next_token = token_of(str(start(rows[size]))) if len(rows) > size else ""
     return Page([make(row) for row in rows[:size]], next_token)

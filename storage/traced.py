@@ -23,7 +23,10 @@ from ringward.telemetry.spans import SpanKind, child_span, current_span
 
 
 class TracedReads:
-    """Wraps the reads of a store. For calls that are not traced this costs one look at a context variable."""
+    """Wraps the reads of a store in spans.
+
+    For calls that are not traced, this costs one read of a context variable.
+    """
 
     def __init__(self, reads: IndexedStore) -> None:
         self._reads = reads
@@ -55,13 +58,13 @@ class TracedReads:
     def read_changes(
         self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int, types: Collection[str] | None = None
     ) -> Coroutine[Any, Any, Sequence[VersionPage] | None]:
-        """See IndexedStore. It has no span, since it runs apart from any call."""
+        """See IndexedStore; it has no span, since it runs apart from any call."""
         return self._reads.read_changes(tenant, gap, max_rows=max_rows, max_bytes=max_bytes, types=types)
 
     def scan_timed(
         self, tenant: str, snapshot: Snapshot, relation: TypedRelation, *, since: Snapshot | None = None
     ) -> AsyncGenerator[Sequence[TimedPair]]:
-        """See IndexedStore. A scan has no span, since it usually runs apart from any call."""
+        """See IndexedStore; a scan has no span, since it usually runs apart from any call."""
         return self._reads.scan_timed(tenant, snapshot, relation, since=since)
 
 

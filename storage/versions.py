@@ -37,7 +37,10 @@ NONE_DUE: Mapping[str, float] = {}
 
 
 class TypeRange(NamedTuple):
-    """The entity types from ``first`` to below ``end``, in the order of their bytes. All names of types are ASCII."""
+    """The entity types from ``first`` to below ``end``, in byte order.
+
+    All names of types are ASCII, so the defaults include every type.
+    """
 
     first: str = ""
     end: str = "\x7f"
@@ -66,13 +69,13 @@ class Versions(NamedTuple):
     attributes: Sequence[AttributeVersion] = ()
 
     def of_types(self, is_wanted: Callable[[str], bool]) -> Versions:
-        """Return those of some entity types."""
+        """Return the versions whose entity type is wanted."""
         return Versions(
             [row for row in self.tuples if is_wanted(row[0])], [row for row in self.attributes if is_wanted(row[0])]
         )
 
     def parts(self, size: int) -> Iterator[Versions]:
-        """Yield up to ``size`` of them at a time."""
+        """Yield the versions in parts of up to ``size``."""
         for start in range(0, len(self.tuples), size):
             yield Versions(tuples=self.tuples[start : start + size])
         for start in range(0, len(self.attributes), size):
@@ -105,12 +108,12 @@ class VersionPage(NamedTuple):
 
     @property
     def rows(self) -> int:
-        """How many it has."""
+        """The number of row versions."""
         return len(self.created) // 8
 
     @property
     def size_bytes(self) -> int:
-        """Its memory."""
+        """An estimate of the page's memory."""
         return 400 + sum(map(len, self))
 
     def texts(self, column: int) -> Sequence[str]:
@@ -134,13 +137,15 @@ class VersionPage(NamedTuple):
     def versions(self) -> Versions:
         """Return the rows."""
         rows: list[Any] = [*zip(*map(self.texts, range(6)), *map(_unpack_ids, self[6:]), strict=True)]
+        # Only attributes have an empty subject type.
         attributes = [(*row[:3], value_of_text(row[4]), *row[6:]) for row in rows if not row[3]]
         return Versions([row for row in rows if row[3]] if attributes else rows, attributes)
 
     def raised(self, by: int) -> VersionPage:
-        """Return the page with every transaction id raised by a number."""
+        """Return the page with a number added to every transaction id."""
         if not by:
             return self
+        # An expiry of 0 stands for none, and stays 0.
         created, expired = (_pack_ids([xid and xid + by for xid in _unpack_ids(column)]) for column in self[6:])
         return self._replace(created=created, expired=expired)
 
@@ -151,7 +156,7 @@ def value_text(value: AttributeValue) -> str:
 
 
 def value_of_text(text: str) -> AttributeValue:
-    """Return what ``value_text`` was given."""
+    """Return the value that ``value_text`` encoded."""
     kind, _, encoded = text.partition(":")
     return decode_value(int(kind), encoded)
 
@@ -172,11 +177,16 @@ def _unpack_ids(column: bytes) -> Sequence[int]:
 class StoreHead(NamedTuple):
     """The newest state of a store.
 
-    timeline: identifies the sequence of transaction ids. It changes after a failover, restore or restart, and snapshots
-    of different timelines can't be compared. horizon: snapshots that don't cover it have expired. position: opaque; two
-    heads with equal timeline and position, from any node, show the same data, schemas and horizon. lineage: stays
-    the same through restarts and failovers, and changes when a repair or a dump may have rewritten rows. losses: how
-    often the readers of earlier heads have seen this timeline recover from a crash that may have lost commits.
+    Attributes:
+        timeline: Identifies the sequence of transaction ids. It changes after a failover, restore or restart, and
+            snapshots of different timelines can't be compared.
+        horizon: Snapshots that don't cover it have expired.
+        position: An opaque value. Two heads with equal timeline and position, from any node, show the same data,
+            schemas and horizon.
+        lineage: Stays the same through restarts and failovers, and changes when a repair or a dump may have rewritten
+            rows.
+        losses: How often the reads of earlier heads have seen this timeline recover from a crash that may have lost
+            commits.
     """
 
     timeline: str
@@ -188,11 +198,11 @@ class StoreHead(NamedTuple):
     losses: int = 0
 
     def continues(self, previous: StoreHead) -> bool:
-        """Whether transaction ids mean the same as at the previous head."""
+        """Return whether transaction ids mean the same as at the previous head."""
         return self.timeline == previous.timeline and self.losses == previous.losses
 
     def includes(self, snapshot: Snapshot) -> bool:
-        """Whether the head shows every write of a snapshot, which may be of another timeline."""
+        """Return whether the head shows every write of a snapshot, which may be of another timeline."""
         return self.snapshot.covers(snapshot) and self.epochs.has(snapshot)
 
 
@@ -206,14 +216,17 @@ class Gap(NamedTuple):
 class TenantUpdate(NamedTuple):
     """The state of one tenant at a head.
 
-    schema_version: the latest; empty if there is none. deleted_by: the newest transaction that deleted the tenant or an
-    erased subject; 0 if there is none or the horizon has passed it. changes: the versions whose creation or expiry the
-    head sees and the given snapshot does not, in any order. None if no snapshot was given, it has expired, is not
-    covered by the head or misses ``deleted_by``, the head does not continue the previous one, or there are too many.
-    has_gap: they are None only because there are too many, so ``read_changes`` has them.
-
-    due_at: the Unix time of the earliest start or end that the head does not show. timed_by: the newest transaction
-    that applied, replaced or deleted times; 0 if there is none or it has been collected.
+    Attributes:
+        schema_version: The latest version; empty if there is none.
+        deleted_by: The newest transaction that deleted the tenant or an erased subject; 0 if there is none or the
+            horizon has passed it.
+        changes: The versions whose creation or expiry the head sees and the given snapshot does not, in any order. None
+            if no snapshot was given; if it has expired, is not covered by the head or misses ``deleted_by``; if the
+            head does not continue the previous one; or if there are too many.
+        due_at: The Unix time of the earliest start or end that the head does not show.
+        timed_by: The newest transaction that applied, replaced or deleted times; 0 if there is none or it has been
+            collected.
+        has_gap: Whether ``changes`` is None only because there are too many, so that ``read_changes`` has them.
     """
 
     schema_version: str
@@ -227,8 +240,10 @@ class TenantUpdate(NamedTuple):
 class StoreUpdate(NamedTuple):
     """The result of one head read; all parts show the same moment.
 
-    changed: includes every tenant whose data or schemas changed since the previous head; None if any may have. tenants:
-    one update for each tenant that was asked for. time: the Unix time of the database during the read.
+    Attributes:
+        changed: Includes every tenant whose data or schemas changed since the previous head; None if any may have.
+        tenants: One update for each tenant that was asked for.
+        time: The Unix time of the database during the read.
     """
 
     head: StoreHead
@@ -238,7 +253,7 @@ class StoreUpdate(NamedTuple):
 
 
 class IndexedStore(GraphReader, Protocol):
-    """The reads of a request for what is not in memory."""
+    """The reads that a request makes for data that is not in memory."""
 
     async def read_versions(
         self, tenant: str, snapshot: Snapshot, entities: Sequence[EntityRef]
@@ -248,10 +263,12 @@ class IndexedStore(GraphReader, Protocol):
     async def read_changes(
         self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int, types: Collection[str] | None = None
     ) -> Sequence[VersionPage] | None:
-        """Return what ``TenantUpdate.changes`` would have without its limit; None if that is more than these limits.
+        """Return what ``TenantUpdate.changes`` would have without its limit; None if that exceeds these limits.
 
-        types: only the rows of these entity types count. Raises SnapshotExpired if rows may have been removed, or the
-        timeline has ended.
+        Raises SnapshotExpired if rows may have been removed, or the timeline has ended.
+
+        Args:
+            types: If given, only the rows of these entity types are counted and returned.
         """
 
     def scan_timed(
@@ -260,26 +277,37 @@ class IndexedStore(GraphReader, Protocol):
         """Yield in pages the relationships that were given times up to a snapshot, whether or not they still exist.
 
         Later ones and duplicates may be among them. One is missing only after both garbage collection and the history's
-        retention have removed it. since: those that were given times up to this snapshot may be left out.
+        retention have removed it.
+
+        Args:
+            since: Relationships that were given times up to this snapshot may be left out.
         """
 
 
 class VersionReader(IndexedStore, Protocol):
-    """Reads row versions. Methods that take a snapshot raise as those of ``SnapshotReader``."""
+    """Reads heads and row versions.
+
+    Methods that take a snapshot raise as those of ``SnapshotReader``.
+    """
 
     async def read_head(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float] = NONE_DUE
     ) -> StoreUpdate:
-        """Read the newest state. It includes every write acknowledged before the call.
+        """Read the newest state, which includes every write acknowledged before the call.
 
-        Returns ``previous`` itself as the head if nothing was committed since. tenants: those to read an update for,
-        each with the snapshot at which the caller knows it. due: ``due_at`` of some at that snapshot, which spares a
-        store the search among applied transitions. Raises Unavailable if the server does not accept writes,
-        since another server may.
+        Returns ``previous`` itself as the head if nothing was committed since. Raises Unavailable if the server does
+        not accept writes, since another server may.
+
+        Args:
+            tenants: The tenants to read an update for, each with the snapshot at which the caller knows it.
+            due: For some of them, ``due_at`` at that snapshot. It spares a store the search among applied transitions.
         """
 
     async def count_changes(self, tenant: str, gap: Gap, *, max_rows: int) -> Mapping[str, int] | None:
-        """Count the rows of ``read_changes`` by entity type; None if they are too many. Raises as that."""
+        """Count the rows of ``read_changes`` by entity type; None if there are more than ``max_rows``.
+
+        Raises as ``read_changes``.
+        """
 
     async def apply_due(self, tenant: str) -> None:
         """Apply the tenant's starts and ends that are due, earliest first, in transactions of limited size.
@@ -288,7 +316,10 @@ class VersionReader(IndexedStore, Protocol):
         """
 
     async def has_times(self, tenant: str, snapshot: Snapshot) -> bool:
-        """Whether the tenant has or had timed relationships. False only if the snapshot shows none. Needs no head."""
+        """Return whether the tenant has or had timed relationships.
+
+        The result is False only if the snapshot shows none. The call needs no head read.
+        """
 
     async def count_versions(self, tenant: str, limit: int, types: TypeRange = ALL_TYPES) -> Mapping[str, int]:
         """Count the live tuples and attributes of each entity type that has any, each up to the limit."""

@@ -12,8 +12,8 @@ or changes what an earlier one changes, so a store can test all preconditions fi
 
 A write *leaves* when it is cancelled, or its deadline passes. It is dropped if the attempt does not hold its locks
 yet. After that it is committed with the others: its caller must treat the outcome as unknown anyway, and a revocation
-that follows waits for those locks. Locks are released between attempts, so every retry drops it. A group that all
-its writes have left is cancelled.
+that follows waits for those locks. Locks are released between attempts, so every retry drops it. A group is cancelled
+once all its writes have left.
 
 ``not_after`` promises more, so it forces a rollback until the commit has begun. From then on the caller waits for the
 outcome.
@@ -52,8 +52,12 @@ MAX_GROUP_WRITES = 100
 class QueueLimits(NamedTuple):
     """The limits of each tenant's queue.
 
-    max_waiting, patience_s: how many writes may wait, and for how long. max_group_size: in writes. max_running: how
-    many groups run at a time, if each has at most ``parallel_rows`` rows and neither filters nor preconditions.
+    Attributes:
+        max_waiting: How many writes may wait.
+        patience_s: How long a write may wait for a group.
+        max_group_size: The most writes in a group.
+        max_running: How many groups may run at a time, if all are small and have neither filters nor preconditions.
+        parallel_rows: The most rows of a group that counts as small.
     """
 
     max_waiting: int
@@ -64,16 +68,25 @@ class QueueLimits(NamedTuple):
 
 
 class Regroup(Exception):
-    """Rolls back a group that must lose a write, or has none left. Never leaves a store."""
+    """Rolls back a group from which a write has to be dropped, or that has no writes left.
+
+    It never leaves a store.
+    """
 
 
 @dataclass(eq=False, slots=True)
 class QueuedWrite:
-    """A write and its caller.
+    """A queued write, and the state of its caller.
 
-    not_after: a Unix time. arrived_s, deadline_s: by ``time.monotonic``. rows: how many it changes, as far as the
-    request tells. max_group_size: of a group that has it. outcome: None once the caller has left. refusal: set by a
-    store that skips this write before it has changed anything.
+    Attributes:
+        not_after: The Unix time by which its commit must have begun.
+        arrived_s: When it was queued, by ``time.monotonic``.
+        deadline_s: The deadline of its call, by the same clock.
+        rows: How many rows it changes, as far as the request shows.
+        max_group_size: The most writes of a group that includes it.
+        outcome: The future that the caller awaits; None once the caller has left.
+        group: The running group that includes it; None while it waits.
+        refusal: The error for which a store skipped this write, before it changed anything.
     """
 
     change: AtomicChange
@@ -98,7 +111,10 @@ class QueuedWrite:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether it may be applied now. The clocks decide, since timers are late after a pause of the node."""
+        """Whether the write may still be applied.
+
+        This reads the clocks, since timers fire late after a pause of the node.
+        """
         return self.is_awaited and time.time() < self.not_after and time.monotonic() < self.deadline_s
 
     def end(self, outcome: AppliedChange | BaseException) -> None:
@@ -112,10 +128,16 @@ class QueuedWrite:
 
 
 class WriteGroup:
-    """Writes of one tenant for one transaction. Those that require a schema require the same.
+    """Writes of one tenant for one transaction.
 
-    In each attempt a store calls ``begin`` once it holds its locks, and ``seal`` right before COMMIT, on any thread.
-    committing: the writes that were sealed. started_s, sealed_s: by ``time.monotonic``.
+    All writes that require a schema require the same one. In each attempt, a store calls ``begin`` once it holds its
+    locks, and ``seal`` right before COMMIT. It may do so on any thread.
+
+    Attributes:
+        has_begun: Whether a failure may be due to one of the writes, so that a smaller group might succeed.
+        committing: The writes that were sealed.
+        started_s: When the group was formed, by ``time.monotonic``.
+        sealed_s: When it was last sealed, by the same clock; None before that.
     """
 
     def __init__(self, tenant: str, writes: Sequence[QueuedWrite]) -> None:
@@ -127,7 +149,10 @@ class WriteGroup:
         self.sealed_s: float | None = None
 
     def begin(self) -> Sequence[QueuedWrite]:
-        """Return the writes that are still wanted and not refused. Raises Regroup if there are none."""
+        """Begin an attempt, and return the writes that are still wanted and not refused.
+
+        Raises Regroup if there are none.
+        """
         self.has_begun = True
         self.committing = ()
         if not (writes := [write for write in self.writes if write.is_wanted and write.refusal is None]):
@@ -135,7 +160,10 @@ class WriteGroup:
         return writes
 
     def seal(self, writes: Sequence[QueuedWrite]) -> None:
-        """Begin the commit of these writes. Raises Regroup if none is wanted, or a ``not_after`` has passed."""
+        """Mark these writes as committing.
+
+        Raises Regroup if none of them is wanted, or the ``not_after`` of one has passed.
+        """
         # Set before the test below, since ``_expire`` may run on another thread. Either it finds the write committing
         # and lets the caller wait, or the test finds ``not_after`` passed and rolls back.
         self.committing = writes
@@ -151,10 +179,11 @@ CommitGroup = Callable[[WriteGroup], Coroutine[object, None, Sequence[AppliedCha
 
 @dataclass(slots=True)
 class _TenantQueue:
-    """The writes of a tenant, while it has any.
+    """The queue of one tenant, which exists while the tenant has writes.
 
-    needed_s: how long the last group took to reach its commit. hung_up_s: how long the last caller waited that left
-    without having sent a deadline.
+    Attributes:
+        needed_s: How long the last group took to reach its commit.
+        hung_up_s: How long the last caller without a deadline waited before it gave up.
     """
 
     waiting: list[QueuedWrite] = field(default_factory=list)
@@ -175,8 +204,10 @@ class _TenantQueue:
         def rank(write: QueuedWrite) -> tuple[bool, float]:
             waited_s = now_s - write.arrived_s
             left_s = min(write.deadline_s - now_s, write.not_after - now)
+            # The caller sent no deadline, but may have a timeout. Assume that of the last caller that gave up.
             if left_s == inf and waited_s < self.hung_up_s:
                 left_s = self.hung_up_s - waited_s
+            # All writes that are not late have the same rank, so the stable sort keeps their order of arrival.
             return (True, -left_s) if left_s < min(waited_s, 2 * self.needed_s) else (False, 0.0)
 
         def risk(write: QueuedWrite) -> tuple[bool, bool]:
@@ -187,18 +218,23 @@ class _TenantQueue:
         return (write for write in ordered if risk(write) == of_first)
 
     def note_end(self, group: WriteGroup) -> None:
-        """Forget a group that has ended. One that did not reach its commit would have needed at least its time."""
+        """Remove a group that has ended, and update ``needed_s``."""
         del self.running[group]
         if group.sealed_s is None:
+            # The group did not reach its commit, so its duration is only a lower bound.
             self.needed_s = max(self.needed_s, time.monotonic() - group.started_s)
         else:
             self.needed_s = group.sealed_s - group.started_s
 
 
 class WriteQueue:
-    """Implements ``DataWriter``, and owns the tasks of the groups. Used from one event loop.
+    """Implements ``DataWriter``, and owns the tasks of the groups.
 
-    writes, commits: how many writes were committed, and in how many transactions.
+    Used from one event loop.
+
+    Attributes:
+        writes: How many writes were committed.
+        commits: In how many transactions they were committed.
     """
 
     def __init__(self, commit: CommitGroup, limits: QueueLimits) -> None:
@@ -244,25 +280,29 @@ class WriteQueue:
         write.outcome = loop.create_future()
         limits = (not_after - time.time(), _expire), (self._limits.patience_s, self._time_out)
         timers = [loop.call_later(delay_s, end, write) for delay_s, end in limits if delay_s < inf]
-        loop.call_soon(self._dispatch, tenant)  # after the other calls that have arrived with this one
+        # Dispatch on the next iteration of the loop, so that writes that arrived together share a group.
+        loop.call_soon(self._dispatch, tenant)
         try:
             with waiting_for("queue"):
                 return await write.outcome
         except asyncio.CancelledError:
+            # The client may have a timeout that it did not send. Remember it to rank later writes without a deadline.
             if left_s is None:
                 queue.hung_up_s = time.monotonic() - now_s
             raise
         finally:
             for timer in timers:
                 timer.cancel()
-            write.outcome = None  # its error would refer to this frame, in a cycle
+            # The future's error refers to this frame, which would make a reference cycle.
+            write.outcome = None
             if write.group is None and write in queue.waiting:
                 queue.waiting.remove(write)
             elif write.group and not any(other.is_awaited for other in write.group.writes):
+                # This was the last caller that waited for the group.
                 queue.running[write.group].cancel()
 
     async def close(self) -> None:
-        """Refuse new writes, and wait for the queued ones. Idempotent."""
+        """Refuse new writes, and wait for the queued ones; idempotent."""
         self._is_closed = True
         if self._queues:
             await self._drained.wait()
@@ -277,6 +317,7 @@ class WriteQueue:
         return queue
 
     def _time_out(self, write: QueuedWrite) -> None:
+        """Fail a write that is still waiting for a group after ``patience_s``."""
         if write.group is None:
             write.end(not_begun(self._limits.patience_s))
 
@@ -286,6 +327,7 @@ class WriteQueue:
             return
         while queue.waiting and self._has_room(queue):
             group = WriteGroup(tenant, _next_group(queue.candidates()))
+            # A group serves several calls, so it must not inherit the deadline or the trace of any one of them.
             context = Context()
             for write in group.writes:
                 write.group = group
@@ -300,7 +342,7 @@ class WriteQueue:
                 self._drained.set()
 
     def _has_room(self, queue: _TenantQueue) -> bool:
-        """Whether another group can start without waiting in the database for those that run."""
+        """Return whether another group can start without waiting in the database for the running ones."""
         limits = self._limits
         if not 0 < len(queue.running) < limits.max_running:
             return not queue.running
@@ -319,7 +361,10 @@ class WriteQueue:
             self.commits += 1
             for write, result in zip(group.committing, task.result(), strict=True):
                 write.end(result)
+        # Splitting the group helps only if one of several writes may have caused the failure. And a write with an
+        # unknown outcome must not run again.
         is_final = len(group.writes) == 1 or not group.has_begun or isinstance(error, OutcomeUnknown)
+        # Regroup is no error for the callers: the writes that remain are queued again.
         failure = None if isinstance(error, Regroup) else error
         for write in group.writes:
             if outcome := write.refusal or (failure if is_final else None):
@@ -327,14 +372,16 @@ class WriteQueue:
             elif write.is_awaited and not write.is_wanted:
                 write.end(_too_late(write))
             elif failure:
+                # It is not known which write failed. Halve the group until that one runs alone.
                 write.max_group_size = len(group.writes) // 2
             write.group = write.refusal = None
+        # Retries go to the front, since they arrived before the writes that are waiting.
         queue.waiting[:0] = [write for write in group.writes if write.is_awaited]
         self._dispatch(group.tenant)
 
 
 def queue_full(waiting: int) -> LimitExceeded:
-    """Return the error for a write that finds too many waiting."""
+    """Return the error for a write that arrives at a full queue."""
     return LimitExceeded(f"{waiting} writes are waiting already", retry_after_s=1.0)
 
 
@@ -345,7 +392,7 @@ def not_begun(patience_s: float) -> Unavailable:
 
 
 class _GroupCall(CurrentCall):
-    """Counts what a group waits for in the call of each write."""
+    """The ``CurrentCall`` of a group's task, which adds the group's waiting times to the call of each write."""
 
     def __init__(self, writes: Sequence[QueuedWrite]) -> None:
         super().__init__(None, None)
@@ -372,8 +419,10 @@ def _next_group(candidates: Iterator[QueuedWrite]) -> Sequence[QueuedWrite]:
         rows += write.rows
         if rows > MAX_GROUP_ROWS:
             break
+        # A write that is limited to smaller groups cannot join, and a group verifies only one schema version.
         if write.max_group_size < first.max_group_size or (schema and write.schema and schema != write.schema):
             continue
+        # Built only now, so that a lone write does not pay for it.
         if written is None:
             written = WriteSet()
             written.try_add(first.change)
@@ -390,10 +439,13 @@ def _rows_of(change: AtomicChange) -> int:
 
 
 def _names_its_rows(write: QueuedWrite) -> bool:
+    """Return whether a write names all its rows by key: it has no precondition and no filter."""
     return not write.change.preconditions and all(isinstance(where, RelationTuple) for where in write.change.deletes)
 
 
 def _expire(write: QueuedWrite) -> None:
+    """Fail a write whose ``not_after`` has come, unless its commit has begun."""
+    # Set first, so that a later ``seal`` rolls back whatever the wall clock says.
     write.not_after = -inf
     if write.group is None or write not in write.group.committing:
         write.end(_too_late(write))

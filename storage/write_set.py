@@ -11,7 +11,7 @@ from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 from ringward.storage.tables import ATTRIBUTES, TUPLES, restriction_of, table_of
 
 _Pattern = Sequence[Sequence[str]]
-"""The allowed values of the table's name, and of each column of the key; none stands for any."""
+"""The allowed values for the table's name, and for each column of the key; an empty list allows any value."""
 
 _WIDTH = 1 + len(TUPLES.columns)
 
@@ -30,7 +30,7 @@ class WriteSet:
         self._next_bit = 1
 
     def try_add(self, change: AtomicChange) -> bool:
-        """Add a change and return True, unless its keys, deletes or preconditions may match a row that is here."""
+        """Add a change and return True, unless its keys, deletes or preconditions overlap with those added before."""
         if self._keys is not None:
             if not change.preconditions and all(isinstance(where, RelationTuple) for where in change.deletes):
                 keys = [*_written_by(change)]
@@ -38,6 +38,7 @@ class WriteSet:
                 if is_disjoint:
                     self._keys.update(keys)
                 return is_disjoint
+            # This is the first filter or precondition. Move the keys to the bitmap index, which serves from now on.
             for key in self._keys:
                 self._add(_pattern_of(key))
             self._keys = None
