@@ -94,7 +94,9 @@ class EpochReader:
             xmax = row["low"] + 1
             if epoch != row["current"]:
                 survivors[epoch] = raised(Snapshot(min(missing, default=xmax), xmax, missing), row["id_offset"])
-        self._timeline, self._epochs, self._head = timeline, Epochs(rows[0]["current"], survivors), None
+        self._epochs = Epochs(rows[0]["current"], survivors)
+        self._timeline = timeline
+        self._head = None
 
 
 def with_origin(snapshot: Snapshot, origin: str | None, id_offset: int) -> Snapshot:

@@ -59,9 +59,8 @@ async def lower_ids(connection: asyncpg.Connection, by: int) -> None:
     ((wire, id_offset, mark),) = await connection.fetch(_READ_HORIZON)
     for table, columns in _COLUMNS.items():
         ended = columns[-1]
-        await connection.execute(  # what no snapshot from the new horizon on can see, as garbage collection would
-            f"DELETE FROM ringward.{table} WHERE {ended} <= '{by + LOWEST}'"  # noqa: S608 - names and a number
-        )
+        # Remove the rows that no snapshot from the new horizon on can see, as garbage collection would.
+        await connection.execute(f"DELETE FROM ringward.{table} WHERE {ended} <= '{by + LOWEST}'")  # noqa: S608 - names and a number
         changes = ", ".join(f"ALTER COLUMN {column} TYPE xid8 USING {_lowered(column, by)}" for column in columns)
         await connection.execute(f"ALTER TABLE ringward.{table} {changes}")
     await connection.execute("TRUNCATE ringward.horizon, ringward.moments")  # a new file, hence a new timeline

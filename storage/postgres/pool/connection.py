@@ -116,9 +116,13 @@ class PooledConnection(asyncpg.Connection):
 
     async def _do_execute(self, query: str, executor: Any, timeout_s: float | None, **options: Any) -> Any:
         """The driver runs every statement with rows or parameters through this. After an error, roll back or close."""
-        if is_wrapped := self.begin and not self.is_in_transaction():
+        # Behind a pooler, a single statement gets the required settings only from a transaction around it.
+        is_wrapped = self.begin and not self.is_in_transaction()
+        if is_wrapped:
             await self.execute(self.begin)
-        outer, self.pending = self.pending, (query, monotonic())  # the driver looks up types within a statement
+        # Calls can nest, since the driver looks up types in the middle of a statement.
+        outer = self.pending
+        self.pending = query, monotonic()
         try:
             timeout_s = timeout_s if self.is_time_limited else _NO_LIMIT_S
             result = await super()._do_execute(query, executor, timeout_s, **options)  # type: ignore[misc]  # private

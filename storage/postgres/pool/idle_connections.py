@@ -155,10 +155,14 @@ class IdleConnections:
                 await asyncio.wait([waiter], timeout=_RECHECK_S)
         except BaseException:
             self._waiters.pop(waiter, None)
-            if waiter.done() and isinstance(unused := waiter.result(), PooledConnection):
-                self.bring_back(unused)
+            # A connection may have been handed over just before the cancellation, and would otherwise leak.
+            if waiter.done():
+                unused = waiter.result()
+                if isinstance(unused, PooledConnection):
+                    self.bring_back(unused)
             raise
-        if isinstance(outcome := waiter.result(), BaseException):
+        outcome = waiter.result()
+        if isinstance(outcome, BaseException):
             raise outcome
         return outcome
 

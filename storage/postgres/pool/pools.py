@@ -230,7 +230,11 @@ class Pool:
 
     async def _take(self, code: ErrorCode) -> PooledConnection:
         self.ensure_open(code)
-        await (self._wait_for_place(code) if self._places.locked() else self._places.acquire())
+        if self._places.locked():
+            await self._wait_for_place(code)
+        else:
+            # This does not wait, so it needs no timer and is not counted as a wait.
+            await self._places.acquire()
         try:
             self.ensure_open(code)
             self._uses += 1

@@ -28,7 +28,9 @@ log = structlog.get_logger(__name__)
 
 _OVERDUE_S = 0.5
 _INTERVAL_S = 0.25
-_MIN_TIMEOUT_S, _MAX_TIMEOUT_S = 0.5, 30.0  # for the watchdog's own statement, whose connection can go silent too
+# The time limit of the watchdog's own statement, whose connection can go silent too.
+_MIN_TIMEOUT_S = 0.5
+_MAX_TIMEOUT_S = 30.0
 
 # A statement that has just begun is left out: behind a pooler it may be the same statement of another node.
 _WORKING = """
