@@ -1,22 +1,19 @@
 """The store for production: PostgreSQL 13 or newer, shared by any number of nodes.
 
-How it works. Every write is one transaction of PostgreSQL's, known by the server's own id for it. A row of
-tuples or attributes carries the transaction that created it and the one that expired it, so a snapshot sees the rows
-whose creation it sees and whose expiry it does not, and keeps seeing them, whatever is committed later.
+Every write is one PostgreSQL transaction, known by the server's own id for it. A row of tuples or attributes carries
+the transactions that created and expired it. A snapshot is a ``pg_snapshot``: it sees the rows whose creation it sees
+and whose expiry it does not, whatever is committed later. Snapshots are cut off behind the store's newest transaction,
+so that an idle store has one head. They are only partially ordered: of two, neither may cover the other.
 
-A snapshot is PostgreSQL's own ``pg_snapshot``, read live. The head is one whose reading began after it was asked for
-(``heads.py``); a write gives one that sees it. Both are cut off behind the newest transaction of the store, so that an
-idle store has one head. Snapshots are partially ordered: of two, neither may see all the other sees.
+A read never misses rows that garbage collection has removed or that a replica has not replayed, since its statement
+also returns the horizon and its own view of the database. Advisory locks let one node at a time collect or migrate.
 
-Each statement that reads rows also reads the horizon and its own view of the database (``reading.py``). So a reader
-never misses rows that garbage collection has removed, since the horizon passes a snapshot before anything it sees goes;
-and a replica answers only what it has replayed.
+    read/, write/           heads, reads at snapshots and the change feed; write transactions
+    pool/                   connections
+    admin/, migrations/     checks at start-up, migrations and repair
+    snapshots.py, horizon.py, position.py    snapshots, and SQL for the state of the server
+    epochs.py, sequences.py, truncation.py   notice what a restore, logical replication or a TRUNCATE has done
+    settings.py, errors.py                   settings, and the translation of the driver's errors
 
-Garbage collection, the tables and their steps are one matter for all nodes of a database; advisory locks let one do the
-work at a time.
-
-``store.py`` connects the parts. A change passes ``writer.py``, ``changes.py``, ``pools.py`` (who may use a connection)
-and ``connection.py``. A read passes ``versions.py``, ``entities.py``, ``lists.py`` or ``pages.py``, then
-``reading.py`` and ``pools.py``. ``sessions.py`` opens all connections. Errors of the driver become ours in
-``errors.py``. Importing this package alone does not load the driver.
+Start at store.py, which connects the parts. Importing this package alone does not load the driver.
 """

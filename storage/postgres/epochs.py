@@ -57,7 +57,10 @@ FROM {HORIZON} LEFT JOIN (
 
 
 class EpochReader:
-    """Caches the epochs of the writer's timeline. Methods raise as ``fetch``, and Unavailable if the timeline ends."""
+    """Caches the epochs of the writer's timeline.
+
+    Methods raise as ``fetch``, and Unavailable if the timeline ends.
+    """
 
     def __init__(self) -> None:
         self._timeline = ""
@@ -65,21 +68,24 @@ class EpochReader:
         self._head: Snapshot | None = None  # for which they were read
 
     async def at_head(self, fetch: Fetch, timeline: str, head: Snapshot) -> Epochs:
-        """Return the epochs. Until the timeline's first write, a restore or a subscription may still add rows."""
+        """Return the epochs at a head, from the cache if possible."""
         known = self._head if timeline == self._timeline else None
+        # Until the timeline's first write, a restore or a subscription may still add rows to earlier epochs. So until
+        # then every new head reads the epochs again.
         if known is None or (known != head and known.epoch != self._epochs.current):
             await self._read(fetch, timeline)
             self._head = head
         return self._epochs
 
     def confirms(self, timeline: str, snapshot: Snapshot) -> bool:
-        """Whether a timeline is known to have all transactions of a snapshot."""
+        """Return whether a timeline is known to have all transactions of a snapshot."""
         return not snapshot.epoch or (timeline == self._timeline and self._epochs.has(snapshot))
 
     async def is_lost(self, fetch: Fetch, timeline: str, snapshot: Snapshot) -> bool:
-        """Whether a timeline lacks transactions of a snapshot, or has collected its whole epoch."""
+        """Return whether a timeline lacks transactions of a snapshot, or has collected its whole epoch."""
         if self.confirms(timeline, snapshot):
             return False
+        # The cache may be outdated, so only a fresh read can prove a loss.
         await self._read(fetch, timeline)
         return not self.confirms(timeline, snapshot)
 
@@ -106,7 +112,7 @@ def with_origin(snapshot: Snapshot, origin: str | None, id_offset: int) -> Snaps
 
 
 async def with_origins(fetch: Fetch, snapshots: Sequence[Snapshot], id_offset: int) -> list[Snapshot]:
-    """As ``with_origin``, with one read for all."""
+    """Return the snapshots as ``with_origin`` does, with one read for all their origins."""
     newest = [max(each.xmax - 1 - id_offset, 0) for each in snapshots]
     origins = {row[0]: row[1] for row in await fetch(_ORIGINS, newest)}
     return [with_origin(each, origins.get(xid), id_offset) for each, xid in zip(snapshots, newest, strict=True)]

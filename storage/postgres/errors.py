@@ -18,7 +18,7 @@ DRIVER_ERRORS = (
     OSError,  # TimeoutError is one
     UnicodeEncodeError,
 )
-"""What using a connection can raise that is not ours."""
+"""The foreign errors that using a connection can raise."""
 
 _LOST_CONNECTION = (
     asyncpg.PostgresConnectionError,
@@ -63,7 +63,7 @@ _FAILURES_BY_TEXT: tuple[tuple[str, str], ...] = (
     (r"no such user|authentication failed", _REFUSED_USER),
     (r"no such database|database \".*\" does not exist", _NO_DATABASE),
 )
-"""Where the type says too little: pgbouncer has one for nearly everything, and the driver raises ConnectionError."""
+"""For errors whose type says too little: pgbouncer has one for nearly everything, and the driver ConnectionError."""
 
 _OUTAGES: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.TooManyConnectionsError, "has no connection left"),
@@ -84,14 +84,14 @@ _OUTAGES: tuple[tuple[type[BaseException], str], ...] = (
 
 
 def is_lost_connection(error: BaseException | None) -> bool:
-    """Whether a statement failed because the other end of its connection is gone; another connection may do."""
+    """Return whether a statement failed because its connection was lost, so that another connection may work."""
     if type(error) is asyncpg.InterfaceError:  # the driver has no type for an end that it noticed earlier
         return "connection is closed" in str(error)
     return isinstance(error, _LOST_CONNECTION)
 
 
 def is_server_full(error: BaseException) -> bool:
-    """Whether the server or pgbouncer refused a connection because it has too many."""
+    """Return whether the server or pgbouncer refused a connection because it has too many."""
     return isinstance(error, asyncpg.TooManyConnectionsError) or "no more connections allowed" in str(error)
 
 
@@ -104,10 +104,14 @@ def table_with_taken_id(error: BaseException | None) -> str | None:
 
 
 def translated(error: BaseException, *, place: str, code: ErrorCode) -> AuthzError:
-    """Return our error for a foreign one, to be raised from it. place names the store in the message.
+    """Return our error for a foreign one, to be raised from it.
 
-    InvalidRequest: the caller has to change the text. Unavailable: the next attempt may succeed; clients read its
-    message, so it leaves out the cause. StorageFailed: the operator has to act.
+    Args:
+        place: Names the store in the message.
+
+    Returns:
+        InvalidRequest if the caller has to change a text, and StorageFailed if the operator has to act. Unavailable if
+        the next attempt may succeed; clients read its message, so it leaves out the cause.
     """
     for text_error in (error, error.__cause__):  # the driver wraps it for most arguments
         if isinstance(text_error, UnicodeEncodeError):

@@ -1,4 +1,4 @@
-"""Defines the *position* of the server. Within a timeline, equal positions prove that nothing was committed.
+"""Defines the *position* of the server: within a timeline, equal positions prove that nothing was committed.
 
 A position begins with ``pg_current_snapshot()``: xmax, one above the largest transaction id that has ended, and the ids
 below it that are in progress. While xmax stays the same, ids can only leave that list, since a new transaction gets a
@@ -37,7 +37,13 @@ POSITION_BY_SESSION = """(
 
 
 class Position(NamedTuple):
-    """recovery: differs between positions if the server may have recovered. is_lossy: a crash can lose commits."""
+    """A parsed position.
+
+    Attributes:
+        view: The server's ``pg_current_snapshot()``.
+        recovery: Differs between two positions if the server may have recovered from a crash between them.
+        is_lossy: Whether a crash can lose commits, since ``synchronous_commit`` is off.
+    """
 
     view: Snapshot
     recovery: str

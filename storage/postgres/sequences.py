@@ -17,7 +17,7 @@ from ringward.model.errors import ErrorCode, StorageFailed
 log = structlog.get_logger(__name__)
 
 Fetch = Callable[..., Awaitable[Sequence[Record]]]
-"""Runs one statement with its arguments, and gives its rows."""
+"""Runs one statement with its arguments, and returns its rows."""
 
 _MARGIN = 1000  # so that a sequence is not set back if nodes take numbers from it meanwhile
 
@@ -37,7 +37,11 @@ _ROWS_AT_START = {"tuples": _NEWEST, "attributes": _NEWEST, "schedule": _NEWEST,
 
 
 class LaggingSequence(NamedTuple):
-    """A sequence that has yet to give a number that its table has. may_set: the user has the right to."""
+    """A sequence that is behind the highest number in its table.
+
+    Attributes:
+        may_set: Whether the user has the privilege to set it.
+    """
 
     table: str
     name: str
@@ -55,7 +59,10 @@ def sequence_behind(table: str) -> StorageFailed:
 
 
 async def ensure_sequences(fetch: Fetch) -> None:
-    """Raise StorageFailed if a sequence is behind. Of large tables only a thousand rows are read."""
+    """Raise StorageFailed if a sequence is behind.
+
+    Only a thousand rows of each large table are read.
+    """
     lagging, unreadable = await _examine(fetch, is_quick=True)
     if lagging:
         raise sequence_behind(lagging[0].table)
@@ -64,7 +71,10 @@ async def ensure_sequences(fetch: Fetch) -> None:
 
 
 async def lagging_sequences(fetch: Fetch) -> Sequence[LaggingSequence]:
-    """Return the sequences that are behind; reads all rows. Raises StorageFailed if the user may not read one."""
+    """Return the sequences that are behind, after reading all rows.
+
+    Raises StorageFailed if the user may not read a sequence.
+    """
     lagging, unreadable = await _examine(fetch, is_quick=False)
     if unreadable:
         raise StorageFailed(f"the user of the database may not read {unreadable[0]}; it must own the schema ringward")
@@ -72,7 +82,10 @@ async def lagging_sequences(fetch: Fetch) -> Sequence[LaggingSequence]:
 
 
 async def set_sequences(fetch: Fetch, lagging: Sequence[LaggingSequence]) -> None:
-    """Move sequences beyond their rows, never back. Raises StorageFailed if the user may not set one."""
+    """Move sequences beyond their rows, never back.
+
+    Raises StorageFailed if the user may not set one.
+    """
     for sequence in lagging:
         if not sequence.may_set:
             raise StorageFailed(

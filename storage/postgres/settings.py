@@ -7,29 +7,36 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class PostgresSettings:
-    """Safe as it stands, but for the address.
+    """Settings of the PostgreSQL store; only the address has no default.
 
-    writer_uri: ``postgresql://user:password@host:port/database?sslmode=…``, the server that takes writes. reader_uri:
-    the same for a replica, which then answers the reads it is recent enough for; None reads from the writer.
+    The writer and the replica have a pool each, and the limits on connections apply to each pool.
 
-    Each of the two has a pool of its own. min_connections: opened at the start, so that the first requests do not
-    wait for them. max_connections: about two per core of the database server, divided among all nodes; more only makes
-    statements wait inside the server instead of here. lifetime_s: a connection older than this, plus a random part of
-    up to lifetime_jitter_s so that not all end together, is replaced; shorter follows a name that leads to several
-    replicas sooner, at the price of a few milliseconds each. idle_s: one unused for this long is closed.
-    health_check_period_s: how long a connection is silent before either end probes the other; three probes unanswered
-    end it.
-
-    connect_timeout_s: opening one connection. acquire_timeout_s: waiting for a free one, then the request fails as
-    Unavailable. max_waiting: how many may wait for a free one in each pool; further ones are refused as LimitExceeded,
-    since by the time they were served nobody would be there any more. statement_timeout_s: one statement; a bound for
-    what hangs, callers bring deadlines of their own. reader_timeout_s: the same on a replica, after which the writer is
-    asked instead; keep it below the deadlines of callers, else a replica that hangs uses them up.
-
-    max_retries: further attempts of a write that met another one. group_commit: concurrent writes share transactions.
-    is_behind_pooler: True for pgbouncer in transaction mode and the like: statements are not kept prepared, which costs
-    planning each anew, and no session settings are sent. None finds out. False keeps statements prepared in any case,
-    as pgbouncer 1.21 and newer can. application_name: of the sessions, if not the usual one.
+    Attributes:
+        writer_uri: The server that takes writes, as ``postgresql://user:password@host:port/database?sslmode=…``.
+        reader_uri: A replica, which answers the reads that it is recent enough for; None reads from the writer.
+        min_connections: Opened at the start, so that the first requests do not wait for them.
+        max_connections: About two per core of the database server, divided among all nodes. More only makes statements
+            wait inside the server instead of here.
+        lifetime_s: The age at which a connection is replaced. A shorter time follows a name that leads to several
+            replicas sooner, at the price of a few milliseconds for each connection.
+        lifetime_jitter_s: The most that is added at random to each lifetime, so that not all end together.
+        idle_s: A connection that is unused for this long is closed.
+        health_check_period_s: How long a connection is silent before either end probes the other. Three unanswered
+            probes end it.
+        connect_timeout_s: The time limit for opening one connection.
+        acquire_timeout_s: How long a request waits for a free connection before it fails as Unavailable.
+        statement_timeout_s: The time limit of one statement. It only ends statements that hang, since callers have
+            deadlines of their own.
+        reader_timeout_s: The same on the replica, after which the writer is asked instead. Keep it below the deadlines
+            of callers, or a replica that hangs uses them up.
+        max_waiting: How many requests may wait for a connection. Further ones are refused as LimitExceeded, since their
+            callers would have given up by the time they were served.
+        max_retries: How often a write is retried after a conflict with another one.
+        group_commit: Whether concurrent writes share transactions.
+        is_behind_pooler: True for pgbouncer in transaction mode and the like: no session settings are sent, and
+            statements are not kept prepared, so each is planned anew. None detects a pooler. False keeps statements
+            prepared in any case, which pgbouncer 1.21 and newer supports.
+        application_name: The name of the sessions, if not the default.
     """
 
     writer_uri: str = field(repr=False)

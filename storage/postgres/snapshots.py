@@ -10,17 +10,19 @@ Wire = tuple[int, int, tuple[int, ...]]
 """A ``pg_snapshot`` as the driver takes and gives it: xmin, xmax, ids in progress in ascending order."""
 
 LIVE = 9223372036854775807
-"""The ``expired`` of a row nobody has expired: no snapshot sees a transaction of that number."""
+"""The ``expired`` of a live row: no snapshot sees a transaction of that number."""
 
 _EPOCH = 2**32
 
 
 def wire_of(snapshot: Snapshot) -> Wire:
-    """Return a snapshot as a ``pg_snapshot`` argument. Raises InvalidRequest for one PostgreSQL cannot have given.
+    """Return a snapshot as a ``pg_snapshot`` argument.
 
     PostgreSQL rejects bounds whose lower 32 bits are zero, and gives no transaction such an id: after 2**32 - 1 comes
     2**32 + 3. The snapshot behind the last transaction of an epoch has such bounds, so the next number is sent instead,
     which means the same; ``snapshot_of`` undoes it.
+
+    Raises InvalidRequest for a snapshot that PostgreSQL cannot have produced.
     """
     xmin, xmax, in_progress = snapshot[:3]
     if not 0 < xmin <= xmax < LIVE:
@@ -32,7 +34,7 @@ def wire_of(snapshot: Snapshot) -> Wire:
 
 
 def is_possible(snapshot: Snapshot) -> bool:
-    """Return whether PostgreSQL can have given the snapshot."""
+    """Return whether PostgreSQL can have produced the snapshot."""
     xmin, xmax, in_progress = snapshot[:3]
     return 0 < xmin <= xmax < LIVE and all(xmin <= xid < xmax for xid in in_progress)
 
@@ -67,17 +69,23 @@ def snapshot_with(taken: Snapshot, own: int) -> Snapshot:
 
 
 def trimmed(snapshot: Snapshot, newest: int) -> Snapshot:
-    """Return the snapshot cut off behind the newest transaction of the store that it sees; 0 if it sees none.
+    """Return the snapshot cut off behind the newest transaction of the store that it sees.
 
-    It sees the same data of the store. But it stays the same while ids are used for other things: bundles, garbage
-    collection, vacuum, other tables of the database.
+    The result sees the same data of the store. But it stays the same while ids are used for other things: bundles,
+    garbage collection, vacuum, other tables of the database.
+
+    Args:
+        newest: The id of that transaction; 0 if the snapshot sees none.
     """
     in_progress = frozenset(xid for xid in snapshot.in_progress if xid < newest)
     return Snapshot(min(in_progress, default=newest + 1), newest + 1, in_progress)
 
 
 def raised(snapshot: Snapshot, by: int) -> Snapshot:
-    """Return the snapshot with every id raised by a number. Ids below 1 become 1, which each horizon sees."""
+    """Return the snapshot with a number added to every id.
+
+    Ids that would fall below 1 become 1, which each horizon sees.
+    """
     if not by:
         return snapshot
     xmin, xmax = (max(1, bound + by) for bound in snapshot[:2])
@@ -104,16 +112,24 @@ def newest_seen(snapshot: Snapshot) -> int:
 
 
 def visible(at: str, row: str = "") -> str:
-    """Return SQL that is true for the rows that a snapshot sees. row: the table's alias with its dot, if any."""
+    """Return SQL that is true for the rows that a snapshot sees.
+
+    Args:
+        at: SQL for the snapshot.
+        row: The table's alias with its dot, if any.
+    """
     return f"pg_visible_in_snapshot({row}created, {at}) AND NOT pg_visible_in_snapshot({row}expired, {at})"
 
 
 def ensure_readable(snapshot: Snapshot, *, view: Snapshot, horizon: Snapshot, is_lost: bool = False) -> None:
-    """Raise unless a statement that saw a view and a horizon returned everything there is at a snapshot.
+    """Raise unless a statement with this view and horizon has returned all rows of a snapshot.
 
-    Raises InvalidRequest for a snapshot of another database, Unavailable for one that sees a running transaction, which
-    none given here does, SnapshotExpired for one behind the horizon or lost.
+    Raises:
+        InvalidRequest: The snapshot is of another database.
+        Unavailable: It sees a running transaction, which no snapshot from this store does.
+        SnapshotExpired: It is behind the horizon, or lost.
     """
+    # A snapshot whose whole epoch was collected looks lost too. It is behind the horizon, and is reported as too old.
     if is_lost and snapshot.covers(horizon):
         raise SnapshotExpired(f"the snap token {LOST}")
     if snapshot.xmax > view.xmax:

@@ -1,4 +1,4 @@
-"""The PostgreSQL store. Connects the parts of this package."""
+"""Connects the parts of this package into the PostgreSQL store."""
 
 from __future__ import annotations
 
@@ -67,11 +67,14 @@ _MARK = f"SELECT mark, id_offset FROM {HORIZON}"  # noqa: S608 - a constant
 
 @dataclass(frozen=True, slots=True)
 class StoreCounts:
-    """The state of a store. pools: ``writer``, and ``reader`` if there is a replica.
+    """The counters of a store, for metrics.
 
-    head_reads and head_reads_s: how many head reads there were, and how long they took together. replica_reads:
-    statements tried on the replica, by result: ``answered``; ``behind``, if it had not replayed everything needed;
-    ``failed``; ``unrelated``, if it does not follow the writer. Empty without a replica.
+    Attributes:
+        pools: By name: ``writer``, and ``reader`` if there is a replica.
+        head_reads: How many head reads there were.
+        head_reads_s: How long they took together.
+        replica_reads: The statements tried on the replica, by result: ``answered``; ``behind``, if it had not replayed
+            everything needed; ``failed``; ``unrelated``, if it does not follow the writer. Empty without a replica.
     """
 
     pools: Mapping[str, PoolCounts]
@@ -128,10 +131,13 @@ class PostgresStorage:
 
     @classmethod
     async def open(cls, settings: PostgresSettings, clock: Callable[[], float] = time.time) -> Self:
-        """Open the store in a database that has our tables. clock: Unix seconds.
+        """Open the store in a database that has our tables.
 
-        Raises Unavailable if it cannot be reached, StorageFailed if it refuses us or cannot be served from, saying what
-        to do.
+        Raises Unavailable if the database cannot be reached. Raises StorageFailed, saying what to do, if it refuses the
+        connection or is not fit to serve from.
+
+        Args:
+            clock: Returns Unix seconds.
         """
         pools = await Pools.open(settings)
         try:
@@ -165,7 +171,7 @@ class PostgresStorage:
         return await pages.read_page(self._reads, selection=selection, page=page, make=attribute_of)
 
     async def collect_garbage(self, window_s: float) -> CollectionReport:
-        """See Storage. If several nodes collect at once, one does the work."""
+        """See Storage; if several nodes collect at once, one does the work."""
         await self._heads.ensure_usable()
         report = await self._collector.collect(window_s)
         return replace(report, horizon=raised(report.horizon, self._heads.id_offset))
@@ -179,7 +185,10 @@ class PostgresStorage:
         await eraser.erase(author, set_number="id = least(id, $2)")
 
     async def application_names(self) -> set[str]:
-        """Return the names of the sessions of the database, and ``pooler`` if one may hide some. Raises as ``Pool``."""
+        """Return the application names of the database's sessions, and ``pooler`` if a pooler may hide some.
+
+        Raises as ``Pool.fetch``.
+        """
         query = "SELECT DISTINCT application_name FROM pg_stat_activity WHERE datname = current_database()"
 
         async def read(connection: PooledConnection) -> set[str]:
@@ -189,13 +198,13 @@ class PostgresStorage:
         return await self._pools.writer.read_in_transaction(read)
 
     async def ping(self) -> None:
-        """See Storage. The replica is not checked, since the writer can answer without it."""
+        """See Storage; the replica is not checked, since the writer can answer without it."""
         await self._heads.ping()
         await self._writer.ensure_disk()
 
     @property
     def replica(self) -> ReplicaReader | None:
-        """Reads from the replica; None without one."""
+        """The reader of the replica; None without a replica."""
         return self._reads.replica
 
     @property
@@ -209,7 +218,10 @@ class PostgresStorage:
         )
 
     async def replica_lag_s(self) -> float | None:
-        """Return how far the replica lags, as ``ReplicaLag`` measures it; None without one. Raises as ``ping``."""
+        """Return how far the replica lags, as ``ReplicaLag`` measures it; None without a replica.
+
+        Raises as ``ping``.
+        """
         return None if self._lag is None else await self._lag.look_s()
 
     async def close(self) -> None:

@@ -98,7 +98,8 @@ _MAX_NAMED_TABLES = 5
 async def record_missed_truncation(writer: Pool) -> int:
     """Record a reset if a table without the trigger may have been truncated, and warn of such tables.
 
-    Returns the ``FILES`` that are accounted for by every later head. Raises as ``Pool.fetch`` and ``Pool.transaction``.
+    Returns the digest ``FILES`` of the files that were examined: every later head shows their truncations. Raises as
+    ``Pool.fetch`` and ``Pool.transaction``.
     """
     ((files, lacking, may_be_truncated),) = await writer.fetch(_EXAMINE)
     if lacking:

@@ -44,7 +44,10 @@ _REPLACE_HORIZON = "INSERT INTO ringward.horizon VALUES (DEFAULT, $1, DEFAULT, $
 
 
 async def ensure_owner(connection: asyncpg.Connection) -> None:
-    """Raise StorageFailed unless the user owns the tables. Fails as a statement does if a migration is missing."""
+    """Raise StorageFailed unless the user owns the tables.
+
+    If a migration is missing, this raises the driver's error.
+    """
     if not await connection.fetchval(_IS_OWNER):
         raise StorageFailed("the user of the database may not rewrite its tables; it must own the schema ringward")
 
@@ -63,7 +66,8 @@ async def lower_ids(connection: asyncpg.Connection, by: int) -> None:
         await connection.execute(f"DELETE FROM ringward.{table} WHERE {ended} <= '{by + LOWEST}'")  # noqa: S608 - names and a number
         changes = ", ".join(f"ALTER COLUMN {column} TYPE xid8 USING {_lowered(column, by)}" for column in columns)
         await connection.execute(f"ALTER TABLE ringward.{table} {changes}")
-    await connection.execute("TRUNCATE ringward.horizon, ringward.moments")  # a new file, hence a new timeline
+    # TRUNCATE gives ``horizon`` a new file, and so begins a new timeline.
+    await connection.execute("TRUNCATE ringward.horizon, ringward.moments")
     horizon = _horizon_after(snapshot_of(wire), by)
     await connection.execute(_REPLACE_HORIZON, wire_of(horizon), id_offset + by, mark)
 

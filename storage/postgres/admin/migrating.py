@@ -34,7 +34,7 @@ from ringward.storage.postgres.errors import translated
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
 
 Connect = Callable[[], Awaitable[asyncpg.Connection]]
-"""Opens a connection to the server that is written to; raises our errors."""
+"""Opens a connection to the writer; raises our errors."""
 
 LATEST = 0
 
@@ -44,7 +44,11 @@ _LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory loc
 
 
 class MigrationStep(NamedTuple):
-    """One step of migration. applied_at is None if the database does not have it."""
+    """One migration step.
+
+    Attributes:
+        applied_at: None if the step is not applied.
+    """
 
     number: int
     file: str
@@ -52,10 +56,13 @@ class MigrationStep(NamedTuple):
 
 
 class Migrations:
-    """The migrations of one database. Alembic keeps its state in module globals: one database at a time per process.
+    """The migrations of one database.
 
-    patience_s: how long to wait for another node that is migrating, and for others' locks on the tables. Longer
-    survives slow steps on large tables, shorter reports sooner that something is in the way.
+    Alembic keeps its state in module globals, so a process can migrate only one database at a time.
+
+    Args:
+        patience_s: How long to wait for another node that is migrating, and for others' locks on the tables. A longer
+            time survives slow steps on large tables; a shorter one reports sooner that the migration is blocked.
     """
 
     def __init__(self, connect: Connect, *, patience_s: float = 60.0, folder: Path = readiness.STEPS_FOLDER) -> None:
@@ -80,19 +87,25 @@ class Migrations:
         return await self._run(lambda connection: self._downgrade(connection, target))
 
     async def reset(self) -> Sequence[MigrationStep]:
-        """Revert all steps, which deletes all data; return those reverted, newest first. Raises as ``up`` does."""
+        """Revert all steps, which deletes all data; return those reverted, newest first.
+
+        Raises as ``up`` does.
+        """
         return await self._run(self._downgrade_all)
 
     async def status(self) -> Sequence[MigrationStep]:
-        """Return every step this version knows, in order. Changes nothing, and never waits. Raises as ``up`` does."""
+        """Return every step that this version knows, in order.
+
+        It changes nothing, and does not wait for a running migration. Raises as ``up`` does.
+        """
         async with self._transaction() as connection:
             return await connection.run_sync(self._steps)
 
     async def wait(self, max_s: float, *, pause_s: float = 1.0) -> None:
-        """Return once all steps are applied, by any node; changes nothing.
+        """Wait until all steps are applied, by any node; this changes nothing itself.
 
-        Raises Unavailable if the database cannot be reached for so long, StorageFailed if steps are missing for so long
-        or, at once, if the database is newer than this version.
+        After ``max_s``, raises Unavailable if the database cannot be reached, and StorageFailed if steps are missing.
+        Raises StorageFailed at once if the database is newer than this version.
         """
         end_s = asyncio.get_running_loop().time() + max_s
         while True:
@@ -115,7 +128,10 @@ class Migrations:
 
     @asynccontextmanager
     async def _transaction(self) -> AsyncIterator[AsyncConnection]:
-        """READ COMMITTED, so that what is read after waiting for the lock is what its last holder left."""
+        """Yield a connection in a transaction.
+
+        It is READ COMMITTED, so that reads after waiting for the lock see what the previous holder committed.
+        """
         engine = create_async_engine(
             "postgresql+asyncpg://",
             poolclass=NullPool,
@@ -138,7 +154,7 @@ class Migrations:
         finally:
             await engine.dispose()
 
-    # --- with SQLAlchemy's own connection, as Alembic wants it ---
+    # --- on SQLAlchemy's synchronous connection, which Alembic needs ---
 
     def _upgrade(self, connection: Connection, target: int) -> Sequence[MigrationStep]:
         before = self._current(connection)
@@ -165,6 +181,7 @@ class Migrations:
 
     def _downgrade_to(self, connection: Connection, before: int, goal: int) -> Sequence[MigrationStep]:
         removed = [step for step in reversed(self._steps(connection)) if goal < step.number <= before]
+        # Reverting all steps deletes the relationships too, so none can lose its times.
         if 0 < goal < _SCHEDULE_STEP <= before:
             _ensure_no_times(connection)
         if removed:
@@ -180,7 +197,10 @@ class Migrations:
         return [MigrationStep(number, file, times.get(number)) for number, file in self._files.items()]
 
     def _current(self, connection: Connection) -> int:
-        """The number of the newest step applied, 0 for none. Raises StorageFailed if this version does not know it."""
+        """Return the number of the newest applied step, 0 for none.
+
+        Raises StorageFailed if this version does not know that step.
+        """
         context = MigrationContext.configure(connection, opts={"version_table_schema": "ringward"})
         current = int(context.get_current_revision() or 0)
         if current and current not in self._files:
@@ -203,7 +223,8 @@ class Migrations:
 def _exact_version(connection: Connection, before: int, after: int) -> Iterator[None]:
     """Show Alembic the newest applied step while it runs; then store the newest step that a node has to know."""
     update = text("UPDATE ringward.alembic_version SET version_num = :version")
-    required = 0  # a compatible step that nodes have to know since it is in use, as the fence of step 5 demands
+    # Alembic's version never goes back below a compatible step that is in use, as step 5 is once its fence is closed.
+    required = 0
     if before in readiness.COMPATIBLE_STEPS:
         required = int(connection.execute(text("SELECT version_num FROM ringward.alembic_version")).scalar_one())
         connection.execute(update, {"version": readiness.revision_of(before)})
@@ -237,7 +258,7 @@ def _ensure_ledger(connection: Connection) -> None:
 
 
 def _note(*, ctx: MigrationContext, step: MigrationInfo, **_: Any) -> None:
-    """Alembic's callback: a step was applied or taken back."""
+    """Record in ``ringward.migrations`` that a step was applied or reverted; Alembic calls this."""
     statement = (
         "INSERT INTO ringward.migrations (number) VALUES (:number)"
         " ON CONFLICT (number) DO UPDATE SET applied_at = excluded.applied_at"
@@ -250,12 +271,13 @@ def _note(*, ctx: MigrationContext, step: MigrationInfo, **_: Any) -> None:
 
 
 def _escaped(path: Path) -> str:
-    """A path as Alembic's configuration wants it, which gives a meaning to percent signs."""
+    """Return a path with its percent signs escaped for Alembic's configuration."""
     return str(path).replace("%", "%%")
 
 
 def _ours(error: DBAPIError) -> AuthzError:
-    """Our error for one of SQLAlchemy's, which wraps its adapter's, which wraps the driver's."""
+    """Translate an error of SQLAlchemy into ours."""
+    # SQLAlchemy's error wraps that of its adapter, which wraps the driver's.
     cause = error.orig.__cause__ if error.orig else None
     if isinstance(cause, asyncpg.LockNotAvailableError):
         return Unavailable("another node is migrating the database, or something else holds its tables, for too long")

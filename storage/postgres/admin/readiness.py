@@ -1,6 +1,6 @@
 """Connects to the database before a node serves, and checks that it can be used.
 
-Checked are the version of the server, the version of the tables, the server's counter of transaction ids, and the
+The checks cover the version of the server, the version of the tables, the server's counter of transaction ids, and the
 sequences.
 """
 
@@ -87,7 +87,11 @@ async def ensure_ready(fetch: Fetch) -> None:
 
 
 def ensure_server_supported(version: int) -> None:
-    """Raise StorageFailed for a server too old; version as PostgreSQL numbers it, 150018 for 15.18."""
+    """Raise StorageFailed if the server is too old.
+
+    Args:
+        version: As PostgreSQL numbers it, such as 150018 for 15.18.
+    """
     if version < OLDEST_SERVER * 10_000:
         raise StorageFailed(
             f"PostgreSQL {version // 10_000} is too old: ringward needs {OLDEST_SERVER} or newer, whose snapshots of"
@@ -96,9 +100,9 @@ def ensure_server_supported(version: int) -> None:
 
 
 def ensure_counter(*, next_id: int, newest_id: int) -> None:
-    """Raise StorageFailed if the server has yet to give the newest transaction id stored.
+    """Raise StorageFailed if the server has not yet assigned the newest transaction id that is stored.
 
-    Stored rows are invisible then, and appear one by one as the server comes to their ids.
+    Stored rows would be invisible then, and appear one by one as the server reaches their ids.
     """
     if newest_id >= next_id:
         raise StorageFailed(
@@ -110,7 +114,7 @@ def ensure_counter(*, next_id: int, newest_id: int) -> None:
 
 
 async def has_current_tables(fetch: Fetch) -> bool:
-    """True if the tables are of this version, so that there is nothing to migrate."""
+    """Return whether the tables are of this version, so that there is nothing to migrate."""
     return await _tables(fetch) == max(step_files())
 
 
@@ -195,7 +199,7 @@ def _ensure_files(uri: str) -> None:
 
 
 def _with_cause(error: BaseException, settings: PostgresSettings) -> AuthzError:
-    """Return our error with its cause, which only the operator reads before a node serves."""
+    """Return our error with its cause in the message, since only the operator sees errors before a node serves."""
     fault = translated(error, place=place_of(settings.writer_uri), code=ErrorCode.DATASTORE)
     if isinstance(fault, Unavailable) and not isinstance(error, TimeoutError):
         return Unavailable(f"{fault} ({cause_of(error)})", fault.code)
@@ -203,7 +207,10 @@ def _with_cause(error: BaseException, settings: PostgresSettings) -> AuthzError:
 
 
 async def is_migrated(settings: PostgresSettings) -> bool:
-    """Return whether the tables are of this version. Raises as ``open_connection``."""
+    """Return whether the tables are of this version.
+
+    Raises as ``open_connection``.
+    """
     connection = await open_connection(settings)
     try:
         return await has_current_tables(connection.fetch)
@@ -216,9 +223,10 @@ async def is_migrated(settings: PostgresSettings) -> bool:
 async def wait_for_server(
     settings: PostgresSettings, patience_s: float, pause: Callable[[float], Awaitable[None]] = asyncio.sleep
 ) -> None:
-    """Return once the writer accepts a connection. A node that starts together with its database may be ready first.
+    """Wait until the writer accepts a connection, retrying with exponential backoff.
 
-    Tries again after pauses that double. Raises as ``open_connection``; Unavailable only after ``patience_s``.
+    A node that starts together with its database may be ready first. Raises as ``open_connection``, but Unavailable
+    only after ``patience_s``.
     """
     waited_s = 0.0
     retries = 0

@@ -4,8 +4,8 @@ This happens after a dump was restored, and after a switch to a server that was 
 carry the ids of the transactions that created them. Rows whose ids the server has not given yet are invisible.
 
 A gap of up to ``MAX_USED_UP`` ids is closed by using them up, in transactions that do nothing; the data is not
-changed. A wider gap is closed by lowering the stored ids (``lowering.py``). For that the server must have given as many
-ids as the kept row versions take. A new server has not, so some are used up first, at most as many again. Older
+changed. A wider gap is closed by lowering the stored ids (``lowering.py``). For that the server must have assigned as
+many ids as the kept row versions span. A new server has not, so up to ``MAX_USED_UP`` are used up first. Older
 versions are lost: what was replaced or deleted more transactions ago, and the snap tokens from that time.
 
 Logical replication also leaves the sequences behind (``sequences.py``), whatever the counter is.
@@ -72,10 +72,14 @@ WHERE subenabled AND datname = current_database()
 
 
 class Counter(NamedTuple):
-    """How the server counts, and what is stored.
+    """The server's counter of transaction ids, compared with the stored ids.
 
-    next_id: what the server gives to the next transaction. newest_id: the newest one stored. running_from: all
-    transactions below have ended. kept_from: the horizon sees all below. max_used_up: how many ids may be used up.
+    Attributes:
+        next_id: The id that the server gives to the next transaction.
+        newest_id: The newest stored id.
+        running_from: All transactions below this id have ended.
+        kept_from: The horizon sees all transactions below this id.
+        max_used_up: How many ids a repair may use up.
     """
 
     next_id: int
@@ -86,12 +90,12 @@ class Counter(NamedTuple):
 
     @property
     def is_behind(self) -> bool:
-        """True if what is stored would come from the future."""
+        """Whether the server has yet to assign an id that is stored."""
         return self.newest_id >= self.next_id
 
     @property
     def missing(self) -> int:
-        """By how many ids the server is behind where it should be."""
+        """How many ids the counter lacks to be ``MARGIN`` beyond the newest stored one."""
         return max(0, self.newest_id + MARGIN + 1 - self.next_id)
 
     @property
@@ -123,10 +127,12 @@ class Counter(NamedTuple):
 
 
 class Repair:
-    """The repair of one database, over one connection at a time.
+    """Repairs one database, over one connection at a time.
 
-    batch_size: ids used up by one statement; larger saves round trips, smaller reports more often. retries: how often
-    a lost connection is opened again. max_used_up: see ``MAX_USED_UP``.
+    Args:
+        batch_size: How many ids one statement uses up. Larger saves round trips; smaller reports progress more often.
+        retries: How often a lost connection is opened again.
+        max_used_up: See ``MAX_USED_UP``.
     """
 
     def __init__(
@@ -145,16 +151,22 @@ class Repair:
         self._clock = clock
 
     async def examine(self) -> Counter:
-        """Return the state of the counter. Raises StorageFailed, Unavailable."""
+        """Return the state of the counter.
+
+        Raises StorageFailed or Unavailable.
+        """
         async with self._connection() as connection:
             return await self._counter(connection)
 
     async def run(self, report: Callable[[Counter], None]) -> Counter:
-        """Close the gap; return the state of the counter at the end. report is called with the state after each step.
+        """Close the gap, and return the state of the counter at the end.
 
         A counter that is not behind is left alone. Raises DeadlineExceeded after ``LIMIT_S``, StorageFailed if nodes
         still write, and Unavailable once the connection was lost too often. In each case another run continues from
         there.
+
+        Args:
+            report: Called with the state after each step.
         """
         ends_at = self._clock() + LIMIT_S
         counter = await self.examine()
@@ -171,7 +183,10 @@ class Repair:
                 retries_left -= 1
 
     async def fix_sequences(self, *, is_dry: bool = False) -> Sequence[str]:
-        """Set the sequences that are behind, unless ``is_dry``; return their tables. Raises as ``examine``."""
+        """Set the sequences that are behind, unless ``is_dry``; return their tables.
+
+        Raises as ``examine``.
+        """
         async with self._connection() as connection:
             lagging = await lagging_sequences(connection.fetch)
             if not is_dry:
@@ -179,24 +194,32 @@ class Repair:
         return [sequence.table for sequence in lagging]
 
     async def lacking_triggers(self) -> Sequence[str]:
-        """Return the tables that lack the trigger for TRUNCATE. Raises as ``examine``."""
+        """Return the tables that lack the trigger for TRUNCATE.
+
+        Raises as ``examine``.
+        """
         async with self._connection() as connection:
             if not await has_current_tables(connection.fetch):  # the migration will add it
                 return []
             return [name for (name,) in await connection.fetch(LACKING_TRIGGERS)]
 
     async def add_triggers(self) -> Sequence[str]:
-        """Add that trigger to the user's own tables; return those that still lack it. Raises as ``examine``."""
+        """Add the trigger for TRUNCATE to the user's own tables; return the tables that still lack it.
+
+        Raises as ``examine``.
+        """
         async with self._connection() as connection, connection.transaction(isolation="read_committed"):
             await connection.execute(";".join([*MAINTENANCE.local_settings(lock_timeout="10s"), ADD_TRIGGERS]))
         return await self.lacking_triggers()
 
     async def begin_timeline(self) -> bool:
-        """Give restored rows a new timeline, which they lack if they went into the old tables; False if that fails.
+        """Begin a new timeline for restored rows; return False if that fails.
 
-        It takes the owner of the tables, and no running dump. Raises as ``examine``.
+        Rows that were restored into the old tables have no timeline of their own. This needs the owner of the tables,
+        and fails while a dump runs. Raises as ``examine``.
         """
         async with self._connection() as connection:
+            # The newest transaction ran on this server, so nothing has been restored since.
             if await connection.fetchval(_IS_OWN):
                 return True
             before = await connection.fetchval(f"SELECT {TIMELINE}")
@@ -208,7 +231,10 @@ class Repair:
             return bool(await connection.fetchval(f"SELECT {TIMELINE}") != before)
 
     async def filling_subscription(self) -> str | None:
-        """Return the name of a subscription that still brings rows. Raises StorageFailed, Unavailable."""
+        """Return the name of a subscription that still replicates rows into the tables; None if there is none.
+
+        Raises as ``examine``.
+        """
         async with self._connection() as connection:
             name: str | None = await connection.fetchval(_FILLING)
         return name
@@ -238,6 +264,7 @@ class Repair:
         async with connection.transaction(isolation="read_committed"):
             await connection.execute(";".join(MAINTENANCE.local_settings()))
             await lock_tables(connection)
+            # Check again, now that the locks keep everything else out.
             await _ensure_no_writes(connection)
             await _ensure_may_lower(connection)
             counter = await self._counter(connection)
@@ -273,7 +300,10 @@ async def _use_up(connection: PooledConnection, ids: int) -> None:
 
 
 async def _run_outside_transaction(connection: PooledConnection, statement: str) -> None:
-    """Run a statement whose work counts even if it ends early: behind a pooler, the role's time limit applies to it."""
+    """Run a statement whose work is kept even if it ends early.
+
+    Behind a pooler the role's time limits apply to it, so a timeout is no error there.
+    """
     try:
         await connection.execute(statement)
     except (asyncpg.QueryCanceledError, asyncpg.LockNotAvailableError):

@@ -1,4 +1,4 @@
-"""Alembic's environment: runs the steps in the transaction of ``storage.postgres.migrating``."""
+"""Runs the steps for Alembic, in the transaction that ``postgres/admin/migrating.py`` has opened."""
 
 from __future__ import annotations
 

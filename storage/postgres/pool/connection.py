@@ -2,8 +2,8 @@
 
 With synchronous replication the server acknowledges a commit once a standby has it. If that wait is
 cancelled, the server answers with a warning only: the rows are visible, and a failover loses them. So COMMIT is never
-cancelled. A caller that is cancelled, or has waited for long enough, leaves alone; the connection stays in use until
-the server has answered.
+cancelled. A caller that is cancelled, or has waited for long enough, returns without the answer; the connection stays
+in use until the server has answered.
 
     answer to COMMIT                          the transaction is
     acknowledged, without a warning           committed, and replicated where commits wait for that
@@ -29,7 +29,7 @@ log = structlog.get_logger(__name__)
 
 CONNECTION_LOST = "the connection to the database was lost during the commit"
 
-_NO_LIMIT_S = 1e8  # at a time limit the driver cancels the statement
+_NO_LIMIT_S = 1e8  # in effect no timeout; None would mean the default, at which the driver cancels the statement
 _BYTE_COUNTS = slice(120, 136)  # tcpi_bytes_acked and tcpi_bytes_received in Linux's struct tcp_info
 _PROBES = 3
 _PROBES_APART_S = 5
@@ -38,12 +38,19 @@ _PROBES_APART_S = 5
 class PooledConnection(asyncpg.Connection):
     """A connection with the state that its pool keeps about it.
 
-    opened_at, idle_since, replace_at: in the loop's time. commit: a COMMIT that the server has not answered yet.
-    warning: the last one the server sent. refuses_writes: known from the start for a standby, otherwise once a write
-    was refused. is_direct: no pooler is in between. begin: SQL that begins a transaction with the settings that the
-    session lacks; empty if it has them (``sessions.py``). pending: the statement that awaits its answer, and since
-    when, by ``time.monotonic``. is_watched: the watchdog may close it. is_time_limited: the driver ends statements
-    after ``statement_timeout_s``.
+    Attributes:
+        opened_at: When it was opened, in the loop's time.
+        idle_since: When it last became idle, in the loop's time.
+        replace_at: When its lifetime ends, in the loop's time.
+        commit: A COMMIT that the server has not answered yet.
+        warning: The last warning that the server sent.
+        refuses_writes: Known from the start for a standby, otherwise once a write was refused.
+        is_direct: Whether no pooler is in between.
+        begin: SQL that begins a transaction with the settings that the session lacks; empty if it has them
+            (``sessions.py``).
+        pending: The statement that awaits its answer, and since when, by ``time.monotonic``.
+        is_watched: Whether the watchdog may close it.
+        is_time_limited: Whether the driver ends statements after ``statement_timeout_s``.
     """
 
     __slots__ = (
@@ -90,7 +97,8 @@ class PooledConnection(asyncpg.Connection):
 
     def setting(self, name: str) -> str | None:
         """Return a setting as last reported by the server; None for one that it does not report."""
-        try:  # `getattr` would first build an AttributeError, for every read
+        # Called directly: ``getattr`` would first build an AttributeError, for every read.
+        try:
             return str(self.get_settings().__getattr__(name))
         except AttributeError:
             return None
@@ -107,7 +115,7 @@ class PooledConnection(asyncpg.Connection):
                 network.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _unanswered_ms(silent_s))
 
     async def execute(self, query: str, *args: object, timeout: float | None = None) -> str:  # noqa: ASYNC109
-        """As the driver's, and sets ``pending``."""
+        """Run a statement as the driver does, and set ``pending`` meanwhile."""
         self.pending = query, monotonic()
         try:
             return await super().execute(query, *args, timeout=timeout if self.is_time_limited else _NO_LIMIT_S)
@@ -115,7 +123,10 @@ class PooledConnection(asyncpg.Connection):
             self.pending = None
 
     async def _do_execute(self, query: str, executor: Any, timeout_s: float | None, **options: Any) -> Any:
-        """The driver runs every statement with rows or parameters through this. After an error, roll back or close."""
+        """Run a statement that has rows or parameters; the driver calls this for each of them.
+
+        After an error, the caller must roll back or close the connection.
+        """
         # Behind a pooler, a single statement gets the required settings only from a transaction around it.
         is_wrapped = self.begin and not self.is_in_transaction()
         if is_wrapped:
@@ -144,7 +155,10 @@ def keepalive_settings(silent_s: int) -> dict[str, str]:
 
 
 def _note_warning(connection: object, message: asyncpg.PostgresLogMessage) -> None:
-    """Keep the last warning. The driver calls this before it returns the result that the warning came with."""
+    """Store a warning of the server in its connection.
+
+    The driver calls this before it returns the result that the warning came with.
+    """
     if isinstance(connection, PooledConnection) and message.severity_en == "WARNING":
         connection.warning = message.message
 
@@ -160,11 +174,14 @@ def _unanswered_ms(silent_s: int) -> int:
 
 
 async def commit(connection: PooledConnection, *, patience_s: float) -> None:
-    """Commit the transaction of a connection. ``connection.commit`` is set until the server has answered.
+    """Commit the transaction of a connection.
+
+    ``connection.commit`` is set until the server has answered.
 
     Raises OutcomeUnknown if the transaction may or may not be committed, from the driver's error if the connection was
     lost. Raises the driver's error as it is if the transaction was rolled back.
     """
+    # COMMIT runs in a task of its own, and ``asyncio.wait`` cancels it neither at the timeout nor with the caller.
     sent = connection.commit = asyncio.get_running_loop().create_task(_acknowledgement_of(connection))
     await asyncio.wait([sent], timeout=patience_s)
     if not sent.done():
@@ -172,6 +189,7 @@ async def commit(connection: PooledConnection, *, patience_s: float) -> None:
         raise outcome_unknown("the database did not acknowledge the commit in time")
     connection.commit = None
     error = sent.exception()
+    # Only an error that the server sent over a working connection proves a rollback.
     if isinstance(error, asyncpg.PostgresError) and not is_lost_connection(error):
         raise error
     if error is not None:
@@ -185,7 +203,8 @@ async def _acknowledgement_of(connection: PooledConnection) -> str:
     """Send COMMIT; return the warning that came with the acknowledgement, empty if there was none."""
     connection.warning = ""
     await connection.execute("COMMIT", timeout=_NO_LIMIT_S)
-    return connection.warning  # read without an await in between: a server that is stopped sends warnings, too
+    # Read with no await since the answer: a server that is shutting down sends warnings too.
+    return connection.warning
 
 
 def outcome_unknown(reason: str) -> OutcomeUnknown:

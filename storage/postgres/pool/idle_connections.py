@@ -3,7 +3,7 @@
 It replaces the driver's pool, whose acquire and release took 125 µs of CPU where a small read takes 100 µs in total,
 and which does not limit the age of connections. Only opening and closing are asynchronous.
 
-A caller that finds none idle gets the first that is opened or brought back. Attempts to connect run in tasks of their
+A caller that finds none idle gets the first that is opened or released. Attempts to connect run in tasks of their
 own, so a slow one succeeds even if its caller gives up. While the server is full, callers share the open connections.
 
 No settings are changed on a connection, so none have to be reset. That saves a round trip after each use, and lets a
@@ -29,18 +29,21 @@ from ringward.storage.postgres.pool.sessions import MONITORING, POOLED, Opener, 
 from ringward.storage.postgres.settings import PostgresSettings
 
 _GOODBYE_S = 1.0
-_ATTEMPTS_APART_S = 1.5  # to connect, after one that hangs or finds the server full
+_ATTEMPTS_APART_S = 1.5  # before the next attempt to connect, after one that hangs or finds the server full
 _RECHECK_S = 0.25  # how often a waiting caller checks whether another attempt is due
-_TRIALS_APART_S = 1.0  # of new connections, while the present ones are read-only
+_TRIALS_APART_S = 1.0  # between two new connections that are tried while the present ones are read-only
 
 _Waiter = asyncio.Future[PooledConnection | BaseException]
 
 
 class IdleConnections:
-    """Holds idle connections to one address, and opens more. Callers must bring back each one, also if it is closed.
+    """Holds idle connections to one address, and opens more.
 
-    may_be_standby: read-only connections are as good as others. A timer closes connections that have been idle for
-    long, down to the least number wanted; old ones are closed when they are brought back.
+    Callers must release each connection that they take, even a closed one. A timer closes connections that have been
+    idle for ``idle_s``, down to ``min_connections``. A connection beyond its lifetime is closed when it is released.
+
+    Args:
+        may_be_standby: Whether read-only connections are acceptable, so that they are not replaced.
     """
 
     def __init__(
@@ -56,8 +59,8 @@ class IdleConnections:
         self._idle: list[PooledConnection] = []
         self._timer: asyncio.TimerHandle | None = None
         self._is_closed = self._is_trying_for_writes = False
-        self._waiters: dict[_Waiter, float] = {}  # since when, in order
-        self._attempts: dict[asyncio.Task[PooledConnection], float] = {}  # the same
+        self._waiters: dict[_Waiter, float] = {}  # each with the time it began to wait, oldest first
+        self._attempts: dict[asyncio.Task[PooledConnection], float] = {}  # each with the time it began
 
     @property
     def taken(self) -> int:
@@ -80,7 +83,7 @@ class IdleConnections:
         return IdleConnections(self._uri, settings, may_be_standby=True, kind=MONITORING)
 
     async def take(self) -> PooledConnection:
-        """Return the idle connection that was used last, or else the next that is opened or brought back.
+        """Return the idle connection that was used last, or else the next that is opened or released.
 
         Raises what the driver raises, and Misconfigured for an address that cannot be read.
         """
@@ -88,6 +91,7 @@ class IdleConnections:
             connection = self._idle.pop()
             if connection.is_closed():
                 continue
+            # After a failover the name may lead to the new primary by now, so try a new connection in place of this.
             if connection.is_read_only and self._is_time_for_trial():
                 connection.terminate()
                 self._is_trying_for_writes = True
@@ -97,11 +101,12 @@ class IdleConnections:
         return await self._wait()
 
     def bring_back(self, connection: PooledConnection) -> None:
-        """Take back a connection, which must be in no transaction and run no statement."""
+        """Release a connection, which must be in no transaction and run no statement."""
         self.in_use.discard(connection)
         now_s = self._loop.time()
         if connection.is_closed() or now_s >= connection.replace_at or connection.opened_at < self._oldest_at:
             connection.terminate()
+            # A waiter may have counted on this connection, and there is room for a new one now.
             self._open_more()
         else:
             self._offer(connection, now_s)
@@ -112,17 +117,18 @@ class IdleConnections:
             connection.refuses_writes = True
 
     def replace_all(self) -> None:
-        """Close the idle connections now, and those in use when they are brought back."""
+        """Close the idle connections now, and those in use when they are released."""
+        # Strictly later than now, since the loop's clock may not have moved since a connection was opened.
         self._oldest_at = nextafter(self._loop.time(), inf)
         self.drop_idle()
 
     def drop_idle(self) -> None:
-        """Close the idle connections at once, after one like them was found dead."""
+        """Close the idle connections at once, as when another connection to the same server was found dead."""
         while self._idle:
             self._idle.pop().terminate()
 
     async def close(self) -> None:
-        """Close the idle connections, and from now on each one that is brought back. Idempotent."""
+        """Close the idle connections, and from now on each one that is released; idempotent."""
         self._is_closed = True
         if self._timer is not None:
             self._timer.cancel()
@@ -140,6 +146,7 @@ class IdleConnections:
                 connection.terminate()
 
     def _is_time_for_trial(self) -> bool:
+        """Return whether a read-only connection is to be replaced now, and if so start the pause until the next."""
         now_s = self._loop.time()
         if self._may_be_standby or now_s < self._next_trial_at:
             return False
@@ -147,9 +154,11 @@ class IdleConnections:
         return True
 
     async def _wait(self) -> PooledConnection:
+        """Wait for the next connection that is opened or released."""
         waiter = _Waiter()
         self._waiters[waiter] = self._loop.time()
         try:
+            # Wake up now and then, since an attempt that hangs triggers no callback and must be followed by another.
             while not waiter.done():
                 self._open_more()
                 await asyncio.wait([waiter], timeout=_RECHECK_S)
@@ -184,16 +193,19 @@ class IdleConnections:
         waiter.set_result(outcome)
 
     def _open_more(self) -> None:
-        """Have a recent attempt to connect for each waiter, within the limit of connections."""
+        """Start attempts to connect until each waiter has a recent one, within the limit of connections."""
         loop = self._loop
         if self._is_closed:
             for waiter in list(self._waiters):
                 self._wake(waiter, ConnectionAbortedError("the pool is closed"))
+        # The server was full a moment ago. Wait for a connection in use, or a running attempt, if there is any.
         if loop.time() < self._full_until and (self.in_use or self._attempts):
             return
+        # Older attempts may hang, so they count against the limit but serve no waiter.
         recent = sum(loop.time() - began_at < _ATTEMPTS_APART_S for began_at in self._attempts.values())
         room = self._settings.max_connections - len(self.in_use) - len(self._idle) - len(self._attempts)
         for _ in range(min(len(self._waiters) - recent, room)):
+            # An attempt belongs to no caller, so it does not inherit this one's context.
             attempt = loop.create_task(self._opener.open(), context=Context())
             self._attempts[attempt] = loop.time()
             attempt.add_done_callback(self._end_attempt)
@@ -203,10 +215,12 @@ class IdleConnections:
         if attempt.cancelled():
             return
         if (error := attempt.exception()) is not None:
+            # Callers that came after the attempt began get one of their own: the server may be back by now.
             self._fail_waiters(error, arrived_by=began_at)
             self._open_more()
             return
         connection = attempt.result()
+        # The name leads to a primary again, so older connections may be to the demoted server.
         if self._is_trying_for_writes and not connection.is_read_only:
             self._oldest_at = connection.opened_at
             self.drop_idle()
@@ -214,7 +228,9 @@ class IdleConnections:
         self._offer(connection, connection.opened_at)
 
     def _fail_waiters(self, error: BaseException, *, arrived_by: float) -> None:
-        """Pass on the error of an attempt. At a full server, callers wait as they do at a full pool."""
+        """Fail the waiters that arrived by a given time with the error of an attempt to connect."""
+        # A full server is treated like a full pool: callers wait for one of our other connections, and fail only after
+        # ``acquire_timeout_s``.
         if is_server_full(error) and (self.in_use or self._idle or self._attempts):
             now_s = self._loop.time()
             self._full_until = now_s + _ATTEMPTS_APART_S
@@ -226,7 +242,7 @@ class IdleConnections:
         self._timer = self._loop.call_later(self._settings.idle_s, self._close_unused)
 
     def _close_unused(self) -> None:
-        """Close the connections that were idle for the whole time, those idle for the longest time first."""
+        """Close the connections that have been idle for ``idle_s``, longest first, down to ``min_connections``."""
         unused_since = self._loop.time() - self._settings.idle_s
         while len(self._idle) + self.taken > self._settings.min_connections and self._idle:
             if self._idle[0].idle_since > unused_since and not self._idle[0].is_closed():

@@ -1,5 +1,4 @@
-"""A connection pool: how many callers may use a connection, how long they wait, and how connections recover from
-errors.
+"""Limits how many callers use a connection and how long they wait for one, and cleans connections after errors.
 
 A caller that finds all connections in use waits, in order of arrival, and the number of waiting callers is limited. A
 task holds at most one connection of all pools at any time, so no holder waits for another.
@@ -35,19 +34,26 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 _CLEANUP_S = 2.0  # for the server to confirm that a statement is cancelled and its transaction undone
-_PROBE_COMMIT_S = 5  # a server that waits for its standby answers to that
+_PROBE_COMMIT_S = 5  # keepalive during an unanswered COMMIT; a server that waits for its standby still answers probes
 _RETRY_AFTER_S = 1.0
-_LATER_S = 1.0  # after our own time limit, the server ends a statement
+_LATER_S = 1.0  # how long after our own time limit the server ends a statement
 _IDLE_MS = 10_000  # the server would keep the transaction of a node that has disappeared, and its locks, for hours
 
 
 @dataclass(frozen=True, slots=True)
 class PoolCounts:
-    """The state of one pool. used, idle, waiting: connections and requests now. most: how many connections it may have.
+    """The counters of one pool.
 
-    opened: connections opened so far. uses: how often one was handed out. waits, waited_s: how many requests had to
-    wait, and for how long together. refused: requests that got none, since too many were waiting or none became free in
-    time.
+    Attributes:
+        used: The connections in use now.
+        idle: The connections idle now.
+        most: How many connections the pool may have.
+        waiting: The requests that wait for a connection now.
+        opened: How many connections were opened so far.
+        uses: How often a connection was handed out.
+        waits: How many requests had to wait.
+        waited_s: How long they waited together.
+        refused: How many requests got no connection, since too many were waiting or none became free in time.
     """
 
     used: int
@@ -62,7 +68,13 @@ class PoolCounts:
 
 
 class Pool:
-    """Gives callers connections to one server. Used from one event loop. place: names the server in messages."""
+    """Gives callers connections to one server.
+
+    Used from one event loop.
+
+    Args:
+        place: Names the server in messages.
+    """
 
     def __init__(self, connections: IdleConnections, *, place: str, settings: PostgresSettings) -> None:
         self._connections = connections
@@ -85,7 +97,7 @@ class Pool:
 
     @classmethod
     async def open(cls, uri: str, *, place: str, settings: PostgresSettings) -> Self:
-        """Open a pool, with its least number of connections, over a server that answers.
+        """Open a pool with ``min_connections`` connections, and at least one, which proves that the server answers.
 
         Raises as ``fetch``, and Misconfigured for an address that cannot be read.
         """
@@ -98,12 +110,16 @@ class Pool:
         return pool
 
     async def open_least(self) -> None:
-        """Open the least number of connections. Raises as ``open``."""
+        """Open ``min_connections`` connections, and at least one.
+
+        Raises as ``open``.
+        """
         least = max(1, min(self._settings.min_connections, self._settings.max_connections))
         taken: list[PooledConnection] = []
         try:
+            # Hold each connection until the end, or the next call would take the same one again.
             for _ in range(least):
-                taken.append(await self._connections.take())  # noqa: PERF401 - what is taken is brought back
+                taken.append(await self._connections.take())  # noqa: PERF401 - those taken before an error are released
         except DRIVER_ERRORS as error:
             raise translated(error, place=self._place, code=ErrorCode.DATASTORE) from error
         finally:
@@ -111,8 +127,9 @@ class Pool:
                 self._connections.bring_back(connection)
 
     def fetch(self, statement: str, *arguments: object) -> Coroutine[object, None, list[asyncpg.Record]]:
-        """Return all rows of a statement, which must change nothing: it runs again if its connection turns out to be
-        dead.
+        """Return all rows of a statement.
+
+        The statement must change nothing, since it runs again if its connection turns out to be dead.
 
         Raises Unavailable, StorageFailed (EXECUTION), LimitExceeded if too many are waiting, InvalidRequest
         (VALIDATION) for text the database cannot hold.
@@ -121,12 +138,16 @@ class Pool:
 
     @asynccontextmanager
     async def transaction(self, first: str = "") -> AsyncIterator[PooledConnection]:
-        """Give a connection in a READ COMMITTED transaction, which is committed at the end of the block or undone by an
-        error. first: SQL without parameters that is sent together with BEGIN, and takes the locks.
+        """Yield a connection in a READ COMMITTED transaction, which commits at the end of the block.
 
-        Raises as ``fetch``, with the code DATASTORE, and never runs again. What the driver raises inside the block
-        becomes ours when it leaves the block; its cause is the driver's error. Raises OutcomeUnknown as ``commit``
-        does. The connection's ``commit`` then tells when it is free again, also for a caller that is cancelled.
+        An error in the block rolls it back, and the transaction is never retried. The driver's errors become ours when
+        they leave the block, with the driver's error as their cause.
+
+        Raises as ``fetch``, with the code DATASTORE, and OutcomeUnknown as ``commit`` does. The connection's ``commit``
+        then shows when it is free again, also after the caller was cancelled.
+
+        Args:
+            first: SQL without parameters that is sent together with BEGIN, and takes the locks.
         """
         async with self._connection(ErrorCode.DATASTORE) as connection:
             with waiting_for("lock" if first else "store"):
@@ -135,7 +156,10 @@ class Pool:
             await commit(connection, patience_s=self._settings.statement_timeout_s)
 
     async def read_in_transaction(self, work: Callable[[PooledConnection], Awaitable[T]]) -> T:
-        """Run statements that all see one state, and change nothing. Retries and raises as ``fetch``."""
+        """Run read-only statements that all see one state of the database.
+
+        Retries and raises as ``fetch``.
+        """
 
         async def in_transaction(connection: PooledConnection) -> T:
             await connection.execute(self._begin_reading)
@@ -146,14 +170,16 @@ class Pool:
         return await self._read(in_transaction)
 
     async def close(self) -> None:
-        """Refuse new and waiting callers, let running ones finish, then close all connections. Idempotent.
+        """Refuse new and waiting callers, let running ones finish, then close all connections; idempotent.
 
         Commits whose callers have left are not waited for; the server finishes them.
         """
         self._is_closed = True
         for connection in self._left_committing:
             connection.terminate()
-        async with self._closing:  # two callers that each take some places would wait for each other
+        # Taking every slot waits for all running callers. The lock keeps two calls of ``close`` from each taking some
+        # slots and waiting for the other's.
+        async with self._closing:
             taken = 0
             try:
                 for _ in range(self._settings.max_connections):
@@ -162,13 +188,14 @@ class Pool:
             finally:
                 try:
                     await asyncio.gather(self._watchdog.close(), self._connections.close())
-                finally:  # another call of close, after this one was cancelled, needs them
+                finally:
+                    # A later call of ``close`` needs the slots too, as when this one was cancelled.
                     for _ in range(taken):
                         self._places.release()
 
     @property
     def counts(self) -> PoolCounts:
-        """The figures at this moment."""
+        """The counters at this moment."""
         connections = self._connections
         return PoolCounts(
             used=connections.taken,
@@ -200,11 +227,15 @@ class Pool:
         return f"Pool({self._place}, {connections.taken} in use, {connections.idle} idle, {self._waiting} waiting)"
 
     async def _read(self, work: Callable[[PooledConnection], Awaitable[T]], *, is_retry: bool = False) -> T:
-        """As ``_connection``, with one retry, and without the cost of a context manager, which every read would pay."""
+        """Run ``work`` on a connection, and once more if that connection was lost.
+
+        This repeats ``_connection`` to avoid the cost of a context manager, which every read would pay.
+        """
         try:
             with waiting_for("store"):
                 connection = await self._take(ErrorCode.EXECUTION)
-                connection.is_watched = not is_retry  # a slow read gets through even if it was mistaken for silence
+                # The watchdog may have mistaken a slow read for silence, so it leaves the retry alone.
+                connection.is_watched = not is_retry
                 try:
                     result = await work(connection)
                 except BaseException as error:
@@ -236,6 +267,7 @@ class Pool:
             # This does not wait, so it needs no timer and is not counted as a wait.
             await self._places.acquire()
         try:
+            # The pool may have been closed during the wait.
             self.ensure_open(code)
             self._uses += 1
             return await self._connections.take()
@@ -246,14 +278,17 @@ class Pool:
             raise
 
     async def _recover(self, connection: PooledConnection, error: BaseException, code: ErrorCode) -> None:
-        """Clean a connection after an error, in the background if its caller is to leave at once.
+        """Clean a connection after an error, and release it.
 
-        Raises our error for one of the driver's; any other is for the caller to raise again.
+        Raises our error in place of one of the driver's. The caller must raise any other error again.
         """
         connection.refuses_writes |= isinstance(error, asyncpg.ReadOnlySQLTransactionError)
         if is_lost_connection(error):
-            self._connections.drop_idle()  # they may be dead too, and show it only when a retry uses them
+            # The idle connections may be dead too, and the retry would fail on one of them.
+            self._connections.drop_idle()
         cleaning = self._start_cleaning(connection)
+        # These callers return at once, and cleaning goes on in the background: it may have to wait for a COMMIT that
+        # the server does not answer.
         if isinstance(error, asyncio.CancelledError | OutcomeUnknown):
             return
         await asyncio.shield(cleaning)
@@ -266,21 +301,28 @@ class Pool:
         self._places.release()
 
     def _start_cleaning(self, connection: PooledConnection) -> asyncio.Task[None]:
-        """The place of the connection stays taken until it is clean, so ``close`` waits for that too."""
+        """Start cleaning a connection in a task of its own.
+
+        Its slot stays taken until it is clean, so ``close`` waits for the task too.
+        """
         task = asyncio.get_running_loop().create_task(self._clean(connection))
         self._cleaning.add(task)
         task.add_done_callback(self._cleaning.discard)
         return task
 
     async def _clean(self, connection: PooledConnection) -> None:
-        """Make a connection usable again, or close it. The driver sends nothing more until a cancellation is over."""
+        """Make a connection usable again, or close it; then release it."""
         try:
             if connection.commit is not None:
                 await self._finish(connection, connection.commit)
+            # The driver sends nothing until a cancellation is over, so the answer to ROLLBACK also proves that no
+            # cancellation can hit the next user's statement.
             if not connection.is_closed():
                 await connection.execute("ROLLBACK", timeout=_CLEANUP_S)
-        except DRIVER_ERRORS as error:  # the caller gets the first error
+        except DRIVER_ERRORS as error:
+            # Not raised, since the caller gets the error that led here.
             connection.terminate()
+            # The server is silent, as after a failover, so the idle connections probably are too.
             if isinstance(error, TimeoutError):
                 self._connections.drop_idle()
         except BaseException:
@@ -290,15 +332,18 @@ class Pool:
             self._give_back(connection)
 
     async def _finish(self, connection: PooledConnection, sent: asyncio.Task[str]) -> None:
-        """Wait for the answer to a COMMIT whose caller has left, as long as server and pool are there."""
+        """Wait for the answer to a COMMIT whose caller has left, until the connection is lost or the pool closed."""
         self._left_committing.add(connection)
         try:
+            # ``close`` may have run before this connection was in the set, and does not wait for such commits.
             if self._is_closed:
                 connection.terminate()
+            # This wait has no time limit, so only keepalive probes end it if the server has disappeared.
             if not connection.is_closed():
                 connection.probe(_PROBE_COMMIT_S)
             await asyncio.wait([sent])
-            sent.exception()  # otherwise the event loop logs it
+            # Retrieve the error, or the event loop would log it.
+            sent.exception()
         finally:
             self._left_committing.discard(connection)
             connection.commit = None
@@ -332,7 +377,10 @@ class Pools:
 
     @classmethod
     async def open(cls, settings: PostgresSettings) -> Self:
-        """Open both pools. A reader that does not answer is tried again when it is needed. Raises as ``Pool.open``."""
+        """Open both pools.
+
+        A replica that does not answer is tried again when it is needed. Raises as ``Pool.open``.
+        """
         writer = await Pool.open(settings.writer_uri, place="PostgreSQL", settings=settings)
         if settings.reader_uri is None:
             return cls(writer, writer)
@@ -353,12 +401,12 @@ class Pools:
 
     @property
     def counts(self) -> Mapping[str, PoolCounts]:
-        """The figures of each at this moment, by what it is for."""
+        """The counters of each pool at this moment, under the names ``writer`` and ``reader``."""
         writer = {"writer": self.writer.counts}
         return writer if self.reader is self.writer else {**writer, "reader": self.reader.counts}
 
     async def close(self) -> None:
-        """Close both. Idempotent."""
+        """Close both pools; idempotent."""
         try:
             await self.reader.close()
         finally:

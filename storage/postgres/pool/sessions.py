@@ -50,7 +50,9 @@ _FOREIGN_PROBE_AFTER_S = 20
 class SessionKind(NamedTuple):
     """The settings of sessions with one purpose.
 
-    required: hold for every statement; values as SHOW returns them. preferred: sent only as start-up options.
+    Attributes:
+        required: Settings that must hold for every statement, with values as SHOW returns them.
+        preferred: Settings that are sent only as start-up options.
     """
 
     required: Mapping[str, str]
@@ -80,7 +82,11 @@ MONITORING = SessionKind({**_FOR_STATEMENTS, "role": "none"})
 
 
 class Opener:
-    """Opens sessions at one address, and remembers whether a pooler is there. opened: how many were opened."""
+    """Opens sessions at one address, and remembers whether a pooler is there.
+
+    Attributes:
+        opened: How many sessions were opened.
+    """
 
     def __init__(self, uri: str, settings: PostgresSettings, kind: SessionKind) -> None:
         self._uri = uri
@@ -89,26 +95,34 @@ class Opener:
         self._silent_s = max(1, round(settings.health_check_period_s))
         self._sends_options = not settings.is_behind_pooler
         self._detects_pooler = kind is POOLED and settings.is_behind_pooler is None  # to stop preparing statements
-        self._is_direct = False  # known to be, and the options take effect
+        self._is_direct = False  # True once a session has shown that there is no pooler and the options take effect
         self.opened = 0
 
     async def open(self) -> PooledConnection:
-        """Open a session. Raises what the driver raises, and Misconfigured for an address that cannot be read."""
+        """Open a session.
+
+        Raises what the driver raises, and Misconfigured for an address that cannot be read.
+        """
+        # Read once, since a concurrent attempt may detect a pooler while this one connects.
         sends_options = self._sends_options
         try:
             connection = await self._connect(sends_options=sends_options)
         except asyncpg.PostgresError as error:
             if not (sends_options and _refuses_options(error)):
                 raise
+            # Only a pooler refuses the start-up options.
             return await self._open_behind_pooler()
         try:
+            # A pooler may also accept the options and ignore them. It then reports a process id of its own.
             if sends_options and not self._is_direct:
                 is_own_process = f"pg_backend_pid() = {connection.get_server_pid()}"
                 self._is_direct = await self._holds(connection, is_own_process, *self._requirements())
                 if not self._is_direct and self._detects_pooler:
+                    # This connection caches prepared statements, which a pooler would mix up, so it can't be used.
                     connection.terminate()
                     return await self._open_behind_pooler()
             connection.is_direct = sends_options and self._is_direct
+            # If the defaults lack a required setting, each single statement gets a transaction that sets it.
             if not connection.is_direct and not await self._holds(connection, *self._requirements()):
                 connection.begin = self._kind.begin()
             is_standby = connection.setting("in_hot_standby")  # reported from version 14 on
@@ -142,9 +156,11 @@ class Opener:
                 connection_class=PooledConnection,
                 server_settings=options if sends_options else None,
             )
-        except OSError:  # a certificate that is not trusted is a ValueError too
+        except OSError:
+            # An untrusted certificate is both an OSError and a ValueError, and must not count as a bad address.
             raise
-        except ValueError as error:  # the driver's reading of the address; its text may quote a part of the password
+        except ValueError as error:
+            # The driver could not parse the address. Its message may quote a part of the password.
             reason = f": {error}" if isinstance(error, asyncpg.exceptions.ClientConfigurationError) else ""
             raise Misconfigured(f"the address of the database cannot be read{reason}") from error
 
@@ -170,7 +186,11 @@ class Opener:
 async def connect_to_foreign(uri: str, command: str, unreadable: type[Exception]) -> PooledConnection:
     """Connect a command to another program's database, whose defaults stay in effect.
 
-    Raises ``unreadable`` for a bad address, and DRIVER_ERRORS.
+    Raises DRIVER_ERRORS if the connection fails.
+
+    Args:
+        command: The name of the command, for the session's application name.
+        unreadable: The error to raise for an address that cannot be read.
     """
     settings = PostgresSettings(
         uri, connect_timeout_s=_FOREIGN_CONNECT_TIMEOUT_S, health_check_period_s=_FOREIGN_PROBE_AFTER_S
@@ -182,5 +202,6 @@ async def connect_to_foreign(uri: str, command: str, unreadable: type[Exception]
 
 
 def _refuses_options(error: asyncpg.PostgresError) -> bool:
-    """Proxies answer with SQLSTATE 0A000; pgbouncer has one state for nearly everything."""
+    """Return whether an error means that a pooler refuses the start-up options."""
+    # Proxies answer with SQLSTATE 0A000. pgbouncer has one state for nearly everything, so its text decides.
     return isinstance(error, asyncpg.FeatureNotSupportedError) or "unsupported startup parameter" in str(error)

@@ -50,10 +50,13 @@ SELECT pid, pg_terminate_backend(pid) FROM waiting WHERE pid IN (
 
 
 class StalledSessions:
-    """Searches for stalled holders while a write of this node waits for its locks. connect: opens a connection outside
-    the pool, whose connections may all be waiting.
+    """Searches for stalled lock holders while a write of this node waits for its locks.
 
-    node_lock: SQL for the lock that each write of this node takes first.
+    Args:
+        connect: Opens a connection outside the pool, whose connections may all be waiting.
+
+    Attributes:
+        node_lock: SQL for the lock that each write of this node takes first.
     """
 
     def __init__(self, connect: Callable[[], Awaitable[asyncpg.Connection]]) -> None:
@@ -65,6 +68,7 @@ class StalledSessions:
     def watch(self, keys: Sequence[int]) -> Callable[[], None]:
         """Record that a write waits for locks; return an idempotent function to call when it no longer does."""
         write = object()
+        # Most writes get their locks at once, so the search begins only after a pause.
         timer = asyncio.get_running_loop().call_later(_PAUSE_S, self._add, write, keys, context=Context())
 
         def end() -> None:

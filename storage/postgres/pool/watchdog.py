@@ -48,6 +48,7 @@ class _Overdue(NamedTuple):
     traffic: bytes
 
     def is_progressing(self, working: Sequence[asyncpg.Record]) -> bool:
+        """Return whether the statement has ended, bytes have moved, or the server is working on it."""
         connection = self.connection
         if connection.is_closed() or connection.pending is not self.pending or connection.traffic != self.traffic:
             return True
@@ -57,7 +58,11 @@ class _Overdue(NamedTuple):
 
 
 class Watchdog:
-    """Watches the connections in use, from its creation until ``close``. place: names the server in the log."""
+    """Watches the connections in use, from its creation until ``close``.
+
+    Args:
+        place: Names the server in the log.
+    """
 
     def __init__(self, connections: IdleConnections, *, place: str) -> None:
         self._connections = connections
@@ -68,7 +73,7 @@ class Watchdog:
         self._task = asyncio.get_running_loop().create_task(self._run(), context=Context())
 
     async def close(self) -> None:
-        """Stop watching. Idempotent."""
+        """Stop watching; idempotent."""
         self._task.cancel()
         await self._monitors.close()
         await asyncio.wait([self._task])
@@ -97,8 +102,10 @@ class Watchdog:
     async def _close_silent(self, overdue: Sequence[_Overdue]) -> None:
         if not (suspects := await self._without_progress(overdue)):
             return
-        await asyncio.sleep(_INTERVAL_S + self._latency_s)  # for an answer that is on its way
-        self._monitors.drop_idle()  # only a new connection shows where a retry would go
+        # The server may have just finished the statement. Give its answer time to arrive, then ask again.
+        await asyncio.sleep(_INTERVAL_S + self._latency_s)
+        # Ask on a new connection, since only that shows where a retry would go.
+        self._monitors.drop_idle()
         if silent := await self._without_progress(suspects):
             log.warning("closed silent connections to the database", place=self._place, connections=len(silent))
             self._connections.drop_idle()
@@ -106,10 +113,13 @@ class Watchdog:
                 each.connection.terminate()
 
     async def _without_progress(self, overdue: Sequence[_Overdue]) -> list[_Overdue]:
+        """Ask the server what it is working on, and return the overdue connections that show no progress."""
         monitor = await self._monitors.take()
-        self._monitors.drop_idle()  # those of further attempts to connect
+        # Slow attempts to connect may have left further connections, which are not needed.
+        self._monitors.drop_idle()
         began_at = monotonic()
         try:
+            # The limit grows with the last latency, also after a timeout, so a slow server is reached in the end.
             async with asyncio.timeout(min(_MIN_TIMEOUT_S + 3 * self._latency_s, _MAX_TIMEOUT_S)):
                 working = await monitor.fetch(_WORKING)
         except BaseException:

@@ -1,8 +1,8 @@
-"""The first tables and indexes.
+"""Creates the first tables and indexes.
 
-All lie in a schema of their own, so that they share a database with anything else. Names and ids compare by their
-bytes (COLLATE "C"), as everywhere in Ringward. Every key leads with the tenant, which is what a partitioned or
-distributed table is cut by.
+All are in a schema of their own, so that they can share a database with other programs. Names and ids compare by their
+bytes (COLLATE "C"), as everywhere in Ringward. Every key begins with the tenant, so that a table can be partitioned or
+distributed by tenant.
 
 A row carries the transaction that created it and the one that expired it; no snapshot sees the number that stands for
 "not expired". ``tuples_by_entity`` answers a membership by one descent; direct subjects have the empty
@@ -19,7 +19,7 @@ revision = "0001"
 down_revision = None
 
 LIVE = 9223372036854775807
-"""The ``expired`` of a row nobody has expired."""
+"""The ``expired`` of a live row."""
 
 _UP = f"""
 CREATE TABLE ringward.transactions (
@@ -127,7 +127,7 @@ _TABLES = (
 
 
 def upgrade() -> None:
-    """Make everything; the schema itself is there already, since Alembic's own table lies in it."""
+    """Create the tables and indexes; the schema exists already, since Alembic's own table is in it."""
     for statement in _UP.split(";\n"):
         op.execute(statement)
 

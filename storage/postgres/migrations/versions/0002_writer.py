@@ -1,8 +1,8 @@
 """Adds the writer's identity and the offset of its transaction ids.
 
-``writer_started``: when the server was started that last took writes. Only a standby of that server shows the same.
-``id_offset``: what is added to stored transaction ids to get those that callers know; see ``repair.py``.
-``mark``: what the database's snap tokens carry, so that those of other databases are known.
+``writer_started``: the start time of the server that last took writes. Only a standby of that server shows the same.
+``id_offset``: what is added to stored transaction ids to get those that callers know; see ``admin/repair.py``.
+``mark``: the number that the database's snap tokens carry, so that tokens of other databases are recognised.
 """
 
 from __future__ import annotations
@@ -23,5 +23,8 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Remove the columns. Snap tokens lose their meaning if the offset was not 0."""
+    """Remove the columns.
+
+    Snap tokens lose their meaning if the offset was not 0.
+    """
     op.execute("ALTER TABLE ringward.horizon DROP COLUMN writer_started, DROP COLUMN id_offset, DROP COLUMN mark")

@@ -1,7 +1,7 @@
-"""The decision log: a row for each recorded check.
+"""Creates the table of the decision log, with a row for each recorded check.
 
-``record`` is the whole of it; the other columns are for searching. It is ``json`` and not ``jsonb``, which refuses some
-texts that callers may send.
+``record`` is the whole record; the other columns are for searching. It is ``json`` and not ``jsonb``, which refuses
+some texts that callers may send.
 """
 
 from __future__ import annotations

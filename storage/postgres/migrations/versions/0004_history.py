@@ -1,4 +1,4 @@
-"""The history: a row for each written or deleted item, and the triggers that insert them.
+"""Creates the history, with a row for each written or deleted item, and the triggers that insert them.
 
 Triggers also record the changes of earlier releases, which know nothing of the table. A node names the author of its
 transaction in the setting ``ringward.author``: a JSON array of caller, request id and reason, in hexadecimal UTF-8.
@@ -120,7 +120,7 @@ END $$
 
 
 def upgrade() -> None:
-    """Create the table and the triggers. No existing row is read or rewritten."""
+    """Create the table and the triggers; no existing row is read or rewritten."""
     op.execute(_TABLE)
     for side in ("entity", "subject"):
         op.execute(_INDEX.format(side=side))

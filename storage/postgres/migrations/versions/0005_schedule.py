@@ -1,4 +1,4 @@
-"""The schedule, which holds the times of relationships, and the fence that keeps earlier releases away from them.
+"""Creates the schedule, which holds the times of relationships, and a fence that keeps earlier releases away from it.
 
 Times are Unix seconds. ``due_at`` is the next start or end of a row. It is null once the row has expired, so its
 indexes hold only live rows, and the planner cannot choose them for other searches.
@@ -140,7 +140,7 @@ END IF
 
 
 def upgrade() -> None:
-    """Create the table and the fence, which stays open. No existing row is read or rewritten."""
+    """Create the table and the fence, which stays open; no existing row is read or rewritten."""
     for statement in _TABLE.split(";\n"):
         op.execute(statement)
     op.execute(_GRANT)

@@ -90,7 +90,7 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Restore the state after step 5. A closed fence stays closed."""
+    """Restore the state after step 5; a closed fence stays closed."""
     for statement in (
         "REVOKE SELECT ON ALL SEQUENCES IN SCHEMA ringward FROM PUBLIC",
         _DROP_TRIGGER,

@@ -50,5 +50,8 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Remove the columns. After another upgrade, the snap tokens of earlier epochs count as lost."""
+    """Remove the columns.
+
+    After another upgrade, the snap tokens of earlier epochs count as lost.
+    """
     op.execute(_LOCKED.format("ALTER TABLE ringward.transactions DROP epoch, DROP concurrent"))

@@ -38,7 +38,7 @@ END
 
 
 def upgrade() -> None:
-    """Replace the trigger's function. No table is locked."""
+    """Replace the trigger's function; no table is locked."""
     _schedule.replace_trigger_body(BODY)
 
 

@@ -1,8 +1,8 @@
 """Adds the triggers that record a TRUNCATE as a *reset*, after which all earlier snapshots have expired.
 
 A reset is a row of ``transactions`` with an empty tenant. Its trigger moves the horizon to a snapshot that sees that
-row, and stores it as a moment, by which ``times.py`` finds the states from then on. Users insert such a row themselves
-after other changes by SQL. See also ``truncation.py``.
+row, and stores it as a moment, by which ``read/times.py`` finds the states from then on. Users insert such a row
+themselves after other changes by SQL. See also ``truncation.py``.
 
 All of this is in the existing function of the history's trigger, since a new function would make ``pg_restore --clean``
 of an earlier dump fail.
@@ -101,7 +101,10 @@ END $$
 
 
 def upgrade() -> None:
-    """Replace the trigger's function, and add the triggers. Writes wait for a moment; reads and dumps go on."""
+    """Replace the trigger's function, and add the triggers.
+
+    Writes wait for a moment; reads and dumps go on.
+    """
     _schedule.replace_trigger_body(_BODY)
     op.execute(ADD_TRIGGERS)
 

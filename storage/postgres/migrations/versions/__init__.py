@@ -1,1 +1,13 @@
-"""The steps, in the order of their names; a step that has been released is never changed."""
+"""Holds the migration steps, which run in the order of their numbers.
+
+A step that has been released is never changed. Earlier releases can run on the steps from 4 on; see
+``COMPATIBLE_STEPS`` in ``postgres/admin/readiness.py``.
+
+    0001, 0002   the tables of the data; the writer's identity and the offset of transaction ids
+    0003         the decision log
+    0004, 0008   the history and its triggers; several authors in one transaction
+    0005, 0006   the schedule of timed relationships, and the fence that keeps earlier releases away from it
+    0007, 0009   epochs, which reveal lost transactions; the triggers that record a TRUNCATE
+
+Start at 0001_tables.py.
+"""
