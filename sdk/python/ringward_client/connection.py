@@ -134,7 +134,7 @@ class Channels:
         if loop:
             _async_channels.add(self)
             self.drop_finished()
-        elif (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
+        elif _is_patched_by_gevent():
             _cooperate_with_gevent()
         access = self._access
         library: Any = grpc.aio if loop else grpc
@@ -145,6 +145,11 @@ class Channels:
 
 
 _async_channels: WeakSet[Channels] = WeakSet()
+
+
+def _is_patched_by_gevent() -> bool:
+    monkey = sys.modules.get("gevent.monkey")
+    return bool(monkey and monkey.is_module_patched("threading"))
 
 
 @cache
@@ -242,11 +247,11 @@ class Connection(_ConnectionBase):
             raise self._failure(error, step) from error
 
     def _call(self, call: Call) -> Any:
-        credentials = self._token()
+        token, spent_s = self._token()
         stub = self.channels.stub(call, None)
         if not self._wants_headers(call):
-            return self._start(stub, call, *credentials)
-        response, finished = self._start(stub.with_call, call, *credentials)
+            return self._start(stub, call, token, spent_s)
+        response, finished = self._start(stub.with_call, call, token, spent_s)
         self._read_headers(call, dict(finished.initial_metadata() or ()))
         return response
 
@@ -330,8 +335,8 @@ class AsyncConnection(_ConnectionBase):
             raise self._failure(error, step) from error
 
     async def _call(self, call: Call, loop: asyncio.AbstractEventLoop) -> Any:
-        credentials = await self._token(call)
-        started = self._start(self.channels.stub(call, loop), call, *credentials)
+        token, spent_s = await self._token(call)
+        started = self._start(self.channels.stub(call, loop), call, token, spent_s)
         response = await started
         if self._wants_headers(call):
             self._read_headers(call, dict(iter(await started.initial_metadata())))

@@ -85,7 +85,8 @@ def current_token(scope: Scope) -> Steps[str]:
     """Return the snap token of the present state: read at it, then watch from it. The key needs the role ``read``."""
     nothing = {"entity": {"type": "_", "ids": ["_"]}}
     call = new_call(scope, *_READ, tenant_id=scope.tenant, filter=nothing, page_size=1)
-    if not (token := (yield from retried(call, read_policy, scope.read_budget)).snap_token):
+    response = yield from retried(call, read_policy, scope.read_budget)
+    if not (token := response.snap_token):
         raise too_old(scope.address, "tell the snap token of a read")
     return str(token)
 

@@ -141,7 +141,8 @@ def is_outside_schema(error: CallFailed) -> bool:
 
 def resume_token(error: CallFailed) -> str:
     """Return the snap token with which a node has ended a watch that it had accepted; empty for any other failure."""
-    return found[1] if (found := _resume_point(str(error))) else ""
+    found = _resume_point(str(error))
+    return found[1] if found else ""
 
 
 def _class_of(code: grpc.StatusCode, text: str) -> type[CallFailed]:

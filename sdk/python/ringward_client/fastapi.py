@@ -50,9 +50,9 @@ class Guard:
             choices = [*islice(product(*(_values_of(request, name) for name in names)), _MAX_ENTITIES + 1)]
             entities = {entity.format_map(dict(zip(names, values, strict=True))) for values in choices}
             try:
-                is_allowed = 0 < len(choices) <= _MAX_ENTITIES and all(
-                    [await self.client.check(subject, permission, each) for each in entities]
-                )
+                is_allowed = 0 < len(choices) <= _MAX_ENTITIES
+                if is_allowed:
+                    is_allowed = all([await self.client.check(subject, permission, each) for each in entities])
             except Unavailable as error:
                 log.warning("authorization is unavailable: %s", error)
                 raise _refusal(request, *_OUTAGE) from error

@@ -31,7 +31,9 @@ from .values import (
 
 T = TypeVar("T")
 
-_ALLOWED, _DENIED = 1, 2  # of CheckResult
+# Values of CheckResult.
+_ALLOWED = 1
+_DENIED = 2
 _LOOKUP_ENTITY = "/base.v1.Permission/LookupEntity", "base.v1.PermissionLookupEntity"
 _BULK_ITEMS = 100  # the contract's limit
 _PAGE_SIZE = 1000
@@ -90,16 +92,19 @@ def check_many(
         try:
             results = yield from results_of(scope, call)
         except CallFailed as error:
-            is_blocked = error.code is grpc.StatusCode.PERMISSION_DENIED and not error.reason  # by a gateway's routes
+            # Older nodes lack Decide, and a gateway's routes may block it. Use BulkCheck for the rest of the call.
+            is_blocked = error.code is grpc.StatusCode.PERMISSION_DENIED and not error.reason
             if not (is_blocked or error.code is grpc.StatusCode.UNIMPLEMENTED) or results_of is _bulk_checked:
                 raise
-            results = yield from (results_of := _bulk_checked)(scope, call)
+            results_of = _bulk_checked
+            results = yield from results_of(scope, call)
         ensure_complete(scope, len(results) == len(items), "a result for each check")
         for question, result in zip(items, results, strict=True):
-            # Check raises an item's error with all its details, or retries it.
-            verdicts.append(
-                (yield from _check(scope, shared, question)) if result is None else _reported(scope, question, result)
-            )
+            if result is None:
+                # Repeat a failed item as a single check, which retries it or raises its error with all details.
+                verdicts.append((yield from _check(scope, shared, question)))
+            else:
+                verdicts.append(_reported(scope, question, result))
     return verdicts
 
 
@@ -249,7 +254,8 @@ def lookup_subjects(
     call.request.page_size = _PAGE_SIZE
     for _ in range(_LIST_ATTEMPTS):
         call.request.continuous_token = ""
-        if pages := (yield from _subject_pages(scope, call)):
+        pages = yield from _subject_pages(scope, call)
+        if pages:
             ids = frozenset(each for page in pages for each in page.subject_ids)
             excluded = frozenset(each for page in pages for each in page.excluded_ids)
             return Subjects(ids, pages[0].everyone, excluded, type=subject_type)

@@ -7,7 +7,10 @@ from typing import Any
 
 from .declarations import InvalidDeclaration
 
-_UNION, _INTERSECTION, _EXCLUSION = 1, 2, 3  # of base.v1.Rewrite
+# Operations of base.v1.Rewrite.
+_UNION = 1
+_INTERSECTION = 2
+_EXCLUSION = 3
 
 _Use = tuple[str, str, bool]  # an entity type, one of its members, and whether that is negated
 

@@ -113,8 +113,10 @@ def ringward_django(request: pytest.FixtureRequest) -> Iterator[None]:
         if "ringward_tenant" in request.fixturenames or "live_server" in request.fixturenames:
             len(redirected)  # in this thread
         testing = sys.modules.get(f"{__package__}.django.testing")
-        if testing and (aliases := _databases_of(request)) and request.getfixturevalue("ringward_schema"):
-            testing.load_rows(aliases, redirected)
+        if testing:
+            aliases = _databases_of(request)
+            if aliases and request.getfixturevalue("ringward_schema"):
+                testing.load_rows(aliases, redirected)
         yield
 
 
@@ -160,7 +162,8 @@ def _databases_of(request: pytest.FixtureRequest) -> Collection[str]:
 
 
 def _program() -> list[str]:
-    if (package := find_spec("ringward")) and package.origin:
+    package = find_spec("ringward")
+    if package and package.origin:
         return [sys.executable, "-m", "ringward"]
     if program := shutil.which("ringward"):
         return [program]

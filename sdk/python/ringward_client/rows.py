@@ -55,7 +55,12 @@ class Difference(NamedTuple):
 
     def __str__(self) -> str:
         """As ``missing document:1#owner@user:ann``; else ``extra`` or ``differs``."""
-        word = "extra" if self.wanted is None else "missing" if self.stored is None else "differs"
+        if self.wanted is None:
+            word = "extra"
+        elif self.stored is None:
+            word = "missing"
+        else:
+            word = "differs"
         if self.subject_type:
             subject = f"{self.subject_type}:{self.subject_id}{self.subject_relation and '#'}{self.subject_relation}"
             return f"{word} {self.entity}#{self.name}@{subject}{' (has a start or an end)' * (self.stored == TIMED)}"
@@ -228,11 +233,11 @@ class StoredRows:
         return new_call(self._scope, method, stem, tenant_id=self._scope.tenant, **fields)
 
     def _pages(self, call: Any, cursor: Cursor | None) -> Iterator[Any]:
-        call.request.page_size, call.request.continuous_token = (
-            (cursor.size, cursor.token) if cursor else (_PAGE_SIZE, "")
-        )
+        call.request.page_size = cursor.size if cursor else _PAGE_SIZE
+        call.request.continuous_token = cursor.token if cursor else ""
         while True:
-            yield (page := self._run(retried(call, read_policy)))
+            page = self._run(retried(call, read_policy))
+            yield page
             if cursor:
                 cursor.token = page.continuous_token
             if cursor or not turn_page(call, page, address=self._scope.address):

@@ -116,7 +116,11 @@ def retried(call: Call, policy: RetryPolicy, budget: RetryBudget | None = None) 
             while True:
                 pause_s = policy(error, retries)
                 retries += 1
-                if pause_s is None or (deadline and monotonic() + pause_s >= deadline) or (yield Pause(pause_s)):
+                if pause_s is None or (deadline and monotonic() + pause_s >= deadline):
+                    gives_up = True
+                else:
+                    gives_up = yield Pause(pause_s)
+                if gives_up:
                     if limit:
                         limit.record_failure()
                     raise

@@ -19,7 +19,8 @@ log = logging.getLogger("ringward_client")
 
 _CHANGES_PER_TURN = 500
 _OPERATIONS = (1, 2, 3)  # of FeedChange: create, delete, schedule
-_FEED, _WATCH = "/ringward.v1.Feed/Watch", "/base.v1.Watch/Watch"  # the messages of the first extend the second's
+_FEED = "/ringward.v1.Feed/Watch"  # its messages extend those of _WATCH
+_WATCH = "/base.v1.Watch/Watch"
 _IDLE_S = 45.0  # heartbeats come every 30 s. Pings miss a frozen node behind a proxy, which answers them itself
 
 
@@ -47,7 +48,9 @@ def watch(
         relations=None if relations is None else encoding.names_of(relations, "relations"),
         with_schemas=schemas,
     )
-    request.snap_token = snap_token or (yield from _present_token(scope))
+    if not snap_token:
+        snap_token = yield from _present_token(scope)
+    request.snap_token = snap_token
     yield from _ResumableWatch(scope, request, heartbeats=heartbeats).run()
 
 
@@ -99,12 +102,16 @@ class _ResumableWatch:
         is_confirmed = not self._needs_start
         while response := (yield step):
             is_start = response.HasField("start")
-            if not (is_confirmed := is_confirmed or is_start):
+            # A node that sends no start message has ignored the filters and the request for schemas.
+            is_confirmed = is_confirmed or is_start
+            if not is_confirmed:
                 raise too_old(self._scope.address, "filter a watch or report schema versions")
             for warning in sorted({*response.start.warnings} - self._warned):
                 self._warned.add(warning)
                 log.warning("watch: %s", warning)
-            self._request.snap_token = (token := response.changes.snap_token)
+            # An incomplete message has the token from before its transaction, so resuming repeats all of that.
+            token = response.changes.snap_token
+            self._request.snap_token = token
             step.idle_s = self._idle_s
             changes += response.changes.data_changes
             if response.changes.incomplete:
