@@ -1,4 +1,20 @@
-"""The Python client of Ringward: ``Client``, ``AsyncClient``, and the values and errors of their methods."""
+"""The Python client of Ringward: ``Client``, ``AsyncClient``, and the values and errors of their methods.
+
+A failed call raises, and never looks like a denial. Both clients run the same operations: generators that yield steps
+and do no I/O. A connection performs those steps, blocking or with asyncio. The package imports nothing from the server.
+
+    the interface     clients.py, values.py, errors.py, typed.py (for generated types), pending.py (a missing await)
+    operations        operations.py (checks and lookups), data.py, administration.py, watching.py
+    running them      steps.py (retries and paging), connection.py (gRPC channels), tokens.py (bearer tokens)
+    the wire          contract.py (message classes), encoding.py (values to messages and back)
+    declared models   declarations.py, outbox/ (delivers their changes), rows.py (compares), polarity.py (grant or ban)
+    list filters      conditions.py, keys.py (ids to column values)
+    Django            django/, listeners.py, and the application: apps.py, models.py, migrations/, management/
+    SQLAlchemy        sqlalchemy/, metadata.py (the outbox's tables), __main__.py (the outbox's commands)
+    FastAPI, pytest   fastapi.py, pytest_plugin.py
+
+Start at clients.py, then read steps.py and ``check`` in operations.py.
+"""
 
 from .clients import AsyncClient, Client, Tls
 from .declarations import Entity, InvalidDeclaration, Related

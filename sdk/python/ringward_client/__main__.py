@@ -13,7 +13,7 @@ from .sqlalchemy import AsyncOutbox, Outbox
 
 
 def main() -> None:
-    """Raise SystemExit with the command's code."""
+    """Run the command, and raise SystemExit with its exit code."""
     parser = ArgumentParser(
         prog="python -m ringward_client", description="Keep Ringward equal to an application's rows."
     )
@@ -29,6 +29,7 @@ def main() -> None:
     command = partial(commands.run, options=options, out=print, err=partial(print, file=sys.stderr))
     with suppress(KeyboardInterrupt):
         sys.exit(outbox.run_command(command))
+    # Reached only after Ctrl-C.
     sys.exit(130)
 
 

@@ -15,13 +15,19 @@ from .values import Ban, ErasureResult, Tenant
 
 
 def create_tenant(scope: Scope, tenant: str, name: str = "", *, reason: str = "") -> Steps[None]:
-    """Register a tenant. The key needs the role ``admin``."""
+    """Register a tenant.
+
+    The key needs the role ``admin``.
+    """
     call = new_call(scope, "/base.v1.Tenancy/Create", "base.v1.TenantCreate", id=tenant, name=name)
     yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
 
 
 def delete_tenant(scope: Scope, tenant: str, *, reason: str = "") -> Steps[None]:
-    """Delete a tenant with all its schemas and data. The key needs the role ``admin``."""
+    """Delete a tenant with all its schemas and data.
+
+    The key needs the role ``admin``.
+    """
     call = new_call(scope, "/base.v1.Tenancy/Delete", "base.v1.TenantDelete", id=tenant)
     yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
 
@@ -38,7 +44,11 @@ def tenants(scope: Scope) -> Items[Tenant]:
 
 
 def read_schema(scope: Scope, version: str = "") -> Steps[str]:
-    """Return the text of a version, by default of the newest. Raises CallFailed (NOT_FOUND) if there is none."""
+    """Return the text of a schema version, by default of the newest.
+
+    Raises:
+        CallFailed: With the code NOT_FOUND, if there is no such version.
+    """
     fields = {"tenant_id": scope.tenant, "version": version, "page_size": 1}
     call = new_call(scope, "/ringward.v1.Backup/ListSchemas", "ringward.v1.BackupListSchemas", **fields)
     for found in (yield from retried(call, read_policy, scope.read_budget)).versions:
@@ -64,9 +74,16 @@ def erase(
     erased_at: Iterable[str] = (),
     reason: str = "",
 ) -> Steps[ErasureResult]:
-    """Erase a subject with its history and decisions, for good. Takes two seconds or more, and the role ``admin``.
+    """Permanently erase a subject, with its history and its logged decisions.
 
-    node_count, erased_at: where nodes write decision files, how many there are, and that field of the last result.
+    The call takes two seconds or more. The key needs the role ``admin``.
+
+    Args:
+        dry_run: Only report what would happen.
+        keep_bans: Keep the subject's relationships and attributes that restrict access. They still contain its id.
+        node_count: How many nodes share the database. Needed if they write decision files, since each node erases only
+            its own.
+        erased_at: The nodes called so far: ``erased_at`` of the previous node's result.
     """
     call = new_call(
         scope,

@@ -41,7 +41,16 @@ _CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tls:
-    """TLS settings; each file is a path, or PEM as bytes. server_name: in the certificate, if it is not the host."""
+    """The TLS settings of a client.
+
+    Each of the three files is given as a path, or as PEM in bytes.
+
+    Attributes:
+        ca: The authorities to trust; by default those of gRPC.
+        certificate: The client's certificate, for a node that asks for one.
+        key: The private key of that certificate.
+        server_name: The name in the node's certificate, if it is not the host.
+    """
 
     ca: Pem = None
     certificate: Pem = None
@@ -60,9 +69,13 @@ class _ClientBase:
         timeout: float = 5.0,
         depth: int = DEPTH,
     ) -> None:
-        """Nothing is connected before the first call. timeout: seconds for each request, its retries included.
+        """Create a client, which connects on its first call.
 
-        token: a text, or a function that is called for each attempt; ``AsyncClient`` awaits its result if it can.
+        Args:
+            token: The bearer token, or a function that returns it and is called for each attempt. With ``AsyncClient``
+                the function may be asynchronous.
+            timeout: Seconds for each request, including its retries.
+            depth: How many levels deep a check may go.
         """
         files = tls if isinstance(tls, Tls) else Tls()
         if (files.certificate is None) != (files.key is None):
@@ -81,7 +94,8 @@ class _ClientBase:
     def using(self, *, tenant: str = _SAME, timeout: float | None = None) -> Self:
         """Return a client for another tenant or with another timeout, on the same connections."""
         other = copy.copy(self)
-        if cast("str | None", tenant) is None:  # often a missing claim or header; earlier releases accept it
+        # None is often a missing claim or header. Earlier releases accept it, so it only warns.
+        if cast("str | None", tenant) is None:
             warn(
                 f"using(tenant=None) keeps the tenant {self._scope.tenant!r}; pass an id or leave it out", stacklevel=2
             )
@@ -93,7 +107,11 @@ class _ClientBase:
 
 
 def stored_rows(client: _ClientBase, wait: Callable[[Coroutine[Any, Any, Any]], Any] | None = None) -> StoredRows:
-    """Return the rows of a client's tenant. wait: runs a coroutine to its end; without it calls block."""
+    """Return access to the stored rows of a client's tenant.
+
+    Args:
+        wait: Runs a coroutine to completion. With it, calls use the asyncio connection; without it, the blocking one.
+    """
     return StoredRows(client._scope, (lambda steps: wait(client._async.run(steps))) if wait else client._blocking.run)
 
 
@@ -137,7 +155,10 @@ permitted_rows_async = _awaited(operations.permitted_rows)
 
 
 class Client(_ClientBase):
-    """A blocking client. Make one for the application: threads may share it."""
+    """A blocking client.
+
+    Create one for the whole application: threads may share it.
+    """
 
     check = _blocking(operations.check)
     require = _blocking(operations.require)
@@ -179,7 +200,10 @@ class Client(_ClientBase):
 
 
 class AsyncClient(_ClientBase):
-    """A client for asyncio, with the methods of ``Client``. It may be made before the event loop runs."""
+    """A client for asyncio, with the methods of ``Client``.
+
+    It may be created before the event loop runs.
+    """
 
     check = _awaited(operations.check)
     require = _awaited(operations.require)

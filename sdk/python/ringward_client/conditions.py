@@ -18,22 +18,25 @@ ID = ""
 
 
 class Expressions(Protocol[E]):
-    """Makes the expressions of an ORM. They may be NULL in place of false, except for that of ``negated``."""
+    """Builds the SQL expressions of an ORM.
+
+    An expression may evaluate to NULL instead of false, except for the result of ``negated``.
+    """
 
     def any_of(self, operands: Sequence[E]) -> E:
-        """False without operands."""
+        """Return the OR of the operands, which is false if there are none."""
 
     def all_of(self, operands: Sequence[E]) -> E:
-        """True without operands."""
+        """Return the AND of the operands, which is true if there are none."""
 
     def negated(self, operand: E) -> E:
-        """True unless the operand is."""
+        """Return an expression that is true if the operand is false or NULL."""
 
     def one_of(self, column: Any, ids: Sequence[str]) -> E:
-        """The column holds exactly one of the ids."""
+        """Return an expression that is true if the column's value exactly equals one of the ids."""
 
     def is_true(self, column: Any) -> E:
-        """The column is true."""
+        """Return an expression that is true if the boolean column is true."""
 
 
 def columns_of(declaration: Declaration) -> dict[str, Any]:
@@ -47,11 +50,19 @@ def columns_of(declaration: Declaration) -> dict[str, Any]:
         is_filtered = source.where or source.conditions
         is_column = source.key is declaration.key and not is_filtered and (source.subject_type or source.kind is bool)
         found.setdefault(name, []).append(source.value if is_column else None)
+    # A relation with several sources has subjects that no single column shows.
     return {name: columns[0] for name, columns in found.items() if len(columns) == 1 and columns[0] is not None}
 
 
 def translated(condition: Condition, columns: Mapping[str, Any], expressions: Expressions[E]) -> E:
-    """Return the expression. columns: by name, with ``ID``. Raises CallFailed for an unknown operator."""
+    """Return the ORM's expression for a condition.
+
+    Args:
+        columns: The ORM's columns by their names in the filter, including ``ID``.
+
+    Raises:
+        CallFailed: The condition has an unknown operator.
+    """
     operands = [translated(each, columns, expressions) for each in condition.operands]
     match condition.operator, operands:
         case "any", _:

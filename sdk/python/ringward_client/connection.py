@@ -32,13 +32,13 @@ DEFAULT_ADDRESS = "localhost:3478"
 DEFAULT_TENANT = "t1"
 
 DEPTH = 100
-"""How many levels a check may go down."""
+"""How many levels deep a check may go."""
 
 PING_INTERVAL_MS = 6_000
 """After this much silence a connection is pinged. Nodes on grpcio disconnect clients that ping twice within 5 s."""
 
 PING_TIMEOUT_MS = 3_000
-"""Without an answer for so long the connection is closed, and its calls fail as unavailable."""
+"""If a ping gets no answer within this time, the connection is closed, and its calls fail as unavailable."""
 
 _GEVENT_THREADS = 1_000  # as many as a worker of Gunicorn has connections
 
@@ -50,9 +50,14 @@ Options = Sequence[tuple[str, int | str]]
 class NodeAccess:
     """A node's address, and the credentials for it.
 
-    is_encrypted: use TLS, with gRPC's default authorities if ``ca`` is None. certificate, key: for a node that asks
-    for a client certificate. All three are in PEM form. server_name: the name in the node's certificate, if it is not
-    the host. timeout_s: for each call that is no stream. reason: recorded in the history with every change.
+    Attributes:
+        is_encrypted: Whether to use TLS.
+        ca: The authorities to trust, as PEM; None for gRPC's defaults.
+        certificate: The client's certificate, as PEM, for a node that asks for one.
+        key: The private key of that certificate, as PEM.
+        server_name: The name in the node's certificate, if it is not the host.
+        timeout_s: The timeout of each call, except for streams.
+        reason: Recorded in the history with every change.
     """
 
     address: str = DEFAULT_ADDRESS
@@ -70,7 +75,7 @@ class NodeAccess:
 def channel_options(access: NodeAccess) -> Options:
     """Return the options of a gRPC channel to the node."""
     options: list[tuple[str, int | str]] = [("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)]
-    if access.server_name:  # it is the authority too
+    if access.server_name:  # gRPC also sends this name as the authority
         options.append(("grpc.ssl_target_name_override", access.server_name))
     elif listed := re.match(r"ipv[46]:/*([^,]+),", access.address):
         # gRPC would send the whole list as ``:authority``, which is malformed. Strict servers reset such a call.
@@ -79,7 +84,10 @@ def channel_options(access: NodeAccess) -> Options:
 
 
 def keepalive_options() -> Options:
-    """Return the options that close a silent connection, and open another soon. Permify refuses so many pings."""
+    """Return the channel options that close a silent connection and reconnect quickly.
+
+    Permify refuses such frequent pings.
+    """
     return [
         ("grpc.keepalive_time_ms", PING_INTERVAL_MS),
         ("grpc.keepalive_timeout_ms", PING_TIMEOUT_MS),
@@ -115,7 +123,10 @@ class Channels:
         return stub
 
     def remove(self, loop: asyncio.AbstractEventLoop | None) -> Any:
-        """Return the channel of this process and loop for closing, or None. The parent's is never touched."""
+        """Remove and return the channel of this process and loop, or None if there is none.
+
+        The caller closes it. A channel inherited from the parent process is never returned.
+        """
         return self._open.pop((os.getpid(), loop), (None, None))[0]
 
     def drop_finished(self) -> None:
@@ -164,7 +175,10 @@ def _cooperate_with_gevent() -> None:
 
 
 def _before_fork() -> None:
-    """End the thread of grpc.aio, which lives as long as one of its objects. With it, gRPC aborts in the child."""
+    """End the thread of grpc.aio, since gRPC aborts in the child if that thread runs during a fork.
+
+    The thread lives as long as any object of grpc.aio, so unused channels are dropped and collected.
+    """
     if channels := list(_async_channels):
         for each in channels:
             each.drop_finished()
@@ -176,7 +190,11 @@ if hasattr(os, "register_at_fork"):
 
 
 class _ConnectionBase:
-    """token_function: gives the token for each call, in place of the one in ``access``."""
+    """The part that blocking and asyncio connections share: metadata, timeouts and errors.
+
+    Args:
+        token_function: Returns the token for each call, in place of the one in ``access``.
+    """
 
     def __init__(self, channels: Channels, access: NodeAccess, token_function: TokenFunction | None = None) -> None:
         self.channels = channels
@@ -186,7 +204,10 @@ class _ConnectionBase:
         self._has_warned = False
 
     def _wants_headers(self, call: Call) -> bool:
-        """Reading the headers takes time, which most checks are spared."""
+        """Return whether to read the response headers, which only serve the warning about a replaced snap token.
+
+        Reading them takes time, so most checks skip it.
+        """
         return not self._has_warned and _has_snap_token(call)
 
     def _read_headers(self, call: Call, headers: Mapping[str, Any]) -> None:
@@ -214,6 +235,7 @@ class _ConnectionBase:
         return self.access.timeout_s if call.timeout_s is None else call.timeout_s
 
     def _start(self, send: Any, call: Call, token: str, spent_s: float) -> Any:
+        """Send a call with the rest of its timeout, of which the token function has used ``spent_s``."""
         left_s = self._timeout_of(call) - spent_s
         timeout_s = None if left_s == math.inf else left_s
         return send(call.request, timeout=timeout_s, metadata=self._metadata_of(call, token))
@@ -231,10 +253,10 @@ class _ConnectionBase:
 
 
 class Connection(_ConnectionBase):
-    """Performs steps, blocking. Thread-safe."""
+    """A thread-safe connection that performs steps by blocking."""
 
     def perform(self, step: Call | Pause | Receive, sleep: Callable[[float], object] = time.sleep) -> Any:
-        """Return the result of one step. Raises CallFailed."""
+        """Perform one step and return its result, or raise CallFailed."""
         try:
             if isinstance(step, Call):
                 return self._call(step)
@@ -259,6 +281,7 @@ class Connection(_ConnectionBase):
         if step.idle_s is None:
             return next(step.stream, None)
         began_at = time.monotonic()
+        # A blocking read has no timeout of its own, so a timer cancels the stream.
         watchdog = Timer(step.idle_s, step.cancel)
         watchdog.daemon = True
         watchdog.start()
@@ -266,7 +289,8 @@ class Connection(_ConnectionBase):
             return next(step.stream, None)
         finally:
             watchdog.cancel()
-            if time.monotonic() - began_at >= step.idle_s:  # also with a message, since the stream may be cancelled
+            # Raise even if a message has arrived: the timer may have cancelled the stream just after it.
+            if time.monotonic() - began_at >= step.idle_s:
                 raise self._silence(step)
 
     def _token(self) -> tuple[str, float]:
@@ -277,7 +301,7 @@ class Connection(_ConnectionBase):
         return fetch_token(self._token_function), time.monotonic() - start
 
     def run(self, steps: Steps[T], sleep: Callable[[float], object] = time.sleep) -> T:
-        """Return the result of an operation."""
+        """Run an operation and return its result."""
         try:
             step = next(steps)
             while True:
@@ -291,7 +315,7 @@ class Connection(_ConnectionBase):
             return cast("T", done.value)
 
     def iterate(self, steps: Items[T]) -> Generator[T, None, None]:
-        """Yield the results of an operation."""
+        """Run an operation and yield its results."""
         try:
             step = next(steps)
             while True:
@@ -309,16 +333,19 @@ class Connection(_ConnectionBase):
             steps.close()
 
     def close(self) -> None:
-        """Close the channel, which cancels its calls. A later call opens a new one."""
+        """Close the channel, which cancels its calls.
+
+        A later call opens a new channel.
+        """
         if channel := self.channels.remove(None):
             channel.close()
 
 
 class AsyncConnection(_ConnectionBase):
-    """Performs steps on the running event loop. The methods are those of ``Connection``."""
+    """A connection that performs steps on the running event loop, with the methods of ``Connection``."""
 
     async def perform(self, step: Call | Pause | Receive) -> Any:
-        """Return the result of one step. Raises CallFailed."""
+        """Perform one step and return its result, or raise CallFailed."""
         loop = asyncio.get_running_loop()
         try:
             if isinstance(step, Call):
@@ -349,7 +376,7 @@ class AsyncConnection(_ConnectionBase):
         return await await_token(self._token_function, self._timeout_of(call)), time.monotonic() - start
 
     async def run(self, steps: Steps[T]) -> T:
-        """Return the result of an operation."""
+        """Run an operation and return its result."""
         try:
             step = next(steps)
             while True:
@@ -363,7 +390,7 @@ class AsyncConnection(_ConnectionBase):
             return cast("T", done.value)
 
     async def iterate(self, steps: Items[T]) -> AsyncGenerator[T, None]:
-        """Yield the results of an operation."""
+        """Run an operation and yield its results."""
         try:
             step = next(steps)
             while True:
@@ -381,13 +408,16 @@ class AsyncConnection(_ConnectionBase):
             steps.close()
 
     async def close(self) -> None:
-        """Close the channel, which cancels its calls. A later call opens a new one."""
+        """Close the channel, which cancels its calls.
+
+        A later call opens a new channel.
+        """
         if channel := self.channels.remove(asyncio.get_running_loop()):
             await channel.close()
 
 
 def _has_snap_token(call: Call) -> bool:
-    """Requests have it in their ``metadata``, or as a field of their own."""
+    """Return whether the request has a snap token, either in its ``metadata`` or as a field of its own."""
     return bool(getattr(getattr(call.request, "metadata", call.request), "snap_token", ""))
 
 

@@ -20,7 +20,12 @@ _READ = "/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships"
 
 
 class ReadOptions(TypedDict, total=False):
-    """What every read takes. snap_token: the state to read. max_staleness: as in ``Options``."""
+    """The options that every read takes.
+
+    Attributes:
+        snap_token: The state to read.
+        max_staleness: As in ``Options``.
+    """
 
     snap_token: str
     max_staleness: float | timedelta | None
@@ -35,12 +40,17 @@ def relationships(
     id_prefix: str | None = None,
     **options: Unpack[ReadOptions],
 ) -> Items[Relationship]:
-    """Yield the stored relationships that match as in ``Match``, with their times; those that start later come last.
+    """Yield the stored relationships that match as in ``Match``, with their start and end times.
 
-    relation: one name, or several. id_prefix: of the entity's id; the entity is then a type alone.
+    Relationships that have not started yet come last.
+
+    Args:
+        relation: One name, or several.
+        id_prefix: A prefix of the entity's id. With it, ``entity`` must be a type alone.
     """
     scope, state = _state(scope, **options)
     fields = _selection(entity, relation, subject, id_prefix)
+    # An older node ignores a prefix and a list of relations, and would return too many rows.
     is_narrowed = fields.keys() != {"filter"}
 
     def items_of(page: Any) -> Iterable[Relationship]:
@@ -61,9 +71,10 @@ def count(
     id_prefix: str | None = None,
     **options: Unpack[ReadOptions],
 ) -> Steps[int]:
-    """Return how many of ``relationships`` hold; those that start later are not counted.
+    """Return how many relationships match as in ``relationships``, except those that have not started yet.
 
-    Raises CallFailed for a type or relation that no version of the schema has.
+    Raises:
+        CallFailed: No version of the schema has the type or the relation.
     """
     scope, state = _state(scope, **options)
     fields = {"tenant_id": scope.tenant, **state, **_selection(entity, relation, subject, id_prefix)}
@@ -82,7 +93,10 @@ def attributes(scope: Scope, entity: str, **options: Unpack[ReadOptions]) -> Ite
 
 
 def current_token(scope: Scope) -> Steps[str]:
-    """Return the snap token of the present state: read at it, then watch from it. The key needs the role ``read``."""
+    """Return the snap token of the current state, so that you can read at it and then watch from it.
+
+    The key needs the role ``read``.
+    """
     nothing = {"entity": {"type": "_", "ids": ["_"]}}
     call = new_call(scope, *_READ, tenant_id=scope.tenant, filter=nothing, page_size=1)
     response = yield from retried(call, read_policy, scope.read_budget)
@@ -99,9 +113,10 @@ def write(
 
 
 def add(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
-    """As ``write``, but the times of a relationship are joined with those it has: nothing is shortened.
+    """Write as ``write`` does, but merge a relationship's times with its stored ones, so that it is never shortened.
 
-    Raises PreconditionFailed if a gap would lie between them.
+    Raises:
+        PreconditionFailed: There would be a gap between the stored period and the new one.
     """
     written, attributes = encoding.fact_fields(facts)
     request = message("ringward.v1.AddRequest")(tenant_id=scope.tenant, relationships=written, attributes=attributes)
@@ -135,8 +150,13 @@ def apply(
 ) -> Steps[SnapToken]:
     """Test the preconditions, delete, then write, in one transaction; return its snap token.
 
-    Raises PreconditionFailed. reason: recorded in the history. not_after: if the commit has not begun by this time of
-    the node's clock, nothing is written; a timedelta counts from the call.
+    Args:
+        reason: Recorded in the history.
+        not_after: If the commit has not begun by this time on the node's clock, nothing is written. A timedelta counts
+            from the call.
+
+    Raises:
+        PreconditionFailed: A precondition does not hold.
     """
     required = [{"must_exist": encoding.filters_of(each)[0]} for each in encoding.listed(must_exist)]
     forbidden = [
@@ -158,6 +178,7 @@ def apply(
     response = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
     token = SnapToken(response.snap_token)
     ensure_complete(scope, bool(token), "a snap token")
+    # If the request has deletions and the node does not report their count, it stays None.
     if response.HasField("deleted") or not call.request.deletes:
         token.deleted = response.deleted
     return token
@@ -172,7 +193,10 @@ def _state(
 def _selection(
     entity: str | None, relation: str | Sequence[str] | None, subject: Subject | None, id_prefix: str | None
 ) -> Fields:
-    """An empty prefix or list is refused, since the node would take it for none."""
+    """Return the request fields that select relationships.
+
+    An empty prefix or list of relations is refused, since the node would treat it as no filter.
+    """
     one = relation if isinstance(relation, str) else None
     fields = {"filter": encoding.filters_of(Match(entity, one, subject))[0]["tuple_filter"]}
     if one is None and relation is not None:

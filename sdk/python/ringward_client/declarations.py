@@ -21,13 +21,16 @@ class InvalidDeclaration(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Related:
-    """Where a model has the subjects of a relation.
+    """Says where a model stores the subjects of a relation.
 
-    path: a column, a foreign key or a collection of the model; or ``collection.key`` for a key of the collection's
-    rows. type: of the subjects, if the path does not lead to a model. relation: makes each a subject set, as
-    ``member``. where: the value, or a list of values, that each column of a row must have for it to count.
-    all_rows: whether rows that a Django manager hides count; without it, such a manager causes a warning.
-    requires: the permission that Django's guards require on a row before a user sets the foreign key to it.
+    Attributes:
+        path: A column, a foreign key or a collection of the model; or ``collection.key`` for a key of the collection's
+            rows.
+        type: The type of the subjects, if the path does not lead to a model.
+        relation: Makes each subject a subject set with this relation, such as ``member``.
+        where: For each column, the value or the list of values that a row must have to count.
+        all_rows: Whether rows that a Django manager hides count. Without it, such a manager causes a warning.
+        requires: The permission that Django's guards require on a row before a user sets the foreign key to it.
     """
 
     path: str
@@ -40,9 +43,12 @@ class Related:
 
 
 class Entity:
-    """The value of a model's attribute ``__ringward__``. type: by default the model's name in lower case.
+    """Declares a model as an entity type, as the value of its attribute ``__ringward__``.
 
-    relations, attributes: map names of the schema to those of the model; a list names what is the same in both.
+    Args:
+        type: The entity type; by default the model's name in lower case.
+        relations: Maps the schema's relations to the model's names. A list gives names that are the same in both.
+        attributes: The same for attributes.
     """
 
     def __init__(
@@ -71,19 +77,26 @@ class Restriction:
     reads: Sequence[tuple[Any, Any]] = ()
 
     def __and__(self, other: Restriction) -> Restriction:
-        """Require both."""
+        """Return a restriction that requires both."""
         return Restriction([*self.conditions, *other.conditions], [*self.reads, *other.reads])
 
 
 class Source(NamedTuple):
-    """Rows that hold a relation or an attribute. Tables and columns are those of the ORM.
+    """The rows that hold a relation or an attribute, in terms of the ORM's tables and columns.
 
-    key: the column with the entity's id. value: that with the subject's id, or the attribute's value. subject_type:
-    empty for an attribute. kind: the Python type of an attribute's values, if the column tells. reads: further columns
-    that decide whether a row counts, each with the column of ``table`` that holds the primary key of its row, or with
-    None if it is in ``table``. where: columns, each with the values that count. conditions: further ones, as the
-    ORM's expressions. entity_conditions: those that only require the entity to be of the declared subclass.
-    requires: as in ``Related``. manager: in Django, the ``ManagerFilter`` if there is one.
+    Attributes:
+        name: The name of the relation or attribute.
+        key: The column with the entity's id.
+        value: The column with the subject's id, or with the attribute's value.
+        subject_type: Empty for an attribute.
+        where: Columns, each with the values that count.
+        kind: The Python type of an attribute's values, if the column's type determines it.
+        reads: Further columns that decide whether a row counts. Each is paired with the column of ``table`` that holds
+            the primary key of its row, or with None if it is in ``table`` itself.
+        conditions: Further conditions, as the ORM's expressions.
+        entity_conditions: Conditions that only require the entity to be of the declared subclass.
+        requires: As in ``Related``.
+        manager: In Django, the ``ManagerFilter`` if there is one.
     """
 
     name: str
@@ -107,7 +120,10 @@ class Source(NamedTuple):
 
 
 class Declaration(NamedTuple):
-    """A model's ``Entity`` in terms of its tables. A model that only others refer to has no sources."""
+    """A model's ``Entity``, resolved to its tables and columns.
+
+    An undeclared model that other models refer to has a declaration without sources.
+    """
 
     type: str
     table: Any
@@ -128,9 +144,13 @@ class Declaration(NamedTuple):
 def wanted_values(
     column: Any, wanted: object, *, convert: Callable[[Any, Any], object], is_nullable: bool
 ) -> list[object]:
-    """Return the values that an entry of ``Related.where`` names. Raises InvalidDeclaration.
+    """Return the values that an entry of ``Related.where`` names.
 
-    convert: returns a value as the column takes it, or raises if the column cannot hold it.
+    Args:
+        convert: Returns a value in the form that the column takes, or raises if the column cannot hold it.
+
+    Raises:
+        InvalidDeclaration: A value does not fit the column, or the entry can never match.
     """
     given = [*wanted] if isinstance(wanted, Collection) and not isinstance(wanted, str | bytes | Mapping) else [wanted]
     values = []
@@ -169,7 +189,7 @@ def ensure_admitted(declarations: Collection[Declaration], schema: Any) -> None:
 
 
 def _loses_conditions(declaration: Declaration, name: str, schema: Any) -> bool:
-    """Whether a relation takes an undeclared subject set whose permission calls a rule with ``parameters``."""
+    """Return whether a relation accepts an undeclared subject set whose permission calls a rule with ``parameters``."""
     types = schema.entity_definitions
     declared = {(each.subject_type, each.subject_relation) for each in declaration.sources if each.name == name}
     return any(
@@ -209,6 +229,7 @@ def _unknown_permissions(declaration: Declaration, schema: Any) -> Iterator[str]
 
 
 def _mismatch(source: Source, definition: Any) -> str:
+    """Return why an entity's definition does not admit a source; empty if it does."""
     name = f"{definition.name}.{source.name}"
     if not source.subject_type:
         if source.name not in definition.attributes:

@@ -28,7 +28,7 @@ _MAX_EXACT_INTEGER = 2**53
 
 
 def entity_fields(text: str) -> Fields:
-    """Read ``type:id``. Raises InvalidReference."""
+    """Return the fields of ``type:id``, or raise InvalidReference."""
     if found := _reference(text):
         if found[2] == "None":
             _warn_of_none()
@@ -38,7 +38,7 @@ def entity_fields(text: str) -> Fields:
 
 
 def subject_fields(subject: Subject) -> Fields:
-    """Return the fields of a subject. Raises InvalidReference."""
+    """Return the fields of a subject, or raise InvalidReference."""
     if isinstance(subject, Everyone):
         return {"type": _named(subject.type), "id": "*"}
     if isinstance(subject, SubjectSet):
@@ -59,7 +59,10 @@ def fact_fields(facts: Iterable[Fact]) -> tuple[list[Fields], list[Fields]]:
 
 
 def filters_of(selection: Selection) -> list[Fields]:
-    """Return each ``DataFilter``, that for relationships first. An empty text is refused: it would match everything."""
+    """Return the ``DataFilter`` fields for a selection, with the filter for relationships first.
+
+    An empty string is refused, since it would match everything.
+    """
     if not isinstance(selection, Match):
         return [{"tuple": _write_fields(selection)["tuple"]}]
     entity = _side(selection.entity)
@@ -74,7 +77,10 @@ def filters_of(selection: Selection) -> list[Fields]:
 
 
 def context_of(data: Mapping[str, object] | None, facts: Iterable[Fact]) -> Any:
-    """Return a ``Context``. Raises TypeError or ValueError for a value that cannot be sent exactly."""
+    """Return the ``Context`` message for rule data and contextual facts.
+
+    Raises TypeError or ValueError for a value that cannot be sent exactly.
+    """
     relationships, attributes = fact_fields(facts)
     if any(len(fields) > 1 for fields in relationships):
         raise ValueError("a contextual relationship cannot have a start or an end")
@@ -85,7 +91,7 @@ def context_of(data: Mapping[str, object] | None, facts: Iterable[Fact]) -> Any:
 
 
 def listed(items: object) -> list[Any]:
-    """Return the items as a list. A single text or value stands for a list of one."""
+    """Return the items as a list, treating a string or any other single value as a list of one."""
     return [items] if isinstance(items, str) or not isinstance(items, Iterable) else list(items)
 
 
@@ -135,21 +141,28 @@ def expansion_of(node: Any) -> Expansion:
 
 
 def names_of(names: Iterable[str], argument: str) -> list[str]:
-    """Return the names of a filter. Raises InvalidReference for none, which the node would take for all."""
+    """Return the validated names of a filter.
+
+    Raises:
+        InvalidReference: The list is empty, which the node would treat as matching all names.
+    """
     if not (found := [*map(_named, listed(names))]):
         raise InvalidReference(f"{argument} is empty; leave it out to match all")
     return found
 
 
 def exact_timestamp(time: datetime | timedelta) -> Fields:
-    """Return the fields of a time with its fraction of a second. A timedelta counts from now."""
+    """Return the fields of a timestamp, including the fraction of a second.
+
+    A timedelta counts from now.
+    """
     time = datetime.now(UTC) + time if isinstance(time, timedelta) else time
     return {"seconds": int(_zoned(time).timestamp()), "nanos": time.microsecond * 1000}
 
 
 @cache
 def _warn_of_none() -> None:
-    """It may be a real id, so it is not refused."""
+    """Warn once about the id ``None``, which is not refused because it may be a real id."""
     log.warning("an id is 'None'. If that stands for a missing value, all callers without one share its permissions")
 
 
@@ -171,6 +184,7 @@ def _named(name: str) -> str:
 
 
 def _side(part: Subject | None) -> Fields:
+    """Return the filter fields for the entity or the subject of a ``Match``."""
     if part is None:
         return {}
     if isinstance(part, str) and ":" not in part:

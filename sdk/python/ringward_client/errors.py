@@ -21,7 +21,7 @@ TRANSIENT = frozenset({
     grpc.StatusCode.CANCELLED,
     grpc.StatusCode.INTERNAL,
 })  # fmt: skip
-"""The codes of failures that may pass."""
+"""The status codes of failures that may be temporary."""
 
 # The wire has no codes for these cases, only texts: of nodes, of gRPC and, as HTTP statuses, of proxies.
 _is_oversized = re.compile(r"larger than max|metadata size exceeds|header with status: (413|431)").search
@@ -43,7 +43,7 @@ class Denied(Exception):
 
 
 class InvalidReference(ValueError):
-    """The text of an entity, subject or relationship is malformed. Nothing was written."""
+    """The text of an entity, subject or relationship is malformed, so nothing was written."""
 
 
 class TooMany(Exception):
@@ -51,11 +51,14 @@ class TooMany(Exception):
 
 
 class CallFailed(Exception):
-    """A node refused a call or did not answer it. This is never a verdict.
+    """A node refused a call or did not answer it.
 
-    reason: the name of the error, such as ``ERROR_CODE_SCHEMA_NOT_FOUND``; empty if the node sent none.
-    retry_after_s: set if the node refused the call because it is busy.
-    detail_code: narrows a reason, as ``OUTSIDE_SCHEMA`` does; empty if the node sent none.
+    This is never a verdict.
+
+    Attributes:
+        reason: The name of the error, such as ``ERROR_CODE_SCHEMA_NOT_FOUND``; empty if the node sent none.
+        retry_after_s: Set if the node refused the call because it is busy.
+        detail_code: Narrows the reason, as ``OUTSIDE_SCHEMA`` does; empty if the node sent none.
     """
 
     detail_code = ""
@@ -71,15 +74,21 @@ class CallFailed(Exception):
 
 
 class Unavailable(CallFailed):
-    """The service is unreachable, overloaded, failing or too slow. A change may have been applied all the same."""
+    """The service is unreachable, overloaded, failing or too slow.
+
+    A change may have been applied all the same.
+    """
 
 
 class PreconditionFailed(CallFailed):
-    """A precondition of a change does not hold. Nothing was written."""
+    """A precondition of a change does not hold, so nothing was written."""
 
 
 class TooLarge(CallFailed):
-    """The request, or the work it takes, exceeds a limit of the node or of a proxy. Waiting does not help."""
+    """The request, or the work it takes, exceeds a limit of the node or of a proxy.
+
+    Retrying does not help.
+    """
 
 
 class RefusedReference(CallFailed, InvalidReference):
@@ -94,11 +103,14 @@ def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallF
         retry = _detail(error, "google.rpc.RetryInfo")
         retry_after_s = retry.retry_delay.seconds + retry.retry_delay.nanos / 1e9 if retry else None
         text = info.metadata["explanation"] or text
+        # RESOURCE_EXHAUSTED is temporary if the node says when to retry or where to resume a watch. Otherwise the
+        # request itself exceeds a limit.
         is_over_limit = code is grpc.StatusCode.RESOURCE_EXHAUSTED and not retry and not _resume_point(text)
         is_over_limit |= info.reason == "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED"
         failure = (TooLarge if is_over_limit else _class_of(code, text))(text, code, info.reason, retry_after_s)
         failure.detail_code = info.metadata["code"]
         return failure
+    # Without the node's details the status may come from gRPC or a proxy, so add the address to the text.
     match code:
         case grpc.StatusCode.UNAVAILABLE:
             text = f"{address} cannot be reached: {text}"
@@ -117,7 +129,7 @@ def too_old(address: str, feature: str) -> CallFailed:
 
 @contextmanager
 def narrowed_read(address: str) -> Iterator[None]:
-    """Name the cause if an older node refuses the token of a read by a prefix or by several relations."""
+    """Raise ``too_old`` if an older node refuses the page token of a read by a prefix or by several relations."""
     try:
         yield
     except CallFailed as error:
@@ -133,7 +145,10 @@ def ensure_narrowed(page: Any, address: str) -> None:
 
 
 def is_outside_schema(error: CallFailed) -> bool:
-    """Whether the schema lacks the type or permission of a check, lookup or filter. False if there is no schema."""
+    """Return whether a check, lookup or filter failed because the schema lacks its type or permission.
+
+    It is False if the tenant has no schema at all.
+    """
     if error.detail_code:
         return error.detail_code == "OUTSIDE_SCHEMA"
     return error.reason.endswith("_NOT_FOUND") and bool(_says_outside_schema(str(error)))

@@ -27,9 +27,11 @@ _MAX_ENTITIES = 100  # that a request names by repeating a query parameter
 
 
 class Guard:
-    """Makes dependencies for routes. subject: a dependency that returns the caller's ``type:id``.
+    """Creates dependencies that protect routes.
 
-    client: a test may replace this attribute.
+    Args:
+        client: Answers the checks. A test may replace the attribute of the same name.
+        subject: A dependency that returns the caller's ``type:id``.
     """
 
     def __init__(self, client: AsyncClient, *, subject: Callable[..., Any]) -> None:
@@ -37,16 +39,19 @@ class Guard:
         self._subject = subject
 
     def require(self, permission: str, entity: str) -> Any:
-        """Return a dependency whose value is the subject. entity: with path or query parameters, as
-        ``document:{name}``.
+        """Return a dependency that checks a permission, and whose value is the subject.
 
         It checks the values that the handler receives: ``/docs/07`` is ``document:7`` if the parameter is an int.
         It responds with 403 to a denial or an id that is invalid or missing, and with 503 in an outage. A WebSocket is
         closed with 1008 and 1013 instead.
+
+        Args:
+            entity: A template with path or query parameters, such as ``document:{name}``.
         """
         names = {re.split(r"[.[]", name)[0] for _, name, _, _ in Formatter().parse(entity) if name}
 
         async def dependency(request: HTTPConnection, subject: str = Depends(self._subject)) -> str:
+            # A parameter can have several values. The handler may use any combination, so each must be allowed.
             choices = [*islice(product(*(_values_of(request, name) for name in names)), _MAX_ENTITIES + 1)]
             entities = {entity.format_map(dict(zip(names, values, strict=True))) for values in choices}
             try:
@@ -71,9 +76,10 @@ def _refusal(request: HTTPConnection, status: int, close_code: int, text: str) -
 
 
 def _values_of(request: HTTPConnection, name: str) -> Collection[Any]:
-    """Return a parameter as parsed; several times if it is a list, or if two dependencies parse it differently.
+    """Return the parsed values of a parameter.
 
-    A value that does not parse stays as it is. It reaches no handler, since FastAPI responds with 422.
+    There are several if it is a list, or if two dependencies parse it differently. A value that does not parse stays as
+    it is. It reaches no handler, since FastAPI responds with 422.
     """
     is_path = name in request.path_params
     given = request.path_params if is_path else request.query_params
@@ -82,7 +88,8 @@ def _values_of(request: HTTPConnection, name: str) -> Collection[Any]:
         for dependant in _with_dependencies(_dependant_of(request))
         for value in _parsed(dependant.path_params if is_path else dependant.query_params, given, name)
     ]
-    if not (is_path or received):  # the caller could then name any entity, whichever the handler acts on
+    # If no handler reads this query parameter, the caller could name any entity in it and act on another.
+    if not (is_path or received):
         raise KeyError(f"the guard needs {name!r}, which is no parameter of the route")
     items = (item for value in received for item in (value if isinstance(value, _LISTS) else [value]))
     parsed = {id_text(item): item.value if isinstance(item, Enum) else item for item in items if item is not None}
@@ -102,7 +109,10 @@ def _parsed(fields: Sequence[Any], given: Any, name: str) -> Iterator[Any]:
 
 
 def _dependant_of(request: HTTPConnection) -> Any:
-    """Return what FastAPI resolves for the request. Newer releases keep that of an included route beside the route."""
+    """Return the tree of dependencies that FastAPI resolves for the request.
+
+    For an included route, newer releases keep it in the request's scope instead of on the route.
+    """
     included = request.scope.get("fastapi", {}).get("effective_route_context")
     return (included or request.scope["route"]).dependant
 

@@ -9,7 +9,7 @@ LIMIT = 10_000
 """How many ids are listed for a query by default."""
 
 EXACT_COLLATIONS = (None, "", "C", "POSIX", "BINARY", "binary")
-"""Under any other, a foreign key may be spelled otherwise than the key of its row."""
+"""Collations that compare exactly; under any other, a foreign key may be spelled differently from its row's key."""
 
 
 def id_text(key: object) -> str:
@@ -18,13 +18,17 @@ def id_text(key: object) -> str:
 
 
 def keys_of(ids: Iterable[str], convert: Callable[[str], object]) -> list[object]:
-    """Return the values whose text is one of the ids. Other ids name no row: ``007`` must not grant the row 7."""
+    """Return the key values whose text is exactly one of the ids.
+
+    Other ids name no row: ``007`` must not grant access to the row 7.
+    """
     keys = []
     for text in ids:
         try:
             key = convert(text)
         except ValueError:
             continue
+        # No integer column holds more than 64 bits.
         if id_text(key) == text and not (isinstance(key, int) and key.bit_length() > 63):
             keys.append(key)
     return keys

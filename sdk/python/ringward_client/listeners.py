@@ -10,13 +10,21 @@ from weakref import WeakSet
 
 
 class Listener(Protocol):
-    """A guard."""
+    """A guard that observes the checks and writes of a request."""
 
     def on_verdict(self, tenant: str, subject: object, permission: str, entity: str, *, is_allowed: bool) -> None:
-        """Record a check. entity: only the type for a lookup."""
+        """Record a check or a lookup.
+
+        Args:
+            entity: The entity of a check, or only the type for a lookup.
+        """
 
     def before_write(self, tenant: str, types: Collection[str]) -> None:
-        """Record that relationships or attributes are about to change. types: of the entities that get new ones."""
+        """Record that relationships or attributes are about to change.
+
+        Args:
+            types: The types of the entities that get new relationships or attributes.
+        """
 
 
 # Weak, since a request that another permission class denies never reaches the end of its guard.
@@ -31,13 +39,13 @@ def listen(listener: Listener) -> Callable[[], None]:
 
 
 def listeners() -> list[Listener]:
-    """Return several if a view calls another view."""
+    """Return the listeners of the current context, of which there are several if a view calls another view."""
     return [each for holder in _listeners.get() for each in holder]
 
 
 @contextmanager
 def muted() -> Iterator[None]:
-    """Hide a guard's own checks and queries."""
+    """Hide the calls in the block from all listeners, as a guard does with its own checks and queries."""
     token = _listeners.set(())
     try:
         yield

@@ -1,4 +1,4 @@
-"""The tables of the outbox for SQLAlchemy, which join the metadata of each declared model.
+"""Defines the outbox's tables for SQLAlchemy, and adds them to the metadata of each declared model.
 
 ``Entity`` imports this module, so it lies outside the package ``sqlalchemy``, which imports ``Entity``.
 """
@@ -13,7 +13,7 @@ from sqlalchemy.orm import Mapper
 
 
 def add_tables(metadata: sa.MetaData) -> None:
-    """Add the tables of ``outbox/tables.py``, so that ``create_all`` and Alembic create them. Idempotent."""
+    """Add the tables of ``outbox/tables.py`` unless they are there, so that ``create_all`` and Alembic create them."""
     if "ringward_outbox" in metadata.tables:
         return
     sa.Table(
@@ -41,6 +41,9 @@ def add_tables(metadata: sa.MetaData) -> None:
 
 @event.listens_for(Mapper, "instrument_class")
 def _add_tables(mapper: Any, model: type) -> None:
-    """Otherwise Alembic would propose to drop them, if ``env.py`` imports only the models."""
+    """Add the tables when a declared class is mapped.
+
+    Otherwise Alembic would propose to drop them if ``env.py`` imports only the models.
+    """
     if hasattr(model, "__ringward__") and hasattr(mapper.local_table, "metadata"):
         add_tables(mapper.local_table.metadata)

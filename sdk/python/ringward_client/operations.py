@@ -42,7 +42,15 @@ _PAUSES_S = (0.05, 0.2, 0.5, 1.0)
 
 
 class Scope(NamedTuple):
-    """The settings of a client that operations need."""
+    """The settings of a client that operations need.
+
+    Attributes:
+        renews_token: Whether the bearer token comes from a function, so that an expired one can be replaced.
+        read_budget: Limits the retries of reads.
+        write_budget: Limits the retries of writes. It is separate, so that a flood of checks does not fail a
+            revocation.
+        max_staleness: The value of the staleness header, for one operation.
+    """
 
     address: str
     tenant: str
@@ -50,14 +58,17 @@ class Scope(NamedTuple):
     timeout_s: float
     renews_token: bool = False
     read_budget: RetryBudget | None = None
-    write_budget: RetryBudget | None = None  # separate, so that a flood of checks does not fail a revocation
-    max_staleness: str = ""  # of one operation, as the header has it
+    write_budget: RetryBudget | None = None
+    max_staleness: str = ""
 
 
 class Options(TypedDict, total=False):
-    """What every question takes. context: ``context.data`` of rules. contextual: facts for this request only.
+    """The options that every check and lookup takes.
 
-    max_staleness: how old the answer may be, in seconds; by default as the node's settings say.
+    Attributes:
+        context: What rules see as ``context.data``.
+        contextual: Relationships and attributes that hold for this request only.
+        max_staleness: How old the answer may be, in seconds; by default as the node's settings say.
     """
 
     context: Mapping[str, object] | None
@@ -68,7 +79,11 @@ class Options(TypedDict, total=False):
 
 
 def check(scope: Scope, subject: Subject, permission: str, entity: str, **options: Unpack[Options]) -> Steps[bool]:
-    """Return whether the subject has the permission on the entity. Raises CallFailed if that cannot be decided."""
+    """Return whether the subject has the permission on the entity.
+
+    Raises:
+        CallFailed: The check cannot be decided.
+    """
     return _check(*_shared(scope, **options), encoding.question_fields(subject, permission, entity))
 
 
@@ -81,7 +96,11 @@ def require(scope: Scope, subject: Subject, permission: str, entity: str, **opti
 def check_many(
     scope: Scope, checks: Iterable[tuple[Subject, str, str]], **options: Unpack[Options]
 ) -> Steps[list[bool]]:
-    """Answer any number of ``(subject, permission, entity)`` in order. Raises CallFailed if one cannot be decided."""
+    """Return the verdicts for any number of ``(subject, permission, entity)``, in order.
+
+    Raises:
+        CallFailed: One of the checks cannot be decided.
+    """
     scope, shared = _shared(scope, **options)
     questions = [encoding.question_fields(*each) for each in checks]
     verdicts = []
@@ -109,7 +128,11 @@ def check_many(
 
 
 def permissions(scope: Scope, subject: Subject, entity: str, **options: Unpack[Options]) -> Steps[dict[str, bool]]:
-    """Return the verdict of each permission of the entity's type. Raises CallFailed if one cannot be decided."""
+    """Return the verdict for each permission of the entity's type.
+
+    Raises:
+        CallFailed: One of the permissions cannot be decided.
+    """
     scope, fields = _shared(scope, **options)
     fields |= {"subject": encoding.subject_fields(subject), "entity": encoding.entity_fields(entity)}
     call = new_call(scope, "/base.v1.Permission/SubjectPermission", "base.v1.PermissionSubjectPermission", **fields)
@@ -119,7 +142,10 @@ def permissions(scope: Scope, subject: Subject, entity: str, **options: Unpack[O
 
 
 def expand(scope: Scope, permission: str, entity: str, **options: Unpack[Options]) -> Steps[Expansion]:
-    """Return how a permission on an entity comes about, as a tree. The key needs the role ``read``."""
+    """Return the tree of relations and rules that make up a permission on an entity.
+
+    The key needs the role ``read``.
+    """
     scope, fields = _shared(scope, **options)
     del fields["metadata"]["depth"]
     fields |= {"permission": permission, "entity": encoding.entity_fields(entity)}
@@ -138,7 +164,11 @@ def filter_items(
     key: Callable[[T], str] = str,
     **options: Unpack[Options],
 ) -> Steps[list[T]]:
-    """Return the items on which the subject has the permission, in order. key: returns an item's ``type:id``."""
+    """Return the items on which the subject has the permission, in order.
+
+    Args:
+        key: Returns an item's ``type:id``.
+    """
     candidates = list(items)
     verdicts = yield from check_many(scope, [(subject, permission, key(item)) for item in candidates], **options)
     return [item for item, is_allowed in zip(candidates, verdicts, strict=True) if is_allowed]
@@ -153,7 +183,11 @@ def lookup_entities(
     limit: int | None = None,
     **options: Unpack[Options],
 ) -> Items[str]:
-    """Yield the ids of the entities on which the subject has the permission. Raises TooMany beyond the limit."""
+    """Yield the ids of the entities on which the subject has the permission.
+
+    Raises:
+        TooMany: There are more ids than the limit.
+    """
     scope, fields = _shared(scope, **options)
     fields |= _lookup_fields(subject, permission, entity_type)
     call = new_call(scope, *_LOOKUP_ENTITY, page_size=_PAGE_SIZE, **fields)
@@ -182,7 +216,11 @@ def entities_page(
     cursor: str = "",
     **options: Unpack[Options],
 ) -> Steps[EntityPage]:
-    """Return up to ``size`` ids of ``lookup_entities``. cursor: of the previous page, with the same question."""
+    """Return one page of ``lookup_entities``, with up to ``size`` ids.
+
+    Args:
+        cursor: The cursor of the previous page of the same lookup.
+    """
     scope, fields = _shared(scope, **options)
     fields |= _lookup_fields(subject, permission, entity_type)
     call = new_call(scope, *_LOOKUP_ENTITY, **_position(size, cursor), **fields)
@@ -200,9 +238,13 @@ def lookup_filter(
     columns: Iterable[str] = (),
     **options: Unpack[Options],
 ) -> Steps[Condition]:
-    """Return the condition for the rows on which the subject has the permission. Raises TooLarge.
+    """Return the condition for the rows on which the subject has the permission.
 
-    columns: the relations and attributes that the rows have.
+    Args:
+        columns: The relations and attributes that the rows have as columns.
+
+    Raises:
+        TooLarge: The filter exceeds a limit of the node.
     """
     scope, fields = _shared(scope, **options)
     fields |= _lookup_fields(subject, permission, entity_type)
@@ -225,10 +267,18 @@ def permitted_rows(
     limit: int | None,
     **options: Unpack[Options],
 ) -> Steps[Condition]:
-    """As ``lookup_filter``. Without a declaration's columns, or if the node can't make a filter, the ids are listed.
+    """Return the condition of ``lookup_filter``, or else one that lists the permitted ids.
 
-    Raises TooMany for more values than the limit, which for listed ids is ``LIMIT`` by default.
+    The ids are listed if the model has no declaration, or if the node cannot build a filter.
+
+    Args:
+        columns: The declaration's columns; None without a declaration.
+        limit: The maximum number of values in the condition. For listed ids the default is ``LIMIT``.
+
+    Raises:
+        TooMany: The condition has more values than the limit.
     """
+    # The facts may be an iterator, and the fallback needs them a second time.
     options["contextual"] = encoding.listed(options.get("contextual", ()))
     if columns is not None:
         try:
@@ -274,7 +324,11 @@ def subjects_page(
     cursor: str = "",
     **options: Unpack[Options],
 ) -> Steps[SubjectPage]:
-    """Return up to ``size`` ids of ``lookup_subjects``. cursor: of the previous page, with the same question."""
+    """Return one page of ``lookup_subjects``, with up to ``size`` ids.
+
+    Args:
+        cursor: The cursor of the previous page of the same lookup.
+    """
     call = _subjects_call(scope, (subject_type, relation), permission, entity, options)
     call.request.MergeFrom(type(call.request)(**_position(size, cursor)))
     page = yield from retried(call, read_policy, scope.read_budget)
@@ -284,7 +338,10 @@ def subjects_page(
 def explain(
     scope: Scope, subject: Subject, permission: str, entity: str, **options: Unpack[Options]
 ) -> Steps[Explanation]:
-    """Return why a check is allowed or denied. The key needs the role ``insight``."""
+    """Return why a check is allowed or denied.
+
+    The key needs the role ``insight``.
+    """
     scope, fields = _shared(scope, **options)
     fields |= encoding.question_fields(subject, permission, entity)
     call = new_call(scope, "/ringward.v1.Insight/Explain", "ringward.v1.Explain", **fields)
@@ -295,14 +352,17 @@ def explain(
 
 
 def _decided(scope: Scope, call: Call) -> Steps[list[int | None]]:
-    """Send the request of a BulkCheck to Decide. Return the result of each item; None for one that has an error."""
+    """Send a BulkCheck request to Decide, and return each item's result, or None for an item with an error."""
     call = call._replace(method="/ringward.v1.Checks/Decide", response=message("ringward.v1.DecideResponse"))
     response = yield from retried(call, read_policy, scope.read_budget)
     return [None if each.HasField("error") else each.can for each in response.results]
 
 
 def _bulk_checked(scope: Scope, call: Call) -> Steps[list[int | None]]:
-    """As ``_decided``, for nodes up to 0.4.0. They report an error as a denial with a count of 1, like some denials."""
+    """Return what ``_decided`` does, but from BulkCheck, for nodes up to 0.4.0.
+
+    They report an error as a denial with a check count of 1. Some real denials look the same, and become None too.
+    """
     response = yield from retried(call, read_policy, scope.read_budget)
     return [None if each.can != _ALLOWED and each.metadata.check_count == 1 else each.can for each in response.results]
 
@@ -318,7 +378,11 @@ def _position(size: int, cursor: str) -> Fields:
 
 
 def _subjects_call(scope: Scope, subjects: tuple[str, str], permission: str, entity: str, options: Options) -> Call:
-    """subjects: their type and relation."""
+    """Return the call for a lookup of subjects.
+
+    Args:
+        subjects: Their type and relation.
+    """
     scope, fields = _shared(scope, **options)
     fields |= {"entity": encoding.entity_fields(entity), "permission": permission}
     fields["subject_reference"] = dict(zip(("type", "relation"), subjects, strict=True))
@@ -327,7 +391,10 @@ def _subjects_call(scope: Scope, subjects: tuple[str, str], permission: str, ent
 
 
 def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
-    """Return all pages; none if the list must begin anew. Nodes of an earlier release return pages that disagree."""
+    """Return all pages, or an empty list if the lookup must start over.
+
+    That is so if the node refuses a page token, or if the pages disagree, as those of an earlier release can.
+    """
     pages: list[Any] = []
     while not pages or turn_page(call, pages[-1], address=scope.address):
         try:
@@ -370,7 +437,11 @@ def new_call(scope: Scope, method: str, stem: str, /, **fields: Any) -> Call:
 
 
 def with_staleness(scope: Scope, bound: float | timedelta | None) -> Scope:
-    """Return the scope for an operation that accepts stale answers. Raises ValueError for a negative bound."""
+    """Return the scope for an operation that accepts stale answers.
+
+    Raises:
+        ValueError: The bound is negative or not finite.
+    """
     if bound is None:
         return scope
     seconds = bound.total_seconds() if isinstance(bound, timedelta) else bound
@@ -398,7 +469,7 @@ def _shared(
     schema_version: str = "",
     max_staleness: float | timedelta | None = None,
 ) -> tuple[Scope, Fields]:
-    """Return the scope of a question, and the fields that all questions have."""
+    """Return the scope of a check or lookup, and the request fields that they all have."""
     metadata = {"depth": scope.depth, "snap_token": snap_token, "schema_version": schema_version}
     fields = {"tenant_id": scope.tenant, "metadata": metadata}
     if context or contextual:
@@ -407,14 +478,18 @@ def _shared(
 
 
 def write_policy(error: CallFailed, retries: int) -> float | None:
-    """Retry only what a busy node refused. A repeated change could undo a later one of another caller."""
+    """Return the pause before retrying a write, or None to give up.
+
+    Only a write that a busy node refused is retried. Any other may have been applied, and repeating it could undo a
+    later change by another caller.
+    """
     if error.retry_after_s is None or retries == len(_PAUSES_S):
         return None
     return error.retry_after_s + _jittered(_PAUSES_S[retries])
 
 
 def read_policy(error: CallFailed, retries: int) -> float | None:
-    """Retry while a node is unavailable or busy."""
+    """Return the pause before retrying a read on an unavailable or busy node, or None to give up."""
     if error.code is grpc.StatusCode.UNAVAILABLE and retries < len(_PAUSES_S):
         return _jittered(_PAUSES_S[retries])
     return write_policy(error, retries)

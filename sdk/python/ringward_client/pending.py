@@ -1,4 +1,7 @@
-"""Makes a forgotten ``await`` an error. A plain coroutine is true, so ``if authz.check(...)`` would allow."""
+"""Turns a forgotten ``await`` into an error.
+
+A plain coroutine is truthy, so ``if authz.check(...)`` would allow.
+"""
 
 from __future__ import annotations
 
@@ -43,16 +46,20 @@ class Pending(Coroutine[Any, Any, T]):
         raise TypeError("a call of AsyncClient is used as an answer: 'await' is missing")
 
     def __eq__(self, other: object) -> bool:
+        # ``check(...) == False`` is a forgotten await too, so comparing with a bool raises.
         return bool(self) if isinstance(other, bool) else self is other
 
     __hash__ = object.__hash__
 
 
 class PendingMethod:
-    """Wraps a method that returns a coroutine, so that it returns a ``Pending``. operation: gives its name and text.
+    """Wraps a method that returns a coroutine, so that it returns a ``Pending``.
 
-    Frameworks await only what ``inspect`` takes for a coroutine function, and drop the result of anything else. It
-    takes an object for one if that has the attributes of one; Python 3.11 has no ``markcoroutinefunction``.
+    Frameworks await only what ``inspect`` takes for a coroutine function, and drop the result of anything else.
+    ``inspect`` accepts an object that has the attributes of one; Python 3.11 has no ``markcoroutinefunction``.
+
+    Args:
+        operation: Provides the name and the docstring.
     """
 
     def __init__(self, method: Callable[..., Coroutine[Any, Any, Any]], operation: Callable[..., Any]) -> None:
@@ -66,7 +73,7 @@ class PendingMethod:
         return self if client is None else MethodType(self, client)
 
     def __call__(self, *args: Any, **kwargs: Any) -> Pending[Any]:
-        """Begin a call. Raises TypeError if its result is dropped."""
+        """Return the pending call, or raise TypeError if the caller discards it."""
         if _discards_result(sys._getframe(1)):  # noqa: SLF001 - the only way to the caller's frame
             raise TypeError("a call of AsyncClient would have no effect: 'await' is missing")
         return Pending(self._method(*args, **kwargs))
@@ -78,6 +85,7 @@ def _discards_result(frame: FrameType) -> bool:
     That is ``authz.require(...)`` as a statement, whose result is never used and so cannot raise by itself.
     """
     code = frame.f_code.co_code
+    # Skip the call instruction and its inline cache entries, which take two bytes each.
     index = frame.f_lasti + 2
     while index < len(code) and code[index] == _CACHE:
         index += 2
@@ -85,4 +93,4 @@ def _discards_result(frame: FrameType) -> bool:
 
 
 async def _coroutine_function(*args: Any, **kwargs: Any) -> None:
-    """Lends its code object to ``PendingMethod``."""
+    """Do nothing; ``PendingMethod`` only uses this function's code object."""

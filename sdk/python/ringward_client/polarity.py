@@ -16,7 +16,7 @@ _Use = tuple[str, str, bool]  # an entity type, one of its members, and whether 
 
 
 def negations(schema: Any, kind: str, relation: str) -> set[bool]:
-    """Return for each use of a relation in a ``base.v1.SchemaDefinition`` whether it denies.
+    """Return the set of a relation's polarities in a ``base.v1.SchemaDefinition``: True if it denies, False if it grants.
 
     An application may check any permission, even one that others exclude, and any relation that no permission uses.
     """
@@ -46,6 +46,7 @@ def _operands(entity: Any, child: Any, *, denies: bool) -> Iterator[_Use]:
     leaf = child.leaf
     if operation in (_UNION, _INTERSECTION, _EXCLUSION):
         for number, each in enumerate(child.rewrite.children):
+            # The operands of an exclusion after the first are negated, which flips the polarity.
             yield from _operands(entity, each, denies=denies != (operation == _EXCLUSION and number > 0))
     elif leaf.HasField("computed_user_set"):
         yield entity.name, leaf.computed_user_set.relation, denies

@@ -30,9 +30,13 @@ keeps_setting: bool | None = None
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
-    """Set ``keeps_setting`` for ``django.testing``. A fixture would come too late for those of a wider scope."""
+    """Set ``keeps_setting`` for ``django/testing.py`` while a test runs.
+
+    A fixture could not do this: it would run after the fixtures of wider scope.
+    """
     global keeps_setting  # noqa: PLW0603 - Django may not be set up yet
     fixtures = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {}).get("ringward_django")
+    # The last definition is the one in effect. It is empty if it takes no arguments and uses no names.
     is_empty = bool(fixtures and not fixtures[-1].argnames and not fixtures[-1].func.__code__.co_names)
     before = keeps_setting
     keeps_setting = is_empty
@@ -111,7 +115,8 @@ def ringward_django(request: pytest.FixtureRequest) -> Iterator[None]:
     redirected = _TestSettings(request, settings.RINGWARD.get("depth"))
     with import_module("django.test").override_settings(RINGWARD=redirected):
         if "ringward_tenant" in request.fixturenames or "live_server" in request.fixturenames:
-            len(redirected)  # in this thread
+            # Load the lazy settings now, so that their fixtures are requested in this thread.
+            len(redirected)
         testing = sys.modules.get(f"{__package__}.django.testing")
         if testing:
             aliases = _databases_of(request)
@@ -121,7 +126,10 @@ def ringward_django(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 class _TestSettings(Mapping[str, object]):
-    """The arguments of a test's client. The first read verifies the declarations against ``ringward_schema``."""
+    """The arguments of a test's client, loaded lazily.
+
+    The first read verifies the declarations against ``ringward_schema``.
+    """
 
     def __init__(self, request: pytest.FixtureRequest, depth: int | None) -> None:
         self._request = request

@@ -29,7 +29,9 @@ The value of an attribute is JSON. That of a relationship is empty, or ``TIMED``
 TIMED = "timed"
 
 _PAGE_SIZE = 10_000
-_CHANGES_PER_CALL = 1000  # the default of database.max_data_per_write; a node that takes fewer gets halves
+_CHANGES_PER_CALL = 1000  # the default of database.max_data_per_write; halved if a node takes fewer
+
+# The limits of ``Comparison.mass_deletion``.
 _MAX_DELETED_PERCENT = 40  # below half, since the larger of two even shards deletes slightly less than that
 _FEW_DELETIONS = 2
 _MAX_REPLACED = 10  # stored rows, of all replaced relations together: a staging database replaces many small ones
@@ -37,7 +39,12 @@ _MAX_OTHER_PERCENT = 5  # of all stored rows, that may be deleted beside such a 
 
 
 class Difference(NamedTuple):
-    """A relationship or an attribute that Ringward has otherwise than the application; None for one that is absent."""
+    """A relationship or an attribute on which Ringward and the application differ.
+
+    Attributes:
+        wanted: The application's value, as in ``Row``; None if the application lacks the row.
+        stored: Ringward's value; None if Ringward lacks the row.
+    """
 
     entity_type: str
     entity_id: str
@@ -50,11 +57,11 @@ class Difference(NamedTuple):
 
     @property
     def entity(self) -> str:
-        """``type:id``."""
+        """The entity, as ``type:id``."""
         return f"{self.entity_type}:{self.entity_id}"
 
     def __str__(self) -> str:
-        """As ``missing document:1#owner@user:ann``; else ``extra`` or ``differs``."""
+        """Return a text such as ``missing document:1#owner@user:ann``; others begin with ``extra`` or ``differs``."""
         if self.wanted is None:
             word = "extra"
         elif self.stored is None:
@@ -69,7 +76,7 @@ class Difference(NamedTuple):
 
 
 def differences(wanted: Iterable[Row], stored: Iterable[Row]) -> list[Difference]:
-    """Return what differs, in order of entity, and deletions first."""
+    """Return the differences in order of entity, with each entity's deletions first."""
     ours, theirs = ({row[:6]: row[6] for row in rows} for rows in (wanted, stored))
     found = [Difference(*key, None, value) for key, value in theirs.items() if key not in ours]
     found += (Difference(*key, value, theirs.get(key)) for key, value in ours.items() if theirs.get(key) != value)
@@ -77,10 +84,19 @@ def differences(wanted: Iterable[Row], stored: Iterable[Row]) -> list[Difference
 
 
 class Comparison:
-    """Compares any number of rows in a temporary file. Use ``comparison``."""
+    """Compares any number of rows in a temporary SQLite file.
+
+    Create one with ``comparison``.
+
+    Attributes:
+        wanted: The number of the application's rows.
+        stored: The number of Ringward's rows.
+        deletions: The number of rows that only Ringward has.
+    """
 
     def __init__(self, file: Any, wanted: Iterable[Row], stored: Iterable[Row]) -> None:
         self._file = file
+        # The columns a to f are the first six fields of a Row.
         file.execute("CREATE TABLE rows (a, b, c, d, e, f, wanted, stored)")
         self.stored = file.executemany("INSERT INTO rows VALUES (?, ?, ?, ?, ?, ?, NULL, ?)", stored).rowcount
         self.wanted = file.executemany("INSERT INTO rows VALUES (?, ?, ?, ?, ?, ?, ?, NULL)", wanted).rowcount
@@ -91,7 +107,10 @@ class Comparison:
         ((self.deletions,),) = file.execute("SELECT count(*) FROM found WHERE ours IS NULL")
 
     def __iter__(self) -> Iterator[Difference]:
-        """Yield the differences in order of entity. Several wanted values are one too; it has the greatest."""
+        """Yield the differences in order of entity.
+
+        Conflicting wanted values for one row count as a difference too, which has the greatest of them.
+        """
         return map(Difference._make, self._file.execute("SELECT * FROM found ORDER BY rowid"))
 
     def mass_deletion(self, is_exempt: Callable[[Difference], bool] = lambda _: False) -> str:
@@ -105,6 +124,7 @@ class Comparison:
         if not deleted:
             return ""
         totals = self._file.execute("SELECT a, c, count(*) FROM rows WHERE stored IS NOT NULL GROUP BY a, c")
+        # An application without any rows is suspicious, so then even a few deletions count.
         few = _FEW_DELETIONS if self.wanted else 0
 
         def is_many(count: int, total: int) -> bool:
@@ -113,6 +133,8 @@ class Comparison:
         suspect = {(kind, name): total for kind, name, total in totals if is_many(deleted[kind, name], total)}
         other_deletions = deleted.total() - sum(deleted[key] for key in suspect)
         rest_agrees = other_deletions <= max(_MAX_REPLACED, self.stored * _MAX_OTHER_PERCENT // 100)
+        # If the suspect relations are small and the other rows mostly agree, their members were probably just replaced.
+        # Offset their deletions by their new relationships, unless there are many of those too.
         if 0 < sum(suspect.values()) <= _MAX_REPLACED and rest_agrees:
             added = Counter(self._file.execute("SELECT a, c FROM found WHERE ours = '' AND theirs IS NULL"))
             if sum(added[key] for key in suspect) <= 2 * _MAX_REPLACED:
@@ -130,17 +152,24 @@ def comparison(wanted: Iterable[Row], stored: Iterable[Row]) -> Iterator[Compari
 
 @dataclass(slots=True)
 class Cursor:
-    """Limits a read to one page. The read advances the token, which is empty at the start and at the end."""
+    """Limits a read to one page.
+
+    The read advances the token, which is empty before the first page and after the last.
+    """
 
     size: int
     token: str
 
 
 class StoredRows:
-    """The rows of a tenant. run: performs an operation and returns its result. Methods raise CallFailed.
+    """Reads and repairs the rows of a tenant.
 
-    writes_wildcards: a wanted subject ``*`` stands for everyone. Otherwise it is refused, as a column may hold any
-    text.
+    Its methods raise CallFailed.
+
+    Args:
+        run: Runs an operation and returns its result.
+        writes_wildcards: Whether a wanted subject id ``*`` stands for everyone. Otherwise it is refused, since a column
+            may hold any text.
     """
 
     def __init__(self, scope: Scope, run: Callable[[Steps[Any]], Any], *, writes_wildcards: bool = False) -> None:
@@ -189,10 +218,12 @@ class StoredRows:
     def repair(
         self, found: Sequence[Difference], *, reason: str, not_after: Callable[[], float]
     ) -> Iterator[tuple[Difference, str]]:
-        """Make the rows as they are wanted; yield those that the node refuses, with its reason.
+        """Write the wanted rows, and yield those that the node refuses, each with the reason.
 
-        The rows of an entity change in one transaction, unless there are too many or one is refused. not_after: called
-        before each request; returns the Unix time after which the node must not apply it.
+        The rows of an entity change in one transaction, unless there are too many or one is refused.
+
+        Args:
+            not_after: Called before each request. Returns the Unix time after which the node must not apply it.
         """
         pending = [*_parts(found, _CHANGES_PER_CALL)][::-1]
         while pending:
@@ -202,6 +233,7 @@ class StoredRows:
             except (CallFailed, TypeError, ValueError) as error:
                 if not _is_refusal(error):
                     raise
+                # One bad row fails the whole request. Bisect to find it, so that the others are still written.
                 if len(part) == 1:
                     yield part[0], str(error)
                 else:
@@ -225,8 +257,9 @@ class StoredRows:
         except CallFailed as error:
             if len(part) > 1 or not deletes or error.code is not grpc.StatusCode.NOT_FOUND:
                 raise
+            # Apply refuses a name that the newest schema lacks. Delete also accepts those of older schemas.
             request = message("ringward.v1.DeleteRequest")(tenant_id=self._scope.tenant, filters=deletes)
-            older = call._replace(method="/ringward.v1.Changes/Delete", request=request)  # takes names of older schemas
+            older = call._replace(method="/ringward.v1.Changes/Delete", request=request)
             self._run(retried(older, write_policy))
 
     def _call(self, method: str, stem: str, **fields: object) -> Any:
@@ -245,7 +278,7 @@ class StoredRows:
 
 
 def _parts(found: Sequence[Difference], size: int) -> Iterator[Sequence[Difference]]:
-    """Yield parts of at most a size, which divide only an entity that has more."""
+    """Yield parts of at most ``size`` differences, splitting an entity only if it has more than that."""
     start = 0
     while start < len(found):
         end = start + size
@@ -273,7 +306,10 @@ def _fact(row: Difference, value: str, writes_wildcards: bool) -> Any:
 
 
 def _filters(rows: Collection[Difference]) -> list[encoding.Fields]:
-    """Return a ``DataFilter`` for each relationship, and one for each attribute of a type. None locks the tenant."""
+    """Return a ``DataFilter`` for each relationship, and one for each attribute of a type.
+
+    These filters name exact rows, so the node need not lock the whole tenant.
+    """
     filters: list[encoding.Fields] = [
         {
             "tuple": {
@@ -293,7 +329,7 @@ def _filters(rows: Collection[Difference]) -> list[encoding.Fields]:
 
 
 def _is_refusal(error: Exception) -> bool:
-    """Whether a change failed because of its rows, so that others would pass."""
+    """Return whether a change failed because of its rows, so that other rows would be accepted."""
     if not isinstance(error, CallFailed) or isinstance(error, TooLarge):
         return True
     is_bad = error.code in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND)

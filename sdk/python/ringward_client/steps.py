@@ -26,9 +26,13 @@ _MAX_SAVED_RETRIES = 10
 
 
 class Call(NamedTuple):
-    """Call a method such as ``/base.v1.Permission/Check``; the result is its response.
+    """A step that calls a method such as ``/base.v1.Permission/Check``, and whose result is the response.
 
-    timeout_s, reason: in place of the connection's. max_staleness: the value of that header, if any.
+    Attributes:
+        response: The class of the response.
+        timeout_s: Overrides the connection's timeout.
+        reason: Overrides the connection's reason for changes.
+        max_staleness: The value of the staleness header, if any.
     """
 
     method: str
@@ -40,16 +44,18 @@ class Call(NamedTuple):
 
 
 class Pause(NamedTuple):
-    """Wait; the result is true if the caller wants no further attempt."""
+    """A step that waits, and whose result is true if the caller wants no further attempt."""
 
     seconds: float
 
 
 @dataclass(slots=True)
 class Receive:
-    """Read the next message of a stream, which the first such step opens; the result is None at its end.
+    """A step that reads the next message of a stream, and whose result is None at the stream's end.
 
-    idle_s: after so long without a message, the stream is cancelled and the step raises Unavailable.
+    Attributes:
+        stream: Set by the connection, which opens the stream when it first performs the step.
+        idle_s: After this long without a message, the stream is cancelled and the step raises Unavailable.
     """
 
     call: Call
@@ -84,7 +90,7 @@ class RetryBudget:
         self._failed_at = deque([float("-inf")] * _OVERLOAD_FAILURES, maxlen=_OVERLOAD_FAILURES)
 
     def record_call(self) -> None:
-        """Earn a part of a retry."""
+        """Record a call, which earns a fraction of a retry."""
         self._credit = min(self._credit + 1, _MAX_SAVED_RETRIES * _CALLS_PER_RETRY)
 
     def record_failure(self) -> None:
@@ -96,13 +102,14 @@ class RetryBudget:
         if self._credit >= _CALLS_PER_RETRY:
             self._credit -= _CALLS_PER_RETRY
             return True
+        # Without credit, retry unless the oldest of the recorded failures is recent, which means a lasting overload.
         return monotonic() - self._failed_at[0] > _OVERLOAD_WINDOW_S
 
 
 def retried(call: Call, policy: RetryPolicy, budget: RetryBudget | None = None) -> Steps[Any]:
-    """Repeat a call as the policy says. If the call has its own timeout, all attempts and pauses share it.
+    """Make a call, and retry it as the policy says.
 
-    A retry beyond the budget is skipped, but not its pause: callers in a loop would send more if they failed sooner.
+    If the call has its own timeout, all attempts and pauses share it.
     """
     deadline = None if call.timeout_s is None else monotonic() + call.timeout_s
     retries = 0
@@ -112,7 +119,10 @@ def retried(call: Call, policy: RetryPolicy, budget: RetryBudget | None = None) 
         try:
             return (yield call)
         except CallFailed as error:
+            # The budget limits only retries after a busy node's refusal, not those after an outage.
             limit = None if error.retry_after_s is None else budget
+            # A retry beyond the budget is skipped, but not its pause: callers in a loop would send more if they failed
+            # sooner.
             while True:
                 pause_s = policy(error, retries)
                 retries += 1
@@ -146,7 +156,11 @@ def collected(items: Items[T], into: list[T]) -> Steps[None]:
 
 
 def turn_page(call: Call, page: Any, *, address: str) -> bool:
-    """Point the request at the next page; False if there is none. Raises CallFailed if the list does not advance."""
+    """Point the request at the next page, and return whether there is one.
+
+    Raises:
+        CallFailed: The node has returned the same page token again.
+    """
     if page.continuous_token and page.continuous_token == call.request.continuous_token:
         raise CallFailed(f"{address} repeats a page of {call.method}", grpc.StatusCode.DATA_LOSS)
     call.request.continuous_token = page.continuous_token

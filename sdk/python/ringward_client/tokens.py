@@ -15,7 +15,10 @@ TokenFunction = Callable[[], str | Awaitable[str]]
 
 
 def validated(token: object) -> str:
-    """Return the token. Raises TypeError or ValueError, which never quote it."""
+    """Return the token if it is valid.
+
+    Otherwise raise TypeError or ValueError, whose message never quotes the token.
+    """
     if not isinstance(token, str):
         raise TypeError(f"a token is a str, got {type(token).__name__}")
     if not (token.isascii() and token.isprintable()):
@@ -24,7 +27,13 @@ def validated(token: object) -> str:
 
 
 def fetch_token(function: TokenFunction) -> str:
-    """Return the function's token. Raises Unavailable if the function raises; TypeError, ValueError."""
+    """Call the function and return its token.
+
+    Raises:
+        Unavailable: The function raised an exception.
+        TypeError: The function is asynchronous, or its result is no string.
+        ValueError: The token is empty or has invalid characters.
+    """
     try:
         token = function()
     except Exception as error:
@@ -36,7 +45,10 @@ def fetch_token(function: TokenFunction) -> str:
 
 
 async def await_token(function: TokenFunction, timeout_s: float) -> str:
-    """``fetch_token`` for a function that may be asynchronous. Raises Unavailable after the timeout."""
+    """Return the token as ``fetch_token`` does, from a function that may be asynchronous.
+
+    Raises Unavailable after the timeout, too.
+    """
     try:
         async with asyncio.timeout(timeout_s) as limit:
             token = function()

@@ -1,4 +1,4 @@
-"""What the modules from ``ringward schema types`` are built on.
+"""The base classes for the modules that ``ringward schema types`` generates.
 
 The permissions of an entity type are a type parameter. Overloads for each type would work too, but mypy lists them all
 in each error.
@@ -57,7 +57,11 @@ class Reference(str, Generic[Names_contra]):
     attribute_kinds: ClassVar[Mapping[str, builtins.type]] = {}
 
     def __new__(cls, entity_id: str | int | UUID, /) -> Self:
-        """Raises TypeError for another value, such as None, which would make all anonymous users one."""
+        """Create the reference for an id.
+
+        Raises:
+            TypeError: The id has another type. An id of None, for example, would make all anonymous users one user.
+        """
         if isinstance(entity_id, bool | Reference) or not isinstance(entity_id, str | int | UUID):
             raise TypeError(f"expected the id of a {cls.type} as a text, an int or a UUID, got {entity_id!r}")
         return super().__new__(cls, f"{cls.type}:{id_text(entity_id)}")
@@ -218,7 +222,10 @@ class _AsyncFilter(Protocol):
 
 
 class TypedClient(clients.Client, Generic[T]):
-    """``Client`` with narrower signatures. T: the valid items of ``check_many``."""
+    """``Client`` with narrower signatures.
+
+    The type parameter describes the valid items of ``check_many``.
+    """
 
     check: _TypedCheck[bool]
     require: _TypedCheck[None]

@@ -41,7 +41,10 @@ Subject = str | SubjectSet | Everyone
 
 @dataclass(frozen=True, slots=True)
 class Relationship:
-    """A relationship. With times it holds from ``starts_at`` until ``ends_at``; a timedelta counts from the call."""
+    """A relationship between an entity and a subject.
+
+    With times, it holds from ``starts_at`` until ``ends_at``. A timedelta counts from the call.
+    """
 
     entity: str
     relation: str
@@ -52,7 +55,10 @@ class Relationship:
 
     @classmethod
     def parse(cls, text: str) -> Relationship:
-        """Read ``type:id#relation@type:id``. The ids are validated when it is sent."""
+        """Parse ``type:id#relation@type:id``.
+
+        The ids are validated only when the relationship is sent.
+        """
         entity, _, rest = text.partition("#")
         relation, _, subject = rest.partition("@")
         if not (entity and relation and subject):
@@ -65,7 +71,11 @@ class Relationship:
 
 @dataclass(frozen=True, slots=True)
 class Attribute:
-    """An attribute of an entity. kind: the type of the value or its elements; needed for an empty list."""
+    """An attribute of an entity.
+
+    Attributes:
+        kind: The type of the value or of its elements. An empty list needs it.
+    """
 
     entity: str
     name: str
@@ -75,9 +85,9 @@ class Attribute:
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """Selects stored relationships, or with ``attribute`` an entity's attribute. An absent part matches everything.
+    """Selects stored relationships, or with ``attribute`` an entity's attribute.
 
-    An entity alone also selects its attributes, except in ``must_exist``.
+    An absent part matches everything. An entity alone also selects its attributes, except in ``must_exist``.
     The entity or the subject must be given with its id; the other may be a type alone.
     """
 
@@ -122,7 +132,12 @@ class Subjects:
 
 @dataclass(frozen=True, slots=True)
 class EntityPage:
-    """Some ids of a lookup, in order. cursor: for the next page; empty on the last."""
+    """One page of a lookup of entities.
+
+    Attributes:
+        ids: The ids, in order.
+        cursor: The cursor for the next page; empty on the last.
+    """
 
     ids: tuple[str, ...]
     cursor: str
@@ -130,9 +145,14 @@ class EntityPage:
 
 @dataclass(frozen=True, slots=True)
 class SubjectPage:
-    """Some ids of a lookup; with ``everyone``, some of its exceptions. cursor: for the next page; empty on the last.
+    """One page of a lookup of subjects.
 
-    It has no test with ``in``, since a subject may be excluded on another page.
+    It does not support ``in``, since a subject may be excluded on another page.
+
+    Attributes:
+        everyone: Whether all subjects of the type have the permission, except for the excluded ones.
+        excluded: With ``everyone``, this page's part of the exceptions.
+        cursor: The cursor for the next page; empty on the last.
     """
 
     ids: tuple[str, ...]
@@ -143,10 +163,13 @@ class SubjectPage:
 
 @dataclass(frozen=True, slots=True)
 class Expansion:
-    """What a permission, relation or rule of an entity consists of.
+    """A node in the tree of a permission, relation or rule of an entity.
 
-    operator: ``union``, ``intersection`` or ``exclusion`` of the children; ``subjects`` of a relation; or the
-    ``values`` of an ``attribute`` or of the arguments of a ``rule``.
+    Attributes:
+        operator: ``union``, ``intersection`` or ``exclusion`` for a node with children; ``subjects``, ``attribute`` or
+            ``rule`` for a leaf.
+        subjects: The subjects of a relation.
+        values: The value of an attribute, or the arguments of a rule.
     """
 
     entity: str
@@ -162,7 +185,12 @@ class Expansion:
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """Why a check is allowed or denied; false if denied. text: all details, for people. evidence: what decided."""
+    """Says why a check is allowed or denied, and is falsy if it is denied.
+
+    Attributes:
+        text: All details, for people to read.
+        evidence: The relationships and attributes that decided the check.
+    """
 
     allowed: bool
     sentence: str
@@ -175,10 +203,13 @@ class Explanation:
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """What one transaction changed. Pass ``snap_token`` to ``watch`` to continue after it.
+    """What one transaction changed.
 
-    written: what holds now, with its times. pending: relationships that were stored and start later. schema_version:
-    only in a commit without changes, if the watch asked for schemas.
+    Attributes:
+        snap_token: Pass it to ``watch`` to continue after this commit.
+        written: What holds now, with its start and end times.
+        pending: Relationships that were stored and start later.
+        schema_version: Set only in a commit without changes, if the watch asked for schemas.
     """
 
     snap_token: str
@@ -190,9 +221,12 @@ class Commit:
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """A condition on rows. operator: ``any``, ``all`` or ``not`` of the operands; ``in`` or ``is_true`` of a column.
+    """A condition on rows.
 
-    column: empty for the row's id. snap_token: of the state that it shows; only the outermost has one.
+    Attributes:
+        operator: ``any``, ``all`` or ``not`` for the operands; ``in`` or ``is_true`` for a column.
+        column: Empty for the row's id.
+        snap_token: The state that the condition reflects. Only the outermost condition has one.
     """
 
     operator: str
@@ -212,7 +246,12 @@ class Condition:
 
 @dataclass(frozen=True, slots=True)
 class Ban:
-    """A fact of an erased subject that restricts a permission. fact: has ``(erased)`` in place of the id."""
+    """A relationship or attribute of an erased subject that restricts a permission.
+
+    Attributes:
+        fact: Its text, with ``(erased)`` in place of the id.
+        pending: Whether it is a relationship that has not started yet.
+    """
 
     fact: str
     permission: str
@@ -221,7 +260,10 @@ class Ban:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ErasureResult:
-    """What an erasure did or would do, with the fields of ``EraseSubjectResponse``. Complete if nothing remains."""
+    """What an erasure did or would do, with the fields of ``EraseSubjectResponse``.
+
+    The erasure is complete if ``remaining`` is empty.
+    """
 
     found: bool
     snap_token: str
@@ -247,6 +289,10 @@ class Tenant:
 
 
 class SnapToken(str):
-    """The snap token of a change. deleted: how many rows its deletions removed; None if the node does not tell."""
+    """The snap token of a change.
+
+    Attributes:
+        deleted: How many rows its deletions removed; None if the node does not report that.
+    """
 
     deleted: int | None = None

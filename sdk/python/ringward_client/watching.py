@@ -33,13 +33,19 @@ def watch(
     schemas: bool = False,
     heartbeats: bool = False,
 ) -> Items[Commit]:
-    """Yield each commit after the token, or after the first iteration begins, once and in order.
+    """Yield each commit after the snap token, once and in order.
 
-    entity_types, relations: only changes of these; with relations, no attributes. schemas: also yield the latest schema
-    version, at first and when it changes. heartbeats: also yield commits without changes, whose tokens can be saved.
+    Without a token, the watch starts when the first iteration begins. It reconnects indefinitely, also when the token
+    of a token function expires.
 
-    Reconnects without end, also when the token of a token function expires.
-    Raises Unavailable only while it has no snap token to resume from.
+    Args:
+        entity_types: Only changes of these types.
+        relations: Only changes of these relations, and so no attributes.
+        schemas: Also yield the latest schema version, at first and whenever it changes.
+        heartbeats: Also yield commits without changes, whose tokens can be saved.
+
+    Raises:
+        Unavailable: Only while the watch has no snap token to resume from.
     """
     request = message("ringward.v1.FeedRequest")(
         tenant_id=scope.tenant,
@@ -55,7 +61,7 @@ def watch(
 
 
 class _ResumableWatch:
-    """The request always has the token to resume from."""
+    """A watch that reopens its stream after failures, and keeps the token to resume from in its request."""
 
     def __init__(self, scope: Scope, request: Any, *, heartbeats: bool) -> None:
         self._scope = scope
@@ -72,13 +78,16 @@ class _ResumableWatch:
         request = self._request
         method = _FEED
         while True:
-            sent = type(request).FromString(request.SerializeToString())  # gRPC may encode it later
+            # Send a copy: gRPC may encode the request later, and its token changes.
+            sent = type(request).FromString(request.SerializeToString())
             step = Receive(Call(method, sent, message("ringward.v1.FeedResponse"), scope.timeout_s))
             try:
                 yield from self._follow(step)
                 raise Unavailable(f"{scope.address} ended the stream", grpc.StatusCode.UNAVAILABLE)
             except CallFailed as error:
                 lacks_feed = method == _FEED and error.code is grpc.StatusCode.UNIMPLEMENTED and not error.reason
+                # An older node has only Permify's Watch. That will do unless the caller wants filters or schema
+                # versions.
                 if lacks_feed and not self._needs_start:
                     log.warning("%s reports no times of relationships; upgrade it if it stores any", scope.address)
                     method = _WATCH
@@ -88,7 +97,8 @@ class _ResumableWatch:
                     raise
                 log.log(logging.WARNING if self._failures else logging.INFO, "resuming a watch: %s", error)
                 method = _FEED
-                if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:  # a huge commit may take longer
+                # A huge commit may take longer than the idle timeout, so wait longer next time.
+                if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:
                     self._idle_s *= 2
             finally:
                 step.cancel()
@@ -96,7 +106,8 @@ class _ResumableWatch:
             self._failures += 1
 
     def _follow(self, step: Receive) -> Items[Commit]:
-        """Read one stream."""
+        """Yield the commits of one stream, until it ends."""
+        # Without a token the watch could not resume, so silence must not end the stream.
         step.idle_s = self._idle_s if self._request.snap_token else None
         changes: list[Any] = []
         is_confirmed = not self._needs_start
@@ -123,7 +134,8 @@ class _ResumableWatch:
             elif version or (self._heartbeats and token):
                 yield [Commit(token, (), (), schema_version=version)]
             changes = []
-            if not is_start:  # a stream that always fails after its start is no success
+            # The start message does not reset the backoff: a stream may fail right after it every time.
+            if not is_start:
                 self._failures = 0
                 self._idle_s = _IDLE_S
 
@@ -148,7 +160,7 @@ def _commit_of(snap_token: str, changes: list[Any]) -> Steps[Commit]:
 
 
 def _present_token(scope: Scope) -> Steps[str]:
-    """Return the token of the present state, from an empty write; empty if the key may not write."""
+    """Return the token of the current state, from an empty write; empty if the key may not write."""
     call = new_call(scope, "/base.v1.Data/Write", "base.v1.DataWrite", tenant_id=scope.tenant, metadata={})
     try:
         return str((yield from retried(call, read_policy)).snap_token)

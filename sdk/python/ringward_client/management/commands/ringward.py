@@ -16,7 +16,7 @@ from ...outbox import commands
 
 
 class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
-    """Found by Django."""
+    """The command ``manage.py ringward``."""
 
     help = "Keeps Ringward equal to the rows of declared models."
     requires_system_checks = ()  # each command verifies what it needs
@@ -27,10 +27,11 @@ class Command(BaseCommand):  # type: ignore[misc]  # Django has no types
         commands.add_arguments(parser)
 
     def handle(self, **options: Any) -> None:
-        """Run the subcommand. Raises SystemExit unless it succeeds."""
+        """Run the subcommand, and raise SystemExit unless it succeeds."""
         if options["command"] in ("deliver", "reconcile") and not may_deliver(options["database"]):
             return
         delivery = delivery_of(options["database"])
+        # The meaning of hidden rows is derived from the present triggers, so store it before they change.
         if options["command"] in ("install", "uninstall"):
             store_meanings(options["database"])
         if code := commands.run(delivery, Namespace(**options), out=self.stdout.write, err=self.stderr.write):
