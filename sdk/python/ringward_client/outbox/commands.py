@@ -14,6 +14,7 @@ from typing import NoReturn
 
 from ..declarations import InvalidDeclaration
 from ..errors import CallFailed, Unavailable
+from ..rows import Difference
 from .delivery import Delivery
 from .drift import compare_next_page
 from .reconciliation import MAX_DELETIONS, TooManyDeletions, reconcile
@@ -130,13 +131,17 @@ def _triggers(delivery: Delivery, command: str, out: Print) -> int:
 
 
 def _reconcile(delivery: Delivery, options: Namespace, out: Print) -> int:
+    def print_difference(difference: Difference) -> None:
+        if not options.repair:
+            out(_printable(str(difference)))
+
     report = reconcile(
         delivery,
         repair=options.repair,
         max_deletions=options.max_deletions,
         allow_mass_deletion=options.allow_mass_deletion,
         shard=options.shard,
-        on_difference=lambda each: options.repair or out(_printable(str(each))),
+        on_difference=print_difference,
     )
     counts = f"{report.missing} missing, {report.extra} extra, {report.differing} differing"
     out(f"compared {report.compared}, {'repaired' if options.repair else 'found'} {counts}")

@@ -73,5 +73,7 @@ def _entities_of(database: Database, receipts: Collection[Receipt]) -> list[str]
             return receipted_entities(transaction, receipts)
 
     found = marked() if receipts else []
-    found = marked() if resolve(database, found) else found
+    if resolve(database, found):
+        # Resolving has replaced marks. The new ones keep their time, so the same receipts find them.
+        found = marked()
     return [each for each in found if each.partition(":")[0] in database.declarations]

@@ -97,8 +97,11 @@ def reconcile(
     )
     with comparison(wanted(), chain.from_iterable(stored)) as candidates:
         excess = partial(_excess, candidates, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion)
-        if repair and excess(()) and (reason := excess(_changed_meanwhile(delivery, candidates))):
-            raise TooManyDeletions(reason)
+        # Try the cheap count first: finding the application's own deletions reads every candidate again.
+        if repair and excess(exempt=()):
+            reason = excess(exempt=_changed_meanwhile(delivery, candidates))
+            if reason:
+                raise TooManyDeletions(reason)
         report.compared = candidates.wanted
         entities = (entity for entity, _ in groupby(each.entity for each in candidates))
         results = delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=not repair)
@@ -134,7 +137,9 @@ def _excess(candidates: Comparison, exempt: Collection[str], *, max_deletions: i
             f"the repair would delete {deletions} of {candidates.stored} relationships and attributes,"
             f" and may delete {max_deletions}; if this is the right database and tenant, raise the limit"
         )
-    if not allow_mass_deletion and (deleted := candidates.mass_deletion(lambda each: each.entity in exempt)):
+    if allow_mass_deletion:
+        return ""
+    if deleted := candidates.mass_deletion(lambda each: each.entity in exempt):
         return (
             f"the repair would delete {deleted}; check the database and the tenant. If the database is one of"
             " several, pass --shard (shard=True); if the rows are really gone, --allow-mass-deletion"

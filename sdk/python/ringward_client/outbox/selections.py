@@ -43,9 +43,12 @@ class Selection(NamedTuple):
                 if entity is None or value is None or (ids is not None and id_text(entity) not in ids):
                     continue
                 if not source.subject_type:
-                    if value != []:  # which is what a missing attribute means, and has no kind
+                    # An empty list has no element type, and means the same as a missing attribute.
+                    if value != []:
                         yield kind, id_text(entity), source.name, "", "", "", json.dumps(_plain(value), default=str)
-                elif (subject := id_text(value)) and (subjects is None or subject in subjects):
+                    continue
+                subject = id_text(value)
+                if subject and (subjects is None or subject in subjects):
                     yield kind, id_text(entity), source.name, source.subject_type, subject, source.subject_relation, ""
 
     def stored(self, stored: StoredRows) -> Iterator[Row]:

@@ -129,8 +129,14 @@ def _place(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any
     if via is None and catalog.column(column)[:2] == table:
         has_subject = is_exact and source.key is not row and catalog.column(source.value)[:2] == table
         return source.key, source.value if has_subject else None, None
-    key, via = catalog.primary_key(column), row if via is None else via  # a parent or child table shares its keys
-    return (key, None, None) if via is source.key else (key, key if is_exact and via is source.value else None, via)
+    key = catalog.primary_key(column)
+    if via is None:
+        # The column is in a parent or child table, which shares its keys with the source's table.
+        via = row
+    if via is source.key:
+        return key, None, None
+    subject = key if is_exact and via is source.value else None
+    return key, subject, via
 
 
 def _meaning(source: Source, catalog: Catalog) -> str:

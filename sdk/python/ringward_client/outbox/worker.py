@@ -80,9 +80,9 @@ def _compare(delivery: Delivery, kind: str, entity: str) -> None:
         report = reconcile(delivery, repair=True, shard=True, only=kind)
         if not report.undelivered:
             orphan = next(_orphans(delivery, report.unseen), None)
-            rest = (
-                [_left_to_user(left, f"Ringward has entities without a row here, such as {orphan}")] if orphan else []
-            )
+            rest = []
+            if orphan:
+                rest = [_left_to_user(left, f"Ringward has entities without a row here, such as {orphan}")]
     except TooManyDeletions as error:
         rest = [_left_to_user(left, str(error).partition(";")[0])]
     finally:

@@ -122,14 +122,16 @@ def values_of(column: Any, ids: Iterable[str]) -> list[Any]:
     if isinstance(column.type, TypeDecorator):
         kinds += (UUID, int, str)
     processed = column.type.dialect_impl(_DIALECT)
-    write, read = processed.bind_processor(_DIALECT), processed.result_processor(_DIALECT, None)
+    write = processed.bind_processor(_DIALECT)
+    read = processed.result_processor(_DIALECT, None)
 
     def convert(text: str) -> object:
         for kind in kinds:
             with suppress(ValueError, TypeError, AttributeError, LookupError):
                 parsed = getattr(kind, "fromisoformat", kind)(text)
                 stored = write(parsed) if write else parsed
-                if id_text(value := read(stored) if read else stored) == text:
+                value = read(stored) if read else stored
+                if id_text(value) == text:
                     return value
         raise ValueError(text)
 

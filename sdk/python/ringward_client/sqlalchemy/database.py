@@ -118,7 +118,8 @@ class SqlalchemyTransaction:
 
     def execute(self, statement: str, values: Sequence[object] = ()) -> Sequence[Any]:
         """See Transaction."""
-        place, numbers = _PLACES[self._connection.dialect.paramstyle], count(1)
+        place = _PLACES[self._connection.dialect.paramstyle]
+        numbers = count(1)
         if values:
             statement = re.sub(r"\?", lambda _: place.format(next(numbers)), statement)
         if self.schema:
@@ -153,7 +154,8 @@ class SqlalchemyTransaction:
 
 def _spelled(value: Any, column: Any) -> Any:
     """Return a value of a column as the primary key of its row spells it."""
-    if (key := caseless_key(column)) is None or key is value:
+    key = caseless_key(column)
+    if key is None or key is value:
         return value
     other = key.table.alias().c[key.key]
     return sa.func.coalesce(sa.select(other).where(other == value).scalar_subquery(), value)

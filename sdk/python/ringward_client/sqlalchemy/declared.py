@@ -91,13 +91,18 @@ class _MapperResolver:
             entities = restriction_to(mapper, key.table, None if is_own_row else key)
             rows = _loaded_rows(mapper, related.path, value)
             rows &= Restriction(reads=[(values[0], None) for _, values in where if isinstance(values[0], Column)])
-            if value.foreign_keys and (spelled := caseless_key(value)) is not None:  # the subject's row has its id
+            # Under a caseless collation the id is spelled as in the subject's row, so that row's key is watched too.
+            spelled = caseless_key(value) if value.foreign_keys else None
+            if spelled is not None:
                 rows &= Restriction([value.is_not(None)], [(spelled, value)])
             yield source.restricted(rows, entities)
         for name, attribute in entity.attributes.items():
             value = _column(mapper, attribute)
             kind = None if isinstance(value.type, TypeDecorator) else next(python_types(value.type), None)
-            kind = float if kind is Decimal else kind if kind in (bool, int, float, str, list) else None
+            if kind is Decimal:
+                kind = float
+            elif kind not in (bool, int, float, str, list):
+                kind = None
             source = Source(name, value.table, primary_key_of(value.table), value, kind=kind)
             yield source.restricted(Restriction(), restriction_to(mapper, value.table))
 
@@ -184,7 +189,8 @@ def _column(mapper: Any, name: str) -> Any:
     link = mapper.relationships.get(name)
     if link is not None and link.direction is RelationshipDirection.MANYTOONE:
         return foreign_column(link)
-    if not isinstance(column := mapper.columns.get(name), Column):
+    column = mapper.columns.get(name)
+    if not isinstance(column, Column):
         raise InvalidDeclaration(f"{mapper.class_.__name__} has no column {name!r}")
     return column
 

@@ -80,7 +80,11 @@ def _expression(
 ) -> ColumnElement[bool]:
     """Rows of a sibling class have the columns of a single-table subclass too, but not its relations."""
     expression = translated(found, {**(columns or {}), ID: key}, _SqlAlchemyExpressions())
-    if not columns or (condition := discriminator_condition(declaring_mapper(key.parent.mapper, entity_type))) is None:
+    if not columns:
+        return expression
+    # Rows of a sibling class have the columns of a single-table subclass too, but not its relations.
+    condition = discriminator_condition(declaring_mapper(key.parent.mapper, entity_type))
+    if condition is None:
         return expression
     return and_(expression, ClauseAdapter(key.parent.selectable).traverse(condition))
 

@@ -81,7 +81,10 @@ class EngineTracker:
         self._observers[connection] = Observer(driver, statement, is_sqlite=is_sqlite)
 
     def _after_cursor_execute(self, connection: Any, cursor: Any, *_: Any) -> None:
-        if (observer := self._observers.pop(connection, None)) and (found := observer.receipts(cursor)):
+        observer = self._observers.pop(connection, None)
+        if observer is None:
+            return
+        if found := observer.receipts(cursor):
             _receipts.setdefault(connection, set()).update(found)
 
     def _after_create_all(self, _metadata: Any, connection: Any, **_: Any) -> None:
@@ -104,5 +107,6 @@ class EngineTracker:
         """The session has returned its connection by now, so a full pool can't block the delivery."""
         if transaction.parent is None:
             session.info.pop((self, "connections"), None)
-            if any(committed := session.info.pop((self, "committed"), ())):
+            committed = session.info.pop((self, "committed"), ())
+            if any(committed):
                 self._deliver(*committed)

@@ -55,7 +55,8 @@ class Wrappers:
         parameters = many or [single]
         watches = [each for each in self.watches.get(statement.table, ()) if _concerns(each, statement, parameters[0])]
         transaction = SqlalchemyTransaction(connection)
-        if not (watches := [each for each in watches if each.type in self.types.get(self._database, transaction)]):
+        watches = [each for each in watches if each.type in self.types.get(self._database, transaction)]
+        if not watches:
             return statement, many, single
         if transaction.is_sqlite:
             transaction.execute(WRITE_LOCK)
@@ -124,7 +125,8 @@ def _locked_rows(connection: Any, watch: TableWatch, statement: Any, parameters:
 
 def _matching(query: Any, statement: Any) -> Any:
     """Give a query the conditions of a statement, including those of ``with_loader_criteria``."""
-    if statement._with_options and (entity := statement.entity_description.get("entity")):
+    entity = statement.entity_description.get("entity") if statement._with_options else None
+    if entity:
         query = query.select_from(entity).options(*statement._with_options)
     return query.where(*statement._where_criteria)
 

@@ -154,11 +154,13 @@ def _plan(database: Database, transaction: Transaction) -> tuple[list[str], Coll
     kinds = set()
     wanted = set()
     for watch in database.watches:
-        if watch.key.name in (columns := triggers.columns(watch)):
+        columns = triggers.columns(watch)
+        if watch.key.name in columns:
             wanted.add(watch.name)
             statements = triggers.renewal(watch.restricted(columns))
             renewals += statements
-            kinds |= {watch.type} if statements and watch.sources else set()
+            if statements and watch.sources:
+                kinds.add(watch.type)
     ours = {"", *database.table_names}
     stale = [name for name, table in triggers.installed.items() if name not in wanted and table in ours]
     return [*(each for name in stale for each in triggers.removal(name)), *renewals], kinds

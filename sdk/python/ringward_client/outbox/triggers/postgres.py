@@ -210,7 +210,8 @@ class PostgresTriggers:
 
     def records(self, watch: Watch) -> bool:
         """Whether all columns are watched, perhaps among others. A new partition inherits only the row trigger."""
-        tables, (row, truncate) = self._tables(watch), self._names(watch)
+        tables = self._tables(watch)
+        row, truncate = self._names(watch)
         needed = {(truncate, tables[0].name), *((row, each.name) for each in tables)}
         body = next((each.body for each in self._triggers if each.watch == watch.name), "")
         virtual = [] if "virtual_names text[]" in body else self._of_columns(_VIRTUAL, watch)  # as of 0.3.0
@@ -265,7 +266,8 @@ class PostgresTriggers:
     def _trigger_statements(
         self, watch: Watch, tables: Sequence[_WatchedTable], present: Sequence[_Trigger]
     ) -> list[str]:
-        (row, truncate), function = self._names(watch), self._function(watch.name)
+        row, truncate = self._names(watch)
+        function = self._function(watch.name)
         wanted = {}
         for table, is_partition, *_ in tables:
             call = f"EXECUTE FUNCTION {function}({'1' * is_partition})"

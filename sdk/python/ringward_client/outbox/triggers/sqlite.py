@@ -29,7 +29,8 @@ class SqliteTriggers:
         self._kinds = {name.lower(): kind for kind, name, *_ in found}
         self.has_outbox = {"ringward_outbox", "ringward_leases"} <= {*self._kinds} and not transaction.schema
         for kind, name, table, sql in found:
-            if kind == "trigger" and (match := _watch_of(name)):
+            match = _watch_of(name) if kind == "trigger" else None
+            if match:
                 self.installed[match[1]] = table
                 self._definitions.setdefault(match[1], {})[name] = sql
 
@@ -94,13 +95,14 @@ class SqliteTriggers:
             replaced = [f"{_mark(watch, table, is_whole=own, prefix=prefix)} AND {key.conflict}" for key in keys]
             events["BEFORE INSERT"] = ("1", replaced)
             events["BEFORE UPDATE"] = (_differ(name for key in keys for name in key.reads), replaced)
-        return {
-            (name := f"ringward_{watch.name}_{event.lower().replace(' ', '_')}"): (
+        definitions = {}
+        for event, (condition, marks) in events.items():
+            name = f"ringward_{watch.name}_{event.lower().replace(' ', '_')}"
+            definitions[name] = (
                 f"CREATE TRIGGER {name} {event} ON {table} WHEN {condition} BEGIN\n"
                 f"  INSERT INTO ringward_outbox ({MARK_COLUMNS}) {' UNION '.join(marks)};\nEND"
             )
-            for event, (condition, marks) in events.items()
-        }
+        return definitions
 
     def _keys(self, watch: Watch) -> list[UniqueKey]:
         """Return the keys whose conflicts the AFTER triggers do not cover."""
