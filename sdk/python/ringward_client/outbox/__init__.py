@@ -1,1 +1,14 @@
-"""Keeps Ringward equal to an application's rows, for any ORM (docs/adr/0022)."""
+"""Keeps Ringward equal to an application's rows, for any ORM (docs/adr/0022).
+
+The application's transaction inserts a *mark* for each entity that it changes, so a rollback leaves no grant and an
+outage stops no commit. A *delivery* then reads the entity's rows on both sides and writes the difference. It holds a
+lease, so an older state never follows a newer one.
+
+    storage      tables.py (marks, and the interface that an ORM implements), leases.py
+    marking      watches.py (which columns), triggers/, wrappers.py (until there are triggers)
+    delivering   delivery.py, selections.py (the rows for a mark), resolution.py (marks that name no entity yet)
+    when         committed.py with receipts.py (right after a commit), worker.py (the rest), commands.py
+    comparing    reconciliation.py (everything, and repairs), drift.py (in the background, and only reports)
+
+Start at delivery.py.
+"""

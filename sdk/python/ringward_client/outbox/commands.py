@@ -55,7 +55,11 @@ def add_arguments(parser: ArgumentParser) -> None:
 
 
 def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> int:
-    """Run a command. Return 0; 1 if something differs or is left; 2 if it failed."""
+    """Run a command and return its exit code.
+
+    Returns:
+        0 for success, 1 if something differs or is undelivered, and 2 if the command failed.
+    """
     try:
         if options.command == "reconcile":
             return _reconcile(delivery, options, out)
@@ -87,7 +91,10 @@ def run(delivery: Delivery, options: Namespace, *, out: Print, err: Print) -> in
 
 
 def _work(delivery: Delivery, *, shard: bool) -> NoReturn:
-    """Deliver for ever. At the start any failure ends it, except an outage of Ringward."""
+    """Run the worker's loop forever.
+
+    A failure at the start ends it, unless that is an outage of Ringward. Later failures are logged and retried.
+    """
     try:
         delivery.verify()
     except Unavailable as error:

@@ -18,9 +18,9 @@ log = logging.getLogger("ringward_client")
 
 _WAIT_FOR_LEASE_S = 2.0  # then the changes are left to the worker
 _PROBE_TIMEOUT_S = 0.25
-_PAUSE_PER_FAILURE = 10  # times its duration
+_PAUSE_PER_FAILURE = 10  # the pause, as a multiple of the failed attempt's duration
 _MAX_PAUSE_S = 30.0
-_FORGET_OUTAGE_S = 300.0  # a node may be further away than a probe waits
+_FORGET_OUTAGE_S = 300.0  # then a full attempt is made, since a distant node may never answer a probe in time
 
 
 class _Outage(NamedTuple):
@@ -32,9 +32,10 @@ _outages: dict[tuple[str, str], _Outage] = {}  # by address and tenant
 
 
 def deliver_committed(delivery: Delivery, receipts: Collection[Receipt], entities: Collection[str]) -> None:
-    """Deliver what triggers and wrappers have marked. Logs a failure instead of raising it, since the commit stands.
+    """Deliver what triggers and wrappers have marked.
 
-    In an outage one short call without retries goes first. Such probes take at most a tenth of the time.
+    A failure is logged instead of raised, since the commit has succeeded. During an outage, each delivery starts with a
+    probe: one short call without retries. Probes take at most a tenth of the time.
     """
     target = delivery.stored.target
     began = time.monotonic()
@@ -43,7 +44,8 @@ def deliver_committed(delivery: Delivery, receipts: Collection[Receipt], entitie
         return
     try:
         if outage and began < outage.began + _FORGET_OUTAGE_S:
-            _outages[target] = outage._replace(next_probe=began + _PROBE_TIMEOUT_S)  # other threads don't wait too
+            # Postpone the next probe first, so that other threads don't wait for one of their own.
+            _outages[target] = outage._replace(next_probe=began + _PROBE_TIMEOUT_S)
             delivery.stored.probe(_PROBE_TIMEOUT_S)
         else:
             outage = None
@@ -66,7 +68,7 @@ def deliver_committed(delivery: Delivery, receipts: Collection[Receipt], entitie
 
 
 def _entities_of(database: Database, receipts: Collection[Receipt]) -> list[str]:
-    """Resolved marks keep their time, so the receipts identify them too."""
+    """Return the entities of the marks that the receipts identify, after resolving those marks."""
 
     def marked() -> list[str]:
         with database.transaction() as transaction:

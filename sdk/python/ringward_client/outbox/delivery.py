@@ -26,10 +26,13 @@ _PAUSE_S = 0.01
 
 
 class BatchResult(NamedTuple):
-    """What became of some entities.
+    """The outcome of delivering a batch of entities.
 
-    busy: another delivery has them. marked: those that had marks. dependents: entities that named a deleted one, and
-    have been marked. refused: why, by entity.
+    Attributes:
+        busy: The entities that another delivery has leased.
+        marked: The entities that had marks.
+        dependents: Entities that referred to a deleted one, and have now been marked.
+        refused: The reason for each entity that was refused.
     """
 
     busy: Collection[str]
@@ -40,7 +43,10 @@ class BatchResult(NamedTuple):
 
 
 class Delivery:
-    """The outbox of one database, and the tenant that it is delivered to. Methods raise CallFailed."""
+    """Delivers the outbox of one database to one tenant.
+
+    Its methods raise CallFailed.
+    """
 
     def __init__(self, database: Database, stored: StoredRows) -> None:
         self.database = database
@@ -51,20 +57,25 @@ class Delivery:
         ensure_admitted(self.database.declarations.values(), self.stored.schema())
 
     def status(self) -> OutboxStatus:
-        """Return what is waiting. Needs no node."""
+        """Return the status of the outbox, without calling a node."""
         with self.database.transaction(is_snapshot=True) as transaction:
             return tables.status_of(transaction)
 
     def deliver_waiting(
         self, entities: Iterable[str], *, wait_s: float, compares_all: bool = False, is_dry: bool = False
     ) -> Iterator[BatchResult]:
-        """As ``deliver_batch`` for any number, and their dependents. Only those that stay busy for a time are so."""
+        """Deliver any number of entities, and their dependents, with ``deliver_batch``.
+
+        Args:
+            wait_s: How long to retry entities that are busy. Only those that are still busy then are reported as such.
+        """
         for batch in batches(entities):
             left = batch
             deadline = time.monotonic() + wait_s
             while left:
                 result = self.deliver_batch(left, compares_all=compares_all, is_dry=is_dry)
                 left = [*result.busy] if time.monotonic() < deadline else []
+                # Entities that will be retried are not reported as busy.
                 yield result._replace(busy=()) if left else result
                 yield from self.deliver_waiting(result.dependents, wait_s=wait_s)
                 if left:
@@ -73,7 +84,12 @@ class Delivery:
     def deliver_batch(
         self, entities: Collection[str], *, compares_all: bool = False, is_dry: bool = False
     ) -> BatchResult:
-        """Deliver those that are marked, or with ``compares_all`` each. is_dry: only compare."""
+        """Deliver those of the entities that have marks and can be leased.
+
+        Args:
+            compares_all: Also deliver the entities without marks.
+            is_dry: Only compare; write nothing, and keep the marks.
+        """
         with leased(self.database, entities, timeout_s=self.stored.timeout_s) as lease:
             result = BatchResult({*entities} - lease.entities)
             if not lease.entities:
@@ -84,7 +100,8 @@ class Delivery:
                 selections, wanted, refused = self._read(transaction, [*marks.values(), *unmarked])
             marked = {mark.entity for mark in marks.values()}
             deletions = [mark for mark in marks.values() if mark.is_deleted and mark.entity not in refused]
-            gone = {mark.entity for mark in deletions}  # all their rows are read below
+            # ``_rows_of_deleted`` reads all rows of deleted entities, so the selections skip them.
+            gone = {mark.entity for mark in deletions}
             stored = [row for each in selections for row in each.without(gone).stored(self.stored)]
             removed, dependents = self._rows_of_deleted(deletions)
             result = result._replace(marked=marked, differences=differences(wanted, [*stored, *removed]))
@@ -92,7 +109,9 @@ class Delivery:
                 return result
             reason = "reconciliation" if compares_all else "outbox"
             refusals = [*self.stored.repair(result.differences, reason=reason, not_after=lease.begin_request)]
+            # Every request has been answered, so none can be applied late, and the lease may end at once.
             lease.in_flight_until = 0.0
+            # A deletion stays pending only if the entity could not be read. Otherwise it has just been sent.
             kept = [mark if mark.entity in refused else mark._replace(is_deleted=False) for mark in marks.values()]
             refused |= {_owner(each, lease.entities): f"{each}: {error}" for each, error in refusals}
             lease.finish(marks, [*self._marks_of_dependents(dependents), *marks_of_refused(refused, kept)])
@@ -101,7 +120,7 @@ class Delivery:
     def _read(
         self, transaction: Transaction, marks: Collection[Mark]
     ) -> tuple[list[Selection], list[Row], dict[str, str]]:
-        """Return the selections for marks, their rows, and why the other entities cannot be read."""
+        """Return the selections for some marks, the application's rows for them, and why any entity is unreadable."""
         entities = sorted({mark.entity for mark in marks})
         if by_type(entities).keys() <= self.database.declarations.keys():
             try:
@@ -109,10 +128,11 @@ class Delivery:
                 return selections, [row for each in selections for row in each.wanted(transaction)], {}
             except (*BAD_VALUE, InvalidDeclaration) as error:
                 reason = f"cannot read the rows of {entities[0]}: {error!r}"
-        else:  # as of a newer release of the application
+        else:  # a newer release of the application may have marked it
             reason = f"no model declares the type of {entities[0]}"
         if len(entities) == 1:
             return [], [], {entities[0]: reason}
+        # Bisect to find the unreadable entities, so that they block no others.
         middle = entities[len(entities) // 2]
         low, high = (
             self._read(transaction, [m for m in marks if (m.entity < middle) is side]) for side in (True, False)
@@ -120,16 +140,22 @@ class Delivery:
         return low[0] + high[0], low[1] + high[1], low[2] | high[2]
 
     def _rows_of_deleted(self, deletions: Collection[Mark]) -> tuple[list[Row], set[str]]:
-        """Return all rows of deleted entities, and the undeclared ones that name them; and the dependents."""
+        """Return the stored rows that go with deleted entities, and the dependents that need marks.
+
+        Those rows are all of the entities' own, and the relationships of undeclared relations that have them as
+        subject.
+        """
         declarations = self.database.declarations
         deleted = by_type(mark.entity for mark in deletions)
         declared = {(each.type, name) for each in declarations.values() for name in each.relations}
-        wrapped = {mark.entity for mark in deletions if not mark.scope}  # triggers see cascades themselves
+        # Only triggers give a scope, and they see cascades themselves. For the wrappers' marks, find the dependents.
+        wrapped = {mark.entity for mark in deletions if not mark.scope}
         rows: list[Row] = []
         dependents = defaultdict(set)
         for kind, ids in deleted.items():
             rows += self.stored.relationships(entity={"type": kind, "ids": [*ids]})
             rows += self.stored.attributes(entity={"type": kind, "ids": [*ids]})
+            # The id ``*`` would match wildcard grants, and an empty list would match every subject of the type.
             for row in self.stored.relationships(subject={"type": kind, "ids": [*ids - {"*"}] or [""]}):
                 if (row[0], row[2]) not in declared:
                     rows.append(row)
@@ -140,7 +166,7 @@ class Delivery:
         }
 
     def _marks_of_dependents(self, entities: Collection[str]) -> Iterator[Mark]:
-        """The database may have deleted their rows too, by a cascade."""
+        """Yield a mark for each dependent, flagged as deleted if a cascade has removed its row too."""
         for kind, ids in by_type(entities).items():
             for part in batches(ids):
                 with self.database.transaction(is_snapshot=True) as transaction:
@@ -149,9 +175,14 @@ class Delivery:
 
 
 def marks_of_refused(refused: Mapping[str, str], marks: Collection[Mark]) -> Iterator[Mark]:
-    """Yield marks that replace those of entities that are tried again later. refused: why, by entity."""
+    """Yield the marks that replace those of refused entities, and that are due later.
+
+    Args:
+        refused: The reason for each entity.
+    """
     now = time.time()
     deleted = {mark.entity for mark in marks if mark.is_deleted}
+    # The oldest mark comes last and wins, so that the status shows the true age of the change.
     since = {mark.entity: mark.changed_at for mark in sorted(marks, key=lambda mark: -(mark.changed_at or now))}
     for entity, error in refused.items():
         log.error("a change of %r is not delivered: %r", entity, error)
@@ -159,5 +190,5 @@ def marks_of_refused(refused: Mapping[str, str], marks: Collection[Mark]) -> Ite
 
 
 def _owner(row: Difference, leased: Collection[str]) -> str:
-    """The entity that a row is delivered for: its own, or its deleted subject."""
+    """Return the entity on whose behalf a row is delivered: the row's own entity, or else its deleted subject."""
     return row.entity if row.entity in leased else f"{row.subject_type}:{row.subject_id}"

@@ -32,7 +32,7 @@ log = logging.getLogger("ringward_client")
 
 _PAGE_SIZE = 200
 _PAUSE_S = 1.0
-_PAUSE_PER_STEP = 10  # times its duration
+_PAUSE_PER_STEP = 10  # the pause, as a multiple of the step's duration
 _REST_S = 600.0  # between passes
 _STATEMENT_TIMEOUT_S = 5
 
@@ -44,7 +44,13 @@ class _Unresolved(Exception):
 
 
 def compare_next_page(delivery: Delivery, *, shard: bool) -> None:
-    """Take one step, if it is due. shard: as of ``reconcile``. Raises only if the progress cannot be stored."""
+    """Compare the next page, if that is due.
+
+    Raises only if the progress cannot be stored.
+
+    Args:
+        shard: As in ``reconcile``.
+    """
     database = delivery.database
     began = time.time()
     with database.transaction(is_snapshot=True) as transaction:
@@ -52,6 +58,7 @@ def compare_next_page(delivery: Delivery, *, shard: bool) -> None:
     if due_at > began:
         return
     with _transaction(delivery, is_snapshot=False) as transaction:
+        # Claim the step. If the due time has changed since it was read, another worker was first.
         if not tables.save_progress(transaction, progress, due_at=began + LEASE_S, if_due_at=due_at):
             return
     scans = _scans(delivery)
@@ -60,6 +67,7 @@ def compare_next_page(delivery: Delivery, *, shard: bool) -> None:
         progress = _advanced(delivery, progress, *scans[name], shard=shard)
         pause_s = max(_PAUSE_S, _PAUSE_PER_STEP * (time.time() - began))
     elif progress.has_failed:
+        # A pass with a failure is incomplete, so keep the earlier findings and the time of the last complete pass.
         progress = Progress(progress.compared_at, progress.drift)
         pause_s = _REST_S
     else:
@@ -72,7 +80,10 @@ def compare_next_page(delivery: Delivery, *, shard: bool) -> None:
 def _advanced(
     delivery: Delivery, progress: Progress, declaration: Declaration, scan: _Scan, *, shard: bool
 ) -> Progress:
-    """A page is repeated after an outage. After another failure it is skipped, so that it blocks no other."""
+    """Compare one page, and return the new progress.
+
+    After an outage the page is repeated. After any other failure it is skipped, so that it blocks no other page.
+    """
     cursor = Cursor(_PAGE_SIZE, progress.token)
     found = list[str]()
     try:
@@ -87,13 +98,14 @@ def _advanced(
         hint = "" if shard else "; if the database is one of several, pass --shard to both deliver and reconcile"
         log.warning("drift: found %d, such as %r; run reconcile --repair%s", len(found), found[0], hint)
         progress = progress._replace(found=[*dict.fromkeys([*progress.found, *found])][: tables.MAX_EXAMPLES])
+    # The scan has ended, or failed before it advanced. The added blank sorts after this name and before the next.
     if cursor.token in ("", progress.token):
-        return progress._replace(scan=f"{progress.scan} ")  # which sorts before the next name
+        return progress._replace(scan=f"{progress.scan} ")
     return progress._replace(token=cursor.token)
 
 
 def _scans(delivery: Delivery) -> Mapping[str, tuple[Declaration, _Scan]]:
-    """By a name that is the same in all workers."""
+    """Return the scans of a pass, by names that are the same in all workers."""
     scans: dict[str, tuple[Declaration, _Scan]] = {}
     for watch in delivery.database.watches:
         declaration = delivery.database.declarations[watch.type]
@@ -112,10 +124,14 @@ def _stored_page(delivery: Delivery, kind: str, source: Source, cursor: Cursor) 
 
 
 def _table_page(delivery: Delivery, declaration: Declaration, watch: Watch, cursor: Cursor) -> list[Row]:
-    """Keyset pagination by key and subject, so that a large group is divided too."""
+    """Return the wanted rows for the next page of a watched table.
+
+    It uses keyset pagination by key and subject, so that a large group is split too.
+    """
     columns = [each for each in (watch.key, watch.subject) if each]
     names = [quoted("t", each.name) for each in columns]
     with _transaction(delivery) as transaction:
+        # Read the keys as text, in the form that triggers use, so that the last one can be stored in the cursor.
         form = "quote({})" if transaction.is_sqlite else "to_jsonb({}) #>> '{{}}'"
         tests = [f"{each} IS NOT NULL" for each in names]
         if cursor.token:
@@ -126,15 +142,18 @@ def _table_page(delivery: Delivery, declaration: Declaration, watch: Watch, curs
             f" WHERE {' AND '.join(tests)} ORDER BY {', '.join(names)} LIMIT {cursor.size}"
         )
         cursor.token = json.dumps([*page[-1]]) if len(page) == cursor.size else ""
-        if transaction.is_sqlite:  # where the texts are quoted
+        # SQLite's texts are SQL literals here, so even plain ids must be converted back.
+        if transaction.is_sqlite:
             columns = [each._replace(is_id=False) for each in columns]
         ids = ({*ids_of(transaction, each, [row[n] for row in page])} for n, each in enumerate(columns))
         return [*Selection(declaration, *ids).wanted(transaction)] if page else []
 
 
 def _drift(delivery: Delivery, declaration: Declaration, rows: Collection[Row], *, shard: bool) -> list[Difference]:
+    """Return the differences among some rows that no mark accounts for."""
     if not (found := _unmarked_differences(delivery, declaration, rows, shard=shard)):
         return []
+    # A delivery between the two reads looks like a difference. Compare again under a lease, which excludes one.
     with leased(delivery.database, {each.entity for each in found}, timeout_s=delivery.stored.timeout_s) as lease:
         rows = [row for row in rows if f"{row[0]}:{row[1]}" in lease.entities]
         return _unmarked_differences(delivery, declaration, rows, shard=shard) if rows else []
@@ -143,7 +162,10 @@ def _drift(delivery: Delivery, declaration: Declaration, rows: Collection[Row], 
 def _unmarked_differences(
     delivery: Delivery, declaration: Declaration, rows: Collection[Row], *, shard: bool
 ) -> list[Difference]:
-    """Read the rows on both sides. Without a lease, a delivery in between gives false differences."""
+    """Read the rows on both sides, and return the differences that no mark accounts for.
+
+    Without a lease, a delivery between the two reads causes false differences.
+    """
     groups = defaultdict(list)
     for row in rows:
         groups[row[2:4]].append(row)
@@ -159,8 +181,10 @@ def _unmarked_differences(
             subjects = {row[4] for row in group} if kind else None
             sources = [each for each in declaration.sources if (each.name, each.subject_type) == (name, kind)]
             wanted += Selection(declaration._replace(sources=sources), ids, subjects).wanted(transaction)
-            sources = [Source(name, None, None, None, kind)]  # Ringward may have subjects of an undeclared type
+            # Select the stored rows by their own subject type, which may be one that is not declared.
+            sources = [Source(name, None, None, None, kind)]
             selections.append(Selection(declaration._replace(sources=sources), ids, subjects))
+    # Keep only this page's rows, and of those only the ones whose entity and subject have no undelivered change.
     keys = {row[:6] for row in rows if marked.isdisjoint((f"{row[0]}:{row[1]}", f"{row[3]}:{row[4]}"))}
     stored = (row for each in selections for row in each.stored(delivery.stored))
     found = [each for each in differences(wanted, stored) if each[:6] in keys]
@@ -171,7 +195,10 @@ def _unmarked_differences(
 
 @contextmanager
 def _transaction(delivery: Delivery, *, is_snapshot: bool = True) -> Iterator[Transaction]:
-    """Deliveries wait for a step, so a lock or a missing index must not hold it for long."""
+    """Begin a transaction with a statement timeout and without row-level security.
+
+    The worker delivers nothing during a step, so a lock or a missing index must not hold it up for long.
+    """
     with delivery.database.transaction(is_snapshot=is_snapshot) as transaction:
         if not transaction.is_sqlite:
             transaction.execute("SET LOCAL row_security = off")

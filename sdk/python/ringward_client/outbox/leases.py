@@ -29,17 +29,27 @@ _CLOCK_SKEW_S = 1.0
 
 @contextmanager
 def leased(database: Database, entities: Collection[str], *, timeout_s: float) -> Iterator[Lease]:
-    """Lease those of the entities that are free. timeout_s: of a request."""
+    """Lease those of the entities that are free, for the duration of the block.
+
+    Args:
+        timeout_s: The timeout of one request.
+    """
     lease = Lease(database, timeout_s)
     try:
-        lease.take(entities)  # its commit may succeed although it is cancelled
+        # Inside the try, since its commit may succeed although the call is cancelled.
+        lease.take(entities)
         yield lease
     finally:
         lease.finish((), ())
 
 
 class Lease:
-    """entities: those that it has, until it is finished. in_flight_until: when a request without a reply expires."""
+    """The leases of one delivery.
+
+    Attributes:
+        entities: The leased entities; empty once the lease is finished.
+        in_flight_until: The time at which an unanswered request expires; 0 if there is none.
+    """
 
     def __init__(self, database: Database, timeout_s: float) -> None:
         self.entities: set[str] = set()
@@ -50,12 +60,16 @@ class Lease:
         self._renewed_at = time.time()
 
     def take(self, entities: Collection[str]) -> None:
-        """Lease those that are free."""
+        """Lease those of the entities that are free."""
         with self._database.transaction() as transaction:
             self.entities = _take_leases(transaction, entities, self._holder, self._renewed_at + LEASE_S)
 
     def begin_request(self) -> float:
-        """Return the time after which the request must not be applied. Raises Unavailable if the lease has run out."""
+        """Renew the lease if needed, and return the time after which the next request must not be applied.
+
+        Raises:
+            Unavailable: The lease has run out, and another delivery has taken it.
+        """
         now = time.time()
         if now > self._renewed_at + LEASE_S / 12:
             with self._database.transaction() as transaction:
@@ -67,10 +81,14 @@ class Lease:
         return self.in_flight_until
 
     def finish(self, delivered: Iterable[int], marks: Iterable[Mark]) -> None:
-        """Replace marks and end the lease, in one transaction. Idempotent."""
+        """Replace the delivered marks by new ones and end the lease, in one transaction.
+
+        A second call does nothing.
+        """
         if not self.entities:
             return
         with self._database.transaction() as transaction:
+            # A request without a reply may still be applied. Keep the lease until it expires, and deliver again later.
             ends_at = self.in_flight_until + _CLOCK_SKEW_S if self.in_flight_until else None
             _change_leases(transaction, self.entities, self._holder, ends_at)
             if ends_at:
@@ -81,7 +99,10 @@ class Lease:
 
 
 def _take_leases(transaction: Transaction, entities: Collection[str], holder: str, ends_at: float) -> set[str]:
-    """Lease those of the entities that are free, and return them. The order keeps two takers from a deadlock."""
+    """Lease those of the entities that are free, and return them.
+
+    The rows are inserted in sorted order, so that two callers cannot deadlock.
+    """
     rows = transaction.execute(
         f"INSERT INTO ringward_leases (entity, holder, ends_at) VALUES {', '.join(['(?, ?, ?)'] * len(entities))}"  # noqa: S608
         " ON CONFLICT (entity) DO UPDATE SET holder = excluded.holder, ends_at = excluded.ends_at"
@@ -96,6 +117,7 @@ def _change_leases(transaction: Transaction, entities: Collection[str], holder: 
     start = "DELETE FROM ringward_leases" if ends_at is None else "UPDATE ringward_leases SET ends_at = ?"
     held = f"SELECT entity FROM ringward_leases WHERE holder = ? AND entity IN ({places(entities)})"  # noqa: S608
     if not transaction.is_sqlite:
-        held += ' ORDER BY entity COLLATE "C" FOR UPDATE'  # as in _take_leases
+        # Lock in the same order as ``_take_leases``.
+        held += ' ORDER BY entity COLLATE "C" FOR UPDATE'
     values = [*(() if ends_at is None else (ends_at,)), holder, *entities]
     return len(transaction.execute(f"{start} WHERE entity IN ({held}) RETURNING entity", values))

@@ -32,7 +32,11 @@ class Receipt(NamedTuple):
 
 
 class Observer:
-    """Observes one statement; create it just before. connection: that of the driver."""
+    """Observes one statement, and must be created just before it runs.
+
+    Args:
+        connection: The driver's connection.
+    """
 
     def __init__(self, connection: Any, statement: object, *, is_sqlite: bool) -> None:
         self._connection = connection
@@ -41,9 +45,13 @@ class Observer:
         self._before = (connection.total_changes, _sqlite_now()) if may_write else None
 
     def receipts(self, cursor: Any) -> list[Receipt]:
-        """Return what the statement has marked. On SQLite, other triggers and cascades give a receipt too."""
+        """Return receipts for the marks that the statement has inserted.
+
+        On SQLite, other triggers and cascades cause a receipt too.
+        """
         if self._before:
             changes, began = self._before
+            # ``total_changes`` includes the rows that triggers change, and ``rowcount`` does not.
             return [Receipt(began)] if self._connection.total_changes - changes > max(cursor.rowcount, 0) else []
         found = []
         for notice in [*self._notices]:
@@ -54,7 +62,10 @@ class Observer:
 
 
 def _notices_of(connection: Any) -> Any:
-    """psycopg2 and pg8000 keep the latest notices; psycopg and asyncpg call a function."""
+    """Return the collection that receives a connection's notices.
+
+    psycopg2 and pg8000 keep the latest notices themselves; psycopg and asyncpg need a callback.
+    """
     if hasattr(connection, "notices"):
         return connection.notices
     if (notices := _notices.get(connection)) is None:
@@ -72,6 +83,6 @@ def _notices_of(connection: Any) -> Any:
 
 
 def _sqlite_now() -> float:
-    """Python's own clock may be frozen by a test."""
+    """Return the time on SQLite's clock, since a test may have frozen Python's."""
     with closing(import_module("sqlite3").connect(":memory:")) as clock:  # some builds of Python lack it
         return float(clock.execute(f"SELECT {SQLITE_NOW}").fetchone()[0])

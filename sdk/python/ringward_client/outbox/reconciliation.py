@@ -27,16 +27,23 @@ _MAX_UNSEEN = 100_000
 
 
 class TooManyDeletions(Exception):
-    """A repair would delete more than it may. Nothing was changed."""
+    """A repair would exceed a limit on deletions, so nothing was changed."""
 
 
 @dataclass(slots=True)
 class Reconciliation:
-    """The result of a comparison. compared: the application's relationships and attributes.
+    """The result of a comparison.
 
-    missing, extra, differing: in Ringward; examples has the first 100. undelivered: entities that differ and wait in
-    the outbox. refused: how many Ringward did not take; the outbox has their reasons. unseen: with ``shard``,
-    some entities that have no row here. skipped: the types whose rows belong into another database.
+    Attributes:
+        compared: The number of the application's relationships and attributes.
+        missing: How many of them Ringward lacks.
+        extra: How many only Ringward has.
+        differing: How many Ringward has with another value.
+        undelivered: The number of entities that differ and wait in the outbox.
+        refused: The number of entities that Ringward refused. The outbox has the reasons.
+        examples: The first 100 differences.
+        unseen: With ``shard``, some of the entities that have no row in this database.
+        skipped: The types whose rows belong in another database.
     """
 
     compared: int = 0
@@ -51,7 +58,7 @@ class Reconciliation:
 
     @property
     def differences(self) -> int:
-        """How many there are of all kinds."""
+        """The total number of differences."""
         return self.missing + self.extra + self.differing
 
     def count(self, found: Difference) -> None:
@@ -73,10 +80,14 @@ def reconcile(
     only: str = "",
     on_difference: Callable[[Difference], object] = lambda _: None,
 ) -> Reconciliation:
-    """Compare, and repair on request. Raises InvalidDeclaration, TooManyDeletions and CallFailed.
+    """Compare all declared rows with Ringward, and with ``repair`` write the differences.
 
-    allow_mass_deletion: see ``Comparison.mass_deletion``. shard: other databases deliver to the tenant too, so only
-    the entities whose rows are in this one are compared. only: the one type to compare.
+    Raises InvalidDeclaration, TooManyDeletions and CallFailed.
+
+    Args:
+        allow_mass_deletion: Skip the test of ``Comparison.mass_deletion``.
+        shard: Compare only the entities with a row in this database, since others deliver to the tenant too.
+        only: Compare only this type.
     """
     delivery.verify()
     database = delivery.database
@@ -106,6 +117,7 @@ def reconcile(
         entities = (entity for entity, _ in groupby(each.entity for each in candidates))
         results = delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=not repair)
         for result in results:
+            # A dry run leaves marks undelivered. Their differences are the outbox's backlog, so they are counted apart.
             waiting = () if repair else result.marked
             report.undelivered += len(result.busy) + len(waiting)
             report.refused += len(result.refused)
@@ -113,7 +125,8 @@ def reconcile(
                 if each.entity not in waiting and f"{each.subject_type}:{each.subject_id}" not in waiting:
                     report.count(each)
                     on_difference(each)
-    if repair and not (only or report.undelivered):  # that is what the marks for whole types ask for
+    # A complete repair has done the work of the marks for whole types, and makes earlier drift reports obsolete.
+    if repair and not (only or report.undelivered):
         done = {mark for kind in database.declarations for mark in comparison_marks(kind, database.watches)}
         with database.transaction() as transaction:
             remove_marks(transaction, [number for number, entity in unresolved.items() if entity in done])
@@ -130,7 +143,11 @@ def _stored_here(database: Database, only: str, report: Reconciliation) -> list[
 
 
 def _excess(candidates: Comparison, exempt: Collection[str], *, max_deletions: int, allow_mass_deletion: bool) -> str:
-    """Say which limit the deletions exceed; empty if none. exempt: the entities whose deletions don't count."""
+    """Return a message about the limit that the deletions exceed; empty if they exceed none.
+
+    Args:
+        exempt: The entities whose deletions don't count.
+    """
     deletions = sum(each.wanted is None and each.entity not in exempt for each in candidates)
     if deletions > max_deletions:
         return (

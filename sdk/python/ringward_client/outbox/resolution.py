@@ -1,4 +1,7 @@
-"""Replaces unresolved marks by those of their entities; ``watches`` lists the kinds."""
+"""Replaces unresolved marks by marks of the entities that they stand for.
+
+watches.py lists the kinds of unresolved marks.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,8 @@ def resolve(database: Database, entities: Iterable[str]) -> bool:
         if how not in ("", ALL) and kind in database.declarations:
             groups[kind, how].append(entity)
     if groups:
-        with database.transaction() as transaction:  # one, so that the marks of an entity appear together
+        # One transaction, so that all marks of an entity appear together.
+        with database.transaction() as transaction:
             for part in (part for group in sorted(groups) for part in batches(sorted(groups[group]))):
                 for marks in batches(take_marks(transaction, part)):
                     add_marks(transaction, _resolved_or_refused(database, transaction, marks))
@@ -32,27 +36,31 @@ def _resolved_or_refused(database: Database, transaction: Transaction, marks: Se
     try:
         return _resolved(database, transaction, [mark._replace(due_at=0.0, error="") for mark in marks])
     except BAD_VALUE as error:
+        # Retry the marks one by one, so that only the one with the bad key is refused.
         if len(marks) > 1:
             return [each for mark in marks for each in _resolved_or_refused(database, transaction, [mark])]
         return [*marks_of_refused({marks[0].entity: f"cannot read the key of {marks[0].entity}: {error!r}"}, marks)]
 
 
 def _resolved(database: Database, transaction: Transaction, marks: Sequence[Mark]) -> list[Mark]:
-    """The marks are of one kind."""
+    """Return the resolved marks for unresolved ones, which must all be of one kind and one entity type."""
     kind, how, _ = parts_of(marks[0].entity)
     declaration = database.declarations[kind]
     keys = [parts_of(mark.entity)[2] for mark in marks]
     watches = [each for each in database.watches if each.type == kind]
     if how in (KEY, REPLACED):
+        # The first watch of a type is that of its own table.
         stored_as = watches[0].key if how == REPLACED else watches[0].key._replace(is_id=False)
         ids = [*ids_of(transaction, stored_as, keys)]
+        # The trigger marks a conflicting row before the statement, so only now is it known whether it was deleted.
         kept = existing(transaction, declaration, ids) if how == REPLACED else {*ids}
         return [
             mark._replace(entity=f"{kind}:{name}", is_deleted=mark.is_deleted or name not in kept)
             for name, mark in zip(ids, marks, strict=True)
         ]
     watch = next((each for each in watches if each.name == how), None)
-    if watch is None:  # of another declaration
+    # The trigger belongs to another version of the declaration, so any entity of the type may have changed.
+    if watch is None:
         return [Mark(f"{kind}/{ALL}:", marks[0].changed_at)]
     by_id = dict(zip(ids_of(transaction, watch.key, keys), marks, strict=True))
     return [

@@ -23,23 +23,29 @@ BAD_VALUE = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError
 
 
 class Selection(NamedTuple):
-    """What a declaration says about some entities and subjects; None stands for all. Subjects are of one type."""
+    """The rows of a declaration for some entities and subjects.
+
+    Attributes:
+        ids: The ids of the entities; None for all.
+        subjects: The ids of the subjects, which are all of one type; None for all.
+    """
 
     declaration: Declaration
     ids: Collection[str] | None = None
     subjects: Collection[str] | None = None
 
     def without(self, entities: Collection[str]) -> Selection:
-        """Leave some entities out of the ids."""
+        """Return the selection without some entities."""
         return self._replace(ids={each for each in self.ids or () if f"{self.declaration.type}:{each}" not in entities})
 
     def wanted(self, transaction: Transaction) -> Iterator[Row]:
-        """Yield what the application's rows say."""
+        """Yield the rows that the application's tables produce."""
         kind = self.declaration.type
         ids = self.ids
         subjects = self.subjects
         for source in self.declaration.sources:
             for entity, value in transaction.select(source, ids, subjects):
+                # ``select`` may return more rows than were asked for.
                 if entity is None or value is None or (ids is not None and id_text(entity) not in ids):
                     continue
                 if not source.subject_type:
@@ -52,7 +58,8 @@ class Selection(NamedTuple):
                     yield kind, id_text(entity), source.name, source.subject_type, subject, source.subject_relation, ""
 
     def stored(self, stored: StoredRows) -> Iterator[Row]:
-        """Yield what Ringward has."""
+        """Yield the rows that Ringward has."""
+        # In a filter, an empty list of ids would match all entities.
         if self.ids is not None and not self.ids:
             return
         declaration = self.declaration
@@ -66,7 +73,7 @@ class Selection(NamedTuple):
 
 
 def selections_of(database: Database, transaction: Transaction, marks: Collection[Mark]) -> Iterator[Selection]:
-    """Yield selections that cover some marks. They may overlap."""
+    """Yield selections that together cover some marks, and that may overlap."""
     watches = {each.version: each for each in database.watches}
     whole = {mark.entity for mark in marks if mark.is_deleted or mark.scope.partition(":")[0] not in watches}
     yield from (Selection(database.declarations[kind], ids) for kind, ids in by_type(whole).items())
@@ -97,13 +104,20 @@ def ids_of(transaction: Transaction, column: Column, texts: Sequence[str]) -> It
 def _scoped(
     transaction: Transaction, declaration: Declaration, watch: Watch, pairs: Sequence[tuple[str, str]]
 ) -> Iterator[Selection]:
-    """Another table may hold the same relationship, so all sources of a relation are read."""
+    """Yield the selections for marks of one watch.
+
+    Another table may hold the same relationship, so all sources of a relation are read.
+
+    Args:
+        pairs: The entity's id and the subject's key of each mark.
+    """
     ids = {entity for entity, _ in pairs}
     names = {each.name for each in watch.sources}
     sources = [each for each in declaration.sources if each.name in names]
     subjects = None
     if watch.subject is not None:
-        with suppress(*BAD_VALUE):  # its row may be gone
+        # If a subject's key cannot be converted, as when its row is gone, read all subjects instead.
+        with suppress(*BAD_VALUE):
             subjects = {*ids_of(transaction, watch.subject, [text for _, text in pairs])}
     if subjects is None:
         yield Selection(declaration._replace(sources=sources), ids)
@@ -114,7 +128,7 @@ def _scoped(
 
 
 def _unquoted(text: str) -> object:
-    """The inverse of SQLite's ``quote``."""
+    """Return the value of a literal that SQLite's ``quote`` has produced."""
     if text.startswith("X'"):
         return bytes.fromhex(text[2:-1])
     return text[1:-1].replace("''", "'") if text.startswith("'") else json.loads(text)

@@ -31,13 +31,17 @@ MAX_EXAMPLES = 100
 MARK_COLUMNS = "entity, changed_at, is_deleted, due_at, error"
 
 WRITE_LOCK = "UPDATE ringward_leases SET holder = holder WHERE 0"
-"""SQL for SQLite, which fails a transaction that reads before it writes if another one wrote in between."""
+"""Takes SQLite's write lock, since a transaction that reads first fails if another one writes before it does."""
 
 _PROGRESS = "/drift"  # in ringward_leases, where earlier releases ignore it
 
 
 class Transaction(Protocol):
-    """A transaction in the application's database. schema: of the outbox; empty for the search path."""
+    """A transaction in the application's database.
+
+    Attributes:
+        schema: The database schema of the outbox; empty for the search path.
+    """
 
     is_sqlite: bool
     schema: str
@@ -48,9 +52,10 @@ class Transaction(Protocol):
     def select(
         self, source: Source, ids: Collection[str] | None, subjects: Collection[str] | None = None
     ) -> Iterable[Sequence[Any]]:
-        """Yield key and value of the rows that count, at least of those with these ids; None stands for any.
+        """Yield the key and the value of a source's rows that count.
 
-        Raises the database's error if row-level security could hide a row.
+        The result includes at least the rows with these ids and subjects; None stands for all. Raises the database's
+        error if row-level security could hide a row.
         """
 
     def loaded(self, column: Any, stored: Sequence[object]) -> Sequence[object]:
@@ -58,32 +63,42 @@ class Transaction(Protocol):
 
 
 class Database(Protocol):
-    """The application's database, as its ORM reaches it. Messages quote the two steps."""
+    """The application's database, as its ORM reaches it.
+
+    Attributes:
+        install_step: How the user installs the triggers, for error messages.
+        bypass_step: How the user lets deliveries bypass row-level security, for error messages.
+    """
 
     install_step: str
     bypass_step: str
 
     @property
     def declarations(self) -> Mapping[str, Declaration]:
-        """By entity type. Raises InvalidDeclaration."""
+        """The declarations by entity type.
+
+        Raises InvalidDeclaration.
+        """
 
     @property
     def watches(self) -> Sequence[Watch]:
-        """Those of the declarations."""
+        """The watches of the declarations."""
 
     @property
     def table_names(self) -> Collection[str]:
         """All tables of the application, declared or not."""
 
     def stores(self, declaration: Declaration) -> bool:
-        """Whether the rows of a type belong into this database, and not into another of the application."""
+        """Return whether the rows of a type belong in this database, and not in another of the application."""
 
     def transaction(
         self, *, is_snapshot: bool = False, as_application: bool = False
     ) -> AbstractContextManager[Transaction]:
-        """Begin a transaction. is_snapshot: all its statements see one state.
+        """Begin a transaction.
 
-        as_application: not on the connection that was named for deliveries.
+        Args:
+            is_snapshot: Whether all its statements must see the same state.
+            as_application: Use the application's connection, and not the one that was configured for deliveries.
         """
 
     def sleep(self, seconds: float) -> None:
@@ -91,10 +106,14 @@ class Database(Protocol):
 
 
 class Mark(NamedTuple):
-    """An entity to deliver. changed_at: None if nothing has changed, but a request may have been applied late.
+    """A record that an entity must be delivered.
 
-    is_deleted: its row was deleted, though another may have the id by now. error: why Ringward refused it. scope: see
-    ``watches``; only a trigger gives one.
+    Attributes:
+        changed_at: None if nothing has changed, but a request may have been applied late.
+        is_deleted: Whether the entity's row was deleted. Another row may have its id by now.
+        due_at: The time from which the worker delivers it; 0 for at once.
+        error: Why Ringward refused it.
+        scope: What to deliver; see watches.py. Only a trigger sets it.
     """
 
     entity: str
@@ -106,7 +125,16 @@ class Mark(NamedTuple):
 
 
 class Progress(NamedTuple):
-    """The state of ``drift.py``. earlier: what the last pass found. The fields after that are of the current pass."""
+    """The state of the background comparison in drift.py.
+
+    Attributes:
+        compared_at: When the last complete pass ended.
+        earlier: The differences that the last pass found.
+        found: The differences that the current pass has found.
+        scan: The name of the current scan.
+        token: The position within that scan.
+        has_failed: Whether a page of the current pass has failed.
+    """
 
     compared_at: float | None = None
     earlier: Sequence[str] = ()
@@ -128,10 +156,16 @@ class _Backlog(NamedTuple):
 
 
 class OutboxStatus(_Backlog):
-    """undelivered: how many entities. oldest_age: of their changes, in seconds. refused: up to 100, and why.
+    """The state of the outbox.
 
-    Two attributes are not part of the tuple. drift: up to 100 differences that the worker found. compared_at: the Unix
-    time at which its last complete comparison ended.
+    ``drift`` and ``compared_at`` are not part of the tuple.
+
+    Attributes:
+        undelivered: The number of entities with undelivered changes.
+        oldest_age: The age of the oldest such change, in seconds.
+        refused: Up to 100 refused entities, each with the reason.
+        drift: Up to 100 differences that the worker has found.
+        compared_at: The Unix time at which the worker's last complete comparison ended.
     """
 
     drift: Sequence[str] = ()
@@ -145,6 +179,7 @@ def naming_hidden_rows(database: Database) -> Iterator[None]:
         yield
     except Exception as error:
         cause = error.__cause__  # the driver's
+        # 42501 is insufficient_privilege.
         if "42501" not in (getattr(cause, "sqlstate", ""), getattr(cause, "pgcode", "")):
             raise
         raise InvalidDeclaration(
@@ -162,7 +197,7 @@ def add_marks(transaction: Transaction, marks: Iterable[Mark]) -> None:
 
 
 def marks_of(transaction: Transaction, entities: Collection[str]) -> dict[int, Mark]:
-    """Return the marks of up to ``BATCH_SIZE`` entities by id, except for repetitions that are not due."""
+    """Return the marks of up to ``BATCH_SIZE`` entities by id, except for repeat deliveries that are not due yet."""
     rows = transaction.execute(
         f"SELECT id, {MARK_COLUMNS} FROM ringward_outbox"  # noqa: S608 - constants
         f" WHERE (changed_at IS NOT NULL OR due_at <= ?) AND entity IN ({places(entities)})",
@@ -202,15 +237,16 @@ def unresolved_marks(transaction: Transaction) -> dict[int, str]:
 
 
 def has_unresolved_marks(transaction: Transaction, kind: str) -> bool:
-    """Whether a type has any that were not refused."""
+    """Return whether a type has unresolved marks that were not refused."""
     statement = "SELECT 1 FROM ringward_outbox WHERE substr(entity, 1, ?) = ? AND (due_at = 0 OR error = '') LIMIT 1"
     return bool(transaction.execute(statement, [len(kind) + 1, f"{kind}/"]))
 
 
 def receipted_entities(transaction: Transaction, receipts: Collection[Receipt]) -> list[str]:
-    """Return the entities of the marks that some receipts identify, as far as they are still there."""
+    """Return the entities of the remaining marks that some receipts identify."""
     start = "SELECT entity FROM ringward_outbox WHERE due_at = 0"
     if not transaction.is_sqlite:
+        # For each time, the lowest id comes last and wins.
         first_ids = dict(sorted(receipts, reverse=True))
         statement = f"{start} AND changed_at = ? AND id >= ?"
         rows = [row for receipt in first_ids.items() for row in transaction.execute(statement, receipt)]
@@ -222,7 +258,7 @@ def receipted_entities(transaction: Transaction, receipts: Collection[Receipt]) 
 
 
 def status_of(transaction: Transaction) -> OutboxStatus:
-    """Return what is waiting."""
+    """Return the status of the outbox."""
     ((count, oldest),) = transaction.execute(
         "SELECT count(DISTINCT entity), min(changed_at) FROM ringward_outbox WHERE changed_at IS NOT NULL"
     )
@@ -245,12 +281,18 @@ def progress_of(transaction: Transaction) -> tuple[Progress, float]:
 def save_progress(
     transaction: Transaction, progress: Progress, *, due_at: float, if_due_at: float | None = None
 ) -> bool:
-    """Store it, unless another process has changed ``if_due_at``; return whether it was stored."""
+    """Store the progress, and return whether it was stored.
+
+    Args:
+        due_at: When the next step is due.
+        if_due_at: Store only if this is still the due time, which means that no other process has changed it.
+    """
+    # Compare with a tolerance: with extra_float_digits = 0, PostgreSQL rounds the times that it returns.
     statement = (
         "INSERT INTO ringward_leases (entity, holder, ends_at) VALUES (?, ?, ?)"
         " ON CONFLICT (entity) DO UPDATE SET holder = excluded.holder, ends_at = excluded.ends_at"
         " WHERE abs(ringward_leases.ends_at - coalesce(?, ringward_leases.ends_at)) < 0.001 RETURNING 1"
-    )  # with extra_float_digits = 0, PostgreSQL rounds the times that it returns
+    )
     return bool(transaction.execute(statement, [_PROGRESS, json.dumps(progress), due_at, if_due_at]))
 
 
@@ -276,12 +318,12 @@ def places(values: Collection[object]) -> str:
 
 
 def quoted(*names: str) -> str:
-    """Return a qualified name in SQL. Empty parts are left out."""
+    """Return a qualified SQL identifier, leaving out empty parts."""
     return ".".join('"' + name.replace('"', '""') + '"' for name in names if name)
 
 
 def literal(text: str) -> str:
-    """Return a text in SQL."""
+    """Return an SQL string literal."""
     return "'" + text.replace("'", "''") + "'"
 
 

@@ -28,9 +28,13 @@ REPLACED = "replaced"
 
 
 class Column(NamedTuple):
-    """A column as the database names it. schema: empty for the search path. is_id: its text in SQL is the id.
+    """A column as the database names it.
 
-    mapped: the ORM's column. is_caseless: different texts may name one row.
+    Attributes:
+        schema: Empty for the search path.
+        is_id: Whether the column's text in SQL is the id.
+        mapped: The ORM's column.
+        is_caseless: Whether different texts may name the same row.
     """
 
     schema: str
@@ -45,7 +49,7 @@ class Catalog(Protocol):
     """Describes the columns of an ORM."""
 
     def column(self, column: Any) -> Column:
-        """Return where it is stored."""
+        """Return the database's description of an ORM column."""
 
     def primary_key(self, column: Any) -> Any:
         """Return the primary key of the table in which a column is stored."""
@@ -54,8 +58,13 @@ class Catalog(Protocol):
 class Watch(NamedTuple):
     """The columns of one table that decide some relations and attributes of a type.
 
-    name: stays as long as the type, the key and the subject do. version: changes with any part of the declaration.
-    is_own: a row is the entity itself. via: if the key is not the entity's, the column of the sources that holds it.
+    Attributes:
+        name: Stays the same as long as the type, the key and the subject do.
+        version: Changes with any part of the declaration.
+        key: The column whose value a mark names.
+        subject: The column with the subject's key, if a mark can be limited to one subject.
+        is_own: Whether a row is the entity itself.
+        via: If the key is not the entity's, the column of the sources that refers to it.
     """
 
     name: str
@@ -70,20 +79,20 @@ class Watch(NamedTuple):
 
     @property
     def prefix(self) -> str:
-        """What precedes the key in a mark."""
+        """The text that precedes the key in a mark."""
         if self.via is not None:
             return f"{self.type}/{self.name}:"
         return f"{self.type}:" if self.key.is_id else f"{self.type}/{KEY}:"
 
     def restricted(self, existing: Collection[str]) -> Watch:
-        """Return the watch for a table that may lack columns, as amid migrations."""
+        """Return the watch for a table that may lack columns, as it does between migrations."""
         if {*self.columns} <= {*existing}:
             return self
         return self._replace(version=WHOLE, subject=None, columns=[each for each in self.columns if each in existing])
 
 
 def watches_of(declarations: Iterable[Declaration], catalog: Catalog) -> list[Watch]:
-    """Return the watches of all types; each begins with that of its own table."""
+    """Return the watches of all types, with that of each type's own table first."""
     return [watch for declaration in declarations for watch in _watches(declaration, catalog)]
 
 
@@ -106,6 +115,8 @@ def digest(*parts: object) -> str:
 
 
 def _watches(declaration: Declaration, catalog: Catalog) -> Iterator[Watch]:
+    """Yield the watches of a declaration, by grouping its columns by key, subject and ``via``."""
+    # The entity's own table comes first. It is watched even without sources, so that deletions are marked.
     own = (declaration.key, None, None)
     found: dict[tuple[Any, Any, Any], list[tuple[Source, Any]]] = defaultdict(list, {own: []})
     for source in declaration.sources:
@@ -125,6 +136,7 @@ def _place(source: Source, column: Any, via: Any, catalog: Catalog) -> tuple[Any
     """Return the key, the subject and the ``via`` of the watch for a column of a source."""
     table = catalog.column(source.key)[:2]
     row = catalog.primary_key(source.key)
+    # A subject that may be spelled differently cannot be named in a mark.
     is_exact = not catalog.column(source.value).is_caseless
     if via is None and catalog.column(column)[:2] == table:
         has_subject = is_exact and source.key is not row and catalog.column(source.value)[:2] == table

@@ -17,14 +17,14 @@ from .watches import ALL, comparison_marks, parts_of
 
 log = logging.getLogger("ringward_client")
 
-_COMPARISON_S = 600.0  # after which another worker begins it again
+_COMPARISON_S = 600.0  # then another worker starts the comparison again
 _RETRY_COMPARISON_S = 3600.0
 
 
 def deliver_due(delivery: Delivery) -> int:
-    """Deliver until no mark is due; return how many entities that were. Raises CallFailed.
+    """Deliver until no mark is due, and return the number of delivered entities.
 
-    A type whose tables cannot be read blocks no other type. Its error is raised at the end.
+    Raises CallFailed at once. A type whose tables cannot be read blocks no other type; its error is raised at the end.
     """
     count = 0
     failures = dict[str, Exception]()
@@ -55,14 +55,18 @@ def _deliver(delivery: Delivery, kind: str, entities: Collection[str]) -> int:
     if plain := [each for each in entities if not (is_known and parts_of(each)[1])]:
         result = delivery.deliver_batch(plain)
         count = len(result.marked) - len(result.refused)
-    if is_known and len(entities) < tables.BATCH_SIZE // 10:  # a comparison takes long, so a backlog goes first
+    # A comparison takes long, so it waits while there is a backlog.
+    if is_known and len(entities) < tables.BATCH_SIZE // 10:
         for entity in (each for each in entities if parts_of(each)[1] == ALL):
             _compare(delivery, kind, entity)
     return count
 
 
 def _compare(delivery: Delivery, kind: str, entity: str) -> None:
-    """Repair a whole type, but only the entities that have a row. What needs a decision is left as a refusal."""
+    """Repair a whole type, but only the entities that have a row in this database.
+
+    Whatever needs the user's decision stays in the outbox as a refusal.
+    """
     database = delivery.database
     with database.transaction() as transaction:
         marks = tables.take_marks(transaction, [entity])
@@ -72,9 +76,11 @@ def _compare(delivery: Delivery, kind: str, entity: str) -> None:
             reason = f"the triggers of {kind} were installed for another declaration than the worker has"
             tables.add_marks(transaction, marks_of_refused({entity: reason}, marks))
             return
+        # Replace the marks by one that is due later. Other workers skip it meanwhile, and take over if this one dies.
         left = Mark(entity, min(each.changed_at or time.time() for each in marks), due_at=time.time() + _COMPARISON_S)
         tables.add_marks(transaction, [left])
         claimed = [number for number, each in tables.marks_of(transaction, [entity]).items() if each == left]
+    # Unless the repair completes, the mark is due again at once.
     rest = [left._replace(due_at=0.0)]
     try:
         report = reconcile(delivery, repair=True, shard=True, only=kind)
@@ -92,7 +98,7 @@ def _compare(delivery: Delivery, kind: str, entity: str) -> None:
 
 
 def _orphans(delivery: Delivery, unseen: Collection[str]) -> Iterator[str]:
-    """Leave out the entities whose deletion has been delivered meanwhile, or is marked."""
+    """Yield the unseen entities, except those whose deletion is marked or has been delivered meanwhile."""
     for result in delivery.deliver_waiting(sorted(unseen), wait_s=0, compares_all=True, is_dry=True):
         yield from sorted({each.entity for each in result.differences if each.entity in unseen} - {*result.marked})
 

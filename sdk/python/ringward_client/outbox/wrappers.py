@@ -1,4 +1,7 @@
-"""What the wrappers of both ORMs share. They record changes until the database has triggers, and miss some."""
+"""The part that the wrappers of Django and SQLAlchemy share.
+
+The wrappers record changes until the database has triggers. Unlike triggers, they miss some.
+"""
 
 from __future__ import annotations
 
@@ -20,14 +23,22 @@ is_unstable = re.compile(r"\b(?:RAND(?:OM)?\(|LIMIT\b|FETCH FIRST\b|TABLESAMPLE\
 
 
 class WrappedTypes:
-    """The types of one database that lack triggers. valid_until: when they are looked up again."""
+    """Caches which types of one database lack triggers.
+
+    Attributes:
+        valid_until: The monotonic time at which they are looked up again.
+    """
 
     def __init__(self) -> None:
         self.valid_until = 0.0
         self._types: Collection[str] = ()
 
     def get(self, database: Database, transaction: Transaction) -> Collection[str]:
-        """Return them. transaction: one that is about to write."""
+        """Return the types that lack triggers.
+
+        Args:
+            transaction: A transaction that is about to write.
+        """
         if time.monotonic() >= self.valid_until:
             if transaction.is_sqlite:
                 transaction.execute(WRITE_LOCK)
@@ -37,7 +48,11 @@ class WrappedTypes:
 
 
 class TableWatch(NamedTuple):
-    """The columns of a table that decide what entities of a type have. is_own: a row is the entity itself."""
+    """The columns of a table that decide the relations and attributes of a type's entities.
+
+    Attributes:
+        is_own: Whether a row is the entity itself.
+    """
 
     type: str
     table: Any
@@ -46,11 +61,15 @@ class TableWatch(NamedTuple):
     is_own: bool
 
     def changes(self, before: Iterable[Sequence[Any]], after: Iterable[Sequence[Any]]) -> dict[str, bool]:
-        """Return each entity that differs between rows of key and columns, and whether it was deleted."""
+        """Return each entity whose rows differ, and whether it was deleted.
+
+        A row is the key, followed by the watched columns.
+        """
         old, new = (
             {(id_text(row[0]), repr(row[1:])) for row in rows if row[0] is not None} for rows in (before, after)
         )
         kept = {key for key, _ in new}
+        # Without watched columns only deletions matter.
         changed = old ^ new if self.columns else old - new
         return {f"{self.type}:{key}": self.is_own and key not in kept for key, _ in changed}
 
@@ -74,7 +93,11 @@ def mark_changes(transaction: Transaction, changes: Mapping[str, bool]) -> None:
 
 
 def last_generated_key(transaction: Transaction, table: str, column: str, quoted_column: str) -> int:
-    """Return a number below the keys that the next INSERT generates. table: quoted."""
+    """Return a number below the keys that the next INSERT generates.
+
+    Args:
+        table: The quoted name of the table.
+    """
     highest = f"coalesce((SELECT max({quoted_column}) FROM {table}), 0)"  # noqa: S608 - quoted by the ORM
     if transaction.is_sqlite:
         return int(transaction.execute(f"SELECT {highest}")[0][0])

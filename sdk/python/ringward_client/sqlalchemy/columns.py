@@ -26,7 +26,8 @@ def holds(column: Any, ids: Iterable[str]) -> ColumnElement[bool]:
     """Return the condition that a column holds exactly one of the ids, whatever its collation."""
     values = values_of(column, ids)
     kind = column.type
-    if isinstance(kind, Integer):  # PostgreSQL hashes an array of the column's own type; a larger id must not fail
+    # PostgreSQL hashes an array only of the column's own type. Widen it only if an id would not fit.
+    if isinstance(kind, Integer):
         is_narrow = not isinstance(kind, BigInteger) and all(abs(each) < 2**31 for each in values)
         kind = Integer() if is_narrow else BigInteger()
     whole = bindparam(None, values, type_=_ValuesParameter(kind))
@@ -47,7 +48,7 @@ class _ValuesParameter(TypeDecorator[Any]):
         self.kind = kind
 
     def load_dialect_impl(self, dialect: Any) -> Any:
-        """A cast to text with a length would cut ids."""
+        """Return the parameter's type, which is plain text for any text column: a cast with a length would cut ids."""
         return ARRAY(Text() if _is_text(self.kind, dialect) else self.kind) if dialect.name == "postgresql" else Text()
 
     def process_bind_param(self, value: Any, dialect: Any) -> Any:
@@ -59,14 +60,21 @@ class _ValuesParameter(TypeDecorator[Any]):
 
 
 class _InSet(FunctionElement[bool]):
-    """A column, its values as one parameter, the same as many for other databases, and perhaps a number."""
+    """The test that a column is in a set.
+
+    Its clauses are the column, the values as one parameter, the same values as many parameters for other databases, and
+    perhaps a number that makes the statement's text unique.
+    """
 
     inherit_cache = True
 
 
 @compiles(_InSet)
 def _compile(element: _InSet, compiler: Any, **options: Any) -> str:
-    """Text is compared twice: in the column's collation, which its index has, and byte by byte."""
+    """Return the SQL for ``_InSet``.
+
+    Text is compared twice: in the column's collation, so that its index applies, and byte by byte.
+    """
     column, whole, expanded, *unique = element.clauses
     dialect = compiler.dialect
     process = partial(compiler.process, **options)
@@ -101,7 +109,7 @@ def caseless_key(column: Any) -> Any:
 
 
 def is_stored_as_id(kind: Any, dialect: Any) -> bool:
-    """Whether the text of a stored value is its id."""
+    """Return whether the text of a stored value is its id."""
     stored = kind.dialect_impl(dialect)
     if isinstance(stored, Uuid):
         return bool(dialect.name == "postgresql" and stored.native_uuid)
@@ -139,7 +147,7 @@ def values_of(column: Any, ids: Iterable[str]) -> list[Any]:
 
 
 def python_types(kind: Any) -> Iterator[Any]:
-    """Yield the Python type of a column's type, and of those that it decorates, as far as they tell."""
+    """Yield the Python types of a column's type and of those that it decorates, where they declare one."""
     with suppress(NotImplementedError):
         if kind.python_type is not object:
             yield kind.python_type

@@ -1,4 +1,4 @@
-"""The outbox in a database of SQLAlchemy: its tables and its transactions."""
+"""Implements the outbox's database interface with SQLAlchemy."""
 
 from __future__ import annotations
 
@@ -29,7 +29,11 @@ def schemas_of(bind: sa.Engine | sa.Connection) -> Mapping[str | None, str | Non
 
 
 class SqlalchemyDatabase:
-    """Implements ``Database`` and ``Catalog``. base: the declarative base, or its registry."""
+    """Implements ``Database`` and ``Catalog``.
+
+    Args:
+        base: The declarative base, or its registry.
+    """
 
     install_step = "run create_all, Alembic with ringward_client.sqlalchemy.run_migrations, or the command install"
     bypass_step = "give the outbox a delivery_engine"
@@ -54,7 +58,7 @@ class SqlalchemyDatabase:
 
     @cached_property
     def declarations(self) -> Mapping[str, Declaration]:
-        """See Database. Resolved at first use, when all classes are mapped."""
+        """The declarations by entity type, resolved on first use, when all classes are mapped."""
         self._registry.configure()
         return declarations_of(self._registry.mappers)
 
@@ -69,7 +73,7 @@ class SqlalchemyDatabase:
         return {table.name for table in self._metadata.tables.values()}
 
     def stores(self, declaration: Declaration) -> bool:
-        """See Database. With ``Session(binds=…)`` a table may be in another one."""
+        """Return whether this database has the type's table, which with ``Session(binds=…)`` may be in another."""
         schema, table, *_ = self.column(declaration.key)
         return sa.inspect(self.delivery_engine).has_table(table, schema or None)
 
@@ -81,22 +85,24 @@ class SqlalchemyDatabase:
         return Column(str(schema), str(column.table.name), str(column.name), is_id, column, is_caseless)
 
     def primary_key(self, column: Any) -> Any:
-        """See Catalog. None unless it is one column."""
+        """Return the primary key of the column's table; None unless it is one column."""
         return next(iter(column.table.primary_key)) if len(column.table.primary_key) == 1 else None
 
     @contextmanager
     def transaction(
         self, *, is_snapshot: bool = False, as_application: bool = False
     ) -> Iterator[SqlalchemyTransaction]:
-        """See Database. The isolation level is set before the application's ``begin`` hooks run a query."""
+        """Begin a transaction, as ``Database`` describes."""
         engine = self.engine if as_application else self.delivery_engine
         with naming_hidden_rows(self), engine.connect() as connection:
             connection.execution_options(schema_translate_map=self.schemas or None)
             transaction = SqlalchemyTransaction(connection)
+            # Set the isolation level before the application's ``begin`` hooks run a query.
             if not transaction.is_sqlite:
                 connection.execution_options(isolation_level="REPEATABLE READ" if is_snapshot else "READ COMMITTED")
             with connection.begin():
-                if transaction.is_sqlite:  # the driver begins a transaction only for a write, or never
+                # SQLite's driver begins a transaction only for a write, or never. A savepoint begins one now.
+                if transaction.is_sqlite:
                     transaction.execute("SAVEPOINT ringward")
                 yield transaction
                 if transaction.is_sqlite:
@@ -143,17 +149,19 @@ class SqlalchemyTransaction:
         return self._connection.execute(query.where(_holds(source.key, ids))).all()
 
     def loaded(self, column: Any, stored: Sequence[object]) -> Sequence[object]:
-        """See Transaction. A cast of a label that was renamed meanwhile would abort the transaction."""
+        """Return what the ORM reads for some stored values, as ``Transaction`` describes."""
+        # Don't cast to an enum: a label that was renamed meanwhile would abort the transaction.
         typed = sa.type_coerce if self.is_sqlite or isinstance(column.type, sa.Enum) else sa.cast
         values = (_spelled(typed(sa.func.coalesce(each, sa.null()), column.type), column) for each in stored)
         found = tuple(self._connection.execute(sa.select(*(each.label(None) for each in values))).one())
-        if len(values_of(column, map(id_text, found))) < len(found):  # its rows would look absent
+        # The rows of a key that cannot be converted back would look absent.
+        if len(values_of(column, map(id_text, found))) < len(found):
             raise ValueError(f"the text of a value of {column} cannot be converted back")
         return found
 
 
 def _spelled(value: Any, column: Any) -> Any:
-    """Return a value of a column as the primary key of its row spells it."""
+    """Return the expression for a column's value, spelled as the primary key of the row that it refers to."""
     key = caseless_key(column)
     if key is None or key is value:
         return value

@@ -32,13 +32,17 @@ _CONSTANTS: Mapping[type, object] = {True_: True, False_: False, Null: None}
 
 
 def declarations_of(mappers: Iterable[Any]) -> Mapping[str, Declaration]:
-    """Return those of the declared classes and their subjects, by type. Raises InvalidDeclaration."""
+    """Return the declarations of the declared classes and of their subjects, by type.
+
+    Raises InvalidDeclaration.
+    """
     resolver = _MapperResolver(mappers)
     found: dict[str, Declaration] = {}
     for mapper in resolver.mappers:
         entity = getattr(mapper.class_, "__ringward__", None)
         parent = None if mapper.concrete else mapper.inherits
         _log_ineffective(mapper.class_)
+        # A subclass that only inherits its parent's declaration is not a type of its own.
         if entity is None or (parent and entity is getattr(parent.class_, "__ringward__", None)):
             continue
         if not isinstance(entity, Entity) or _type_of(mapper) in found:
@@ -70,7 +74,12 @@ def declaring_mapper(mapper: Any, entity_type: str) -> Any:
 
 
 class _MapperResolver:
-    """subjects: the mappers that resolved relations lead to."""
+    """Resolves the relations and attributes of mappers to sources.
+
+    Attributes:
+        mappers: The mappers, with parents before their children.
+        subjects: The mappers that the resolved relations lead to.
+    """
 
     def __init__(self, mappers: Iterable[Any]) -> None:
         self.mappers = sorted(mappers, key=lambda mapper: (len(mapper.class_.__mro__), mapper.class_.__name__))
@@ -90,6 +99,7 @@ class _MapperResolver:
             is_own_row = key.table in mapper.tables and key.primary_key
             entities = restriction_to(mapper, key.table, None if is_own_row else key)
             rows = _loaded_rows(mapper, related.path, value)
+            # A ``where`` that compares two columns depends on the other column too.
             rows &= Restriction(reads=[(values[0], None) for _, values in where if isinstance(values[0], Column)])
             # Under a caseless collation the id is spelled as in the subject's row, so that row's key is watched too.
             spelled = caseless_key(value) if value.foreign_keys else None
@@ -174,7 +184,7 @@ def _root_table(mapper: Any) -> Any:
 
 
 def _loaded_rows(mapper: Any, path: str, value: Any) -> Restriction:
-    """Leave out the rows that the relationships of a path don't load, since they lead to another subclass."""
+    """Return the restriction to the rows that a path's relationships load, which excludes other subclasses."""
     first, _, rest = path.partition(".")
     link = mapper.relationships.get(first)
     if link is None:
@@ -205,7 +215,7 @@ def _where(column: Any, wanted: object) -> tuple[Any, list[object]]:
 
 
 def _is_one_value(kind: Any, wanted: object) -> bool:
-    """Whether a type stores even a list as one value."""
+    """Return whether a type stores even a list as one value."""
     if not isinstance(kind, TypeDecorator):
         return isinstance(kind, JSON | ARRAY)
     with suppress(Exception):  # a custom type may raise anything
@@ -216,11 +226,15 @@ def _is_one_value(kind: Any, wanted: object) -> bool:
 
 
 def _value(column: Any, given: Any) -> object:
-    """Return a value as a column takes it, or raise. SQLite would compare any value, and find no row."""
+    """Return a value in the form that a column takes, or raise if the column cannot hold it.
+
+    The database is no help here: SQLite would compare any value, and just find no row.
+    """
     given = _CONSTANTS.get(type(given), given)
     kind = column.type
     if callable(given) or hasattr(given, "is_clause_element") or hasattr(given, "__clause_element__"):
         raise ValueError("expected a constant")
+    # The first decorator that converts values decides: if it does not raise, the value fits.
     while isinstance(kind, TypeDecorator):
         with suppress(NotImplementedError):
             kind.process_bind_param(given, _DIALECT)
@@ -234,6 +248,7 @@ def _value(column: Any, given: Any) -> object:
         return given if given in kind.enums else kind.python_type(given)
     value = given
     expected = next(python_types(column.type), object)
+    # Convert a value of another type, such as "7" for an integer, but only if that keeps its meaning.
     if not isinstance(given, expected):
         parse: Any = getattr(expected, "fromisoformat", expected)
         value = parse(given if expected in (bool, int) else str(given))

@@ -29,9 +29,12 @@ def permitted(
     limit: int | None = None,
     **options: Unpack[Options],
 ) -> ColumnElement[bool]:
-    """Return a condition for ``where``: the column holds the id of a permitted entity. Raises TooMany.
+    """Return a condition for ``where`` that the column holds the id of a permitted entity.
 
-    If it is the key of a declared class, or of its alias, the condition tests the declared columns too.
+    If the column is the key of a declared class, or of its alias, the condition tests the declared columns too.
+
+    Raises:
+        TooMany: The condition has more values than the limit.
     """
     columns = _declared_columns(column, entity_type)
     found = permitted_rows(client, subject, permission, entity_type, columns=columns, limit=limit, **options)
@@ -48,7 +51,7 @@ async def permitted_async(
     limit: int | None = None,
     **options: Unpack[Options],
 ) -> ColumnElement[bool]:
-    """``permitted`` for an AsyncClient."""
+    """Return the condition of ``permitted``, with an AsyncClient."""
     columns = _declared_columns(column, entity_type)
     found = await permitted_rows_async(
         client, subject, permission, entity_type, columns=columns, limit=limit, **options
@@ -78,7 +81,7 @@ class _SqlAlchemyExpressions:
 def _expression(
     found: Condition, key: Any, *, columns: Mapping[str, Any] | None, entity_type: str
 ) -> ColumnElement[bool]:
-    """Rows of a sibling class have the columns of a single-table subclass too, but not its relations."""
+    """Return the SQLAlchemy expression for a filter's condition."""
     expression = translated(found, {**(columns or {}), ID: key}, _SqlAlchemyExpressions())
     if not columns:
         return expression

@@ -15,7 +15,7 @@ from ..declarations import InvalidDeclaration, Restriction
 
 
 def primary_key_of(table: Any) -> Any:
-    """Raises InvalidDeclaration unless it is one column."""
+    """Return a table's primary key, or raise InvalidDeclaration unless it is one column."""
     if len(table.primary_key) != 1:
         raise InvalidDeclaration(f"the primary key of {table} must be one column")
     return next(iter(table.primary_key))
@@ -29,9 +29,17 @@ def lineage(mapper: Any) -> Iterator[Any]:
 
 
 def foreign_column(link: Any, *, is_secondary: bool = False) -> Any:
-    """Return the foreign key of a relationship's join. Raises InvalidDeclaration if anything else selects rows."""
+    """Return the foreign key of a relationship's join.
+
+    Args:
+        is_secondary: Use the join from the link table to the target of a many-to-many relationship.
+
+    Raises:
+        InvalidDeclaration: Anything but that key selects the relationship's rows.
+    """
     target = link.entity.selectable
-    while isinstance(target, sa.Join) and target.isouter:  # with_polymorphic, which hides no row
+    # The outer joins of with_polymorphic hide no row, so look through them.
+    while isinstance(target, sa.Join) and target.isouter:
         target = target.left
     if _unaliased(target) is not link.mapper.persist_selectable or not all(
         isinstance(_unaliased(each), sa.Table | None) for each in (link.mapper.local_table, link.secondary)
@@ -39,6 +47,7 @@ def foreign_column(link: Any, *, is_secondary: bool = False) -> Any:
         raise InvalidDeclaration(f"{link} must lead to a table, not to a query; use Related(…, where=…)")
     join = link.secondaryjoin if is_secondary else link.primaryjoin
     pairs = link.secondary_synchronize_pairs if is_secondary else link.synchronize_pairs or link.local_remote_pairs
+    # Bring each pair into the order (primary key, foreign key). In a many-to-one, the local side is the foreign one.
     if link.direction is RelationshipDirection.MANYTOONE:
         pairs = [pair[::-1] for pair in link.local_remote_pairs]
     if len(pairs) == 1 and getattr(join, "operator", None) is operator.eq:
@@ -52,7 +61,7 @@ def foreign_column(link: Any, *, is_secondary: bool = False) -> Any:
 
 
 def restriction_to(mapper: Any, table: Any, key: Any = None) -> Restriction:
-    """Return what limits a table to rows of a class, or with a key to rows that refer to one of the class."""
+    """Return the restriction of a table to rows of a class, or with a key to rows that refer to one of the class."""
     restriction = Restriction()
     known = [table] if key is None else [each.column.table for each in key.foreign_keys]
     joined = [each for each in lineage(mapper) if each.inherit_condition is not None and not each.single]
@@ -67,7 +76,7 @@ def restriction_to(mapper: Any, table: Any, key: Any = None) -> Restriction:
 
 
 def discriminator_condition(mapper: Any) -> Any:
-    """Return what selects a single-table subclass; None for other classes."""
+    """Return the condition that selects a single-table subclass; None for other classes."""
     if not (mapper.single and mapper.inherits) or mapper.polymorphic_on is None:
         return None
     identities = [each.polymorphic_identity for each in mapper.self_and_descendants if not each.polymorphic_abstract]

@@ -18,9 +18,13 @@ log = logging.getLogger("ringward_client")
 
 
 def run_migrations(context: Any, base: Any, **options: Any) -> None:
-    """In Alembic's ``env.py``, replaces ``context.run_migrations(**options)``; also installs and renews the triggers.
+    """Run Alembic's migrations, and install and renew the triggers.
 
-    base: the declarative base. Commands that only inspect the database, and ``--sql``, leave the triggers alone.
+    Call it in ``env.py`` in place of ``context.run_migrations(**options)``. Commands that only inspect the database,
+    and ``--sql``, leave the triggers alone.
+
+    Args:
+        base: The declarative base.
     """
     add_tables(base.metadata)
     running = context.get_context()
@@ -48,7 +52,9 @@ def before_drop_all(connection: Any, tables: Any) -> None:
 
 @contextmanager
 def _migrating(connection: Connection, base: Any) -> Iterator[None]:
-    """On SQLite, and with ``transaction_per_migration``, Alembic has no transaction around the whole run."""
+    """Keep the triggers working while the migrations in the block run."""
+    # On SQLite, and with ``transaction_per_migration``, Alembic has no transaction around the whole run. Then the
+    # changes to the triggers need commits of their own.
     commit: Callable[[], None] = (lambda: None) if connection.in_transaction() else connection.commit
     database = _database(connection, base)
     transaction = SqlalchemyTransaction(connection)

@@ -30,10 +30,12 @@ T = TypeVar("T")
 
 class _OutboxBase:
     def __init__(self, client: Client | AsyncClient, engine: Any, base: Any, *, delivery_engine: Any = None) -> None:
-        """Deliver the engine's commits from now on. base: the declarative base; its metadata gets two tables.
+        """Deliver the engine's commits from now on.
 
-        client: a test may replace this attribute. delivery_engine: reaches the same database with a role that sees all
-        rows.
+        Args:
+            client: Receives the changes. A test may replace the attribute of the same name.
+            base: The declarative base. Its metadata gets the outbox's two tables.
+            delivery_engine: Reaches the same database with a role that sees all rows.
         """
         self.client = client
         self._is_async = isinstance(self, AsyncOutbox)
@@ -50,7 +52,7 @@ class _OutboxBase:
         self._tracker = EngineTracker(base, self._database, self._deliver_committed)
 
     def close(self) -> None:
-        """Stop delivering after commits. The triggers stay."""
+        """Stop delivering after commits, but leave the triggers installed."""
         self._tracker.close()
 
     @property
@@ -64,10 +66,12 @@ class _OutboxBase:
         verify_triggers(self._database, raises=True)
 
     def _deliver_committed(self, receipts: Collection[Receipt], entities: Collection[str]) -> None:
-        """A task of its own outlives a cancelled request, which could not even release its lease."""
+        """Deliver the marks of a transaction that has just committed."""
         if not self._is_async:
             deliver_committed(self._delivery, receipts, entities)
             return
+        # Use a task of its own, which outlives a cancelled request. A cancelled delivery could not even release its
+        # lease.
         task = asyncio.ensure_future(greenlet_spawn(deliver_committed, self._delivery, receipts, entities))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -75,7 +79,10 @@ class _OutboxBase:
 
 
 class Outbox(_OutboxBase):
-    """The outbox of an ``Engine``. Methods raise CallFailed."""
+    """The outbox of an ``Engine``.
+
+    Its methods raise CallFailed.
+    """
 
     def verify(self) -> None:
         """Raise InvalidDeclaration if the schema does not admit the declarations, or if triggers are outdated.
@@ -85,7 +92,7 @@ class Outbox(_OutboxBase):
         self._verify()
 
     def deliver(self) -> int:
-        """Deliver what is due; return how many entities that were."""
+        """Deliver what is due, and return the number of delivered entities."""
         return deliver_due(self._delivery)
 
     def status(self) -> OutboxStatus:
@@ -100,7 +107,10 @@ class Outbox(_OutboxBase):
         allow_mass_deletion: bool = False,
         shard: bool = False,
     ) -> Reconciliation:
-        """Compare all declared rows, and repair on request. Raises InvalidDeclaration and TooManyDeletions."""
+        """Compare all declared rows with Ringward, and with ``repair`` write the differences.
+
+        Raises InvalidDeclaration and TooManyDeletions.
+        """
         return reconcile(
             self._delivery,
             repair=repair,
@@ -110,7 +120,7 @@ class Outbox(_OutboxBase):
         )
 
     def run_command(self, command: Callable[[Delivery], T]) -> T:
-        """Run one of ``python -m ringward_client``."""
+        """Run a command of ``python -m ringward_client``."""
         return command(self._delivery)
 
 
@@ -137,7 +147,10 @@ class AsyncOutbox(_OutboxBase):
         allow_mass_deletion: bool = False,
         shard: bool = False,
     ) -> Reconciliation:
-        """See Outbox. The comparison blocks the event loop, so it is not for one that serves requests."""
+        """Compare and repair as ``Outbox.reconcile`` does.
+
+        The comparison blocks the event loop, so don't run it on one that serves requests.
+        """
         return await greenlet_spawn(
             reconcile,
             self._delivery,
@@ -148,7 +161,7 @@ class AsyncOutbox(_OutboxBase):
         )
 
     def run_command(self, command: Callable[[Delivery], T]) -> T:
-        """See Outbox. Runs an event loop of its own."""
+        """Run a command of ``python -m ringward_client``, on an event loop of its own."""
 
         def run() -> T:
             try:

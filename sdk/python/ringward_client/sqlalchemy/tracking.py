@@ -22,7 +22,11 @@ _receipts: WeakKeyDictionary[Any, set[Receipt]] = WeakKeyDictionary()  # shared,
 
 
 class EngineTracker:
-    """Listens until it is closed. deliver: gets receipts and entities."""
+    """Listens to the events of an engine and its sessions until it is closed.
+
+    Args:
+        deliver: Called after a commit, with its receipts and the entities that the wrappers marked.
+    """
 
     def __init__(self, base: Any, database: SqlalchemyDatabase, deliver: Deliver) -> None:
         engine = database.engine
@@ -47,14 +51,14 @@ class EngineTracker:
         _trackers.append(self)
 
     def close(self) -> None:
-        """Stop listening. Idempotent."""
+        """Stop listening; a second call does nothing."""
         if self in _trackers:
             _trackers.remove(self)
             for each in self._listeners:
                 event.remove(*each)
 
     def serves(self, connection: Connection, schemas: Mapping[str | None, str | None]) -> bool:
-        """Whether a connection with a ``schema_translate_map`` reaches the outbox and the tables of this tracker."""
+        """Return whether a connection with a ``schema_translate_map`` reaches this tracker's outbox and tables."""
         if connection.engine.pool is not self._database.engine.pool:
             return False
         ours = self._database.schemas
@@ -92,7 +96,8 @@ class EngineTracker:
         self._wrappers.types.valid_until = 0.0
 
     def _after_begin(self, session: Session, _transaction: Any, connection: Any) -> None:
-        if not isinstance(session.bind, Connection):  # the commit of such a session may be none
+        # A session that is bound to a connection may be inside an outer transaction, which its commit does not end.
+        if not isinstance(session.bind, Connection):
             session.info.setdefault((self, "connections"), []).append(connection)
 
     def _after_commit(self, session: Session) -> None:
@@ -104,7 +109,10 @@ class EngineTracker:
             )
 
     def _after_transaction_end(self, session: Session, transaction: Any) -> None:
-        """The session has returned its connection by now, so a full pool can't block the delivery."""
+        """Deliver what the session has committed, once its outermost transaction has ended.
+
+        The session has returned its connection by now, so a full pool can't block the delivery.
+        """
         if transaction.parent is None:
             session.info.pop((self, "connections"), None)
             committed = session.info.pop((self, "committed"), ())

@@ -25,7 +25,12 @@ _MAX_PARAMETERS = 30_000  # asyncpg takes 32 767
 
 
 class _Before(NamedTuple):
-    """rows: for each watch, its key and columns followed by the primary key. highest: of the generated keys."""
+    """The state before a statement.
+
+    Attributes:
+        rows: For each watch its rows: the key and the columns, followed by the primary key.
+        highest: For an INSERT, a number below the keys that it generates.
+    """
 
     watches: Sequence[TableWatch]
     rows: Sequence[Sequence[Any]]
@@ -33,7 +38,11 @@ class _Before(NamedTuple):
 
 
 class Wrappers:
-    """Listens to an engine. marked: the entities of each connection's transaction."""
+    """Marks the changes of an engine's statements.
+
+    Attributes:
+        marked: The entities that each connection's transaction has marked.
+    """
 
     def __init__(self, database: SqlalchemyDatabase) -> None:
         self.types = WrappedTypes()
@@ -51,7 +60,8 @@ class Wrappers:
 
     def before_execute(self, connection: Any, statement: Any, many: Any, single: Any) -> tuple[Any, ...]:
         """Read the rows that a statement will change; return the statement, restricted to them."""
-        self._before.pop(connection, None)  # of a statement that failed
+        # Discard what a failed statement has left.
+        self._before.pop(connection, None)
         parameters = many or [single]
         watches = [each for each in self.watches.get(statement.table, ()) if _concerns(each, statement, parameters[0])]
         transaction = SqlalchemyTransaction(connection)
@@ -65,6 +75,7 @@ class Wrappers:
         else:
             statement, is_stable = _with_picked_rows(connection, statement, parameters)
             before = _Before(watches, [_locked_rows(connection, watch, statement, parameters) for watch in watches])
+            # Another transaction could make more rows match after the read. SQLite has only one writer.
             if is_stable and not (transaction.is_sqlite or many or single):
                 statement = _restricted(statement, before)
         self._before[connection] = statement, before
@@ -87,11 +98,12 @@ class Wrappers:
 
 
 def _concerns(watch: TableWatch, statement: Any, parameters: Mapping[str, object]) -> bool:
-    """A flush names the columns that it sets in its parameters; any other statement may set any."""
+    """Return whether a statement may change the columns of a watch."""
     if isinstance(statement, Delete):
         return True
     if isinstance(statement, Insert) or not watch.columns:
         return bool(watch.columns)
+    # A flush names the columns that it sets in its parameters. Any other UPDATE may set any column.
     if not parameters or getattr(statement, "_values", True) or getattr(statement, "_ordered_values", None):
         return True
     return any(
@@ -101,7 +113,7 @@ def _concerns(watch: TableWatch, statement: Any, parameters: Mapping[str, object
 
 
 def _last_key(connection: Any, table: Any, parameters: Mapping[str, object]) -> int | None:
-    """None unless the database generates the keys."""
+    """Return a number below the keys that an INSERT generates; None unless the database generates them."""
     key = table.autoincrement_column
     names = connection.dialect.identifier_preparer
     if key is None or parameters.get(key.key) is not None:
@@ -132,7 +144,11 @@ def _matching(query: Any, statement: Any) -> Any:
 
 
 def _with_picked_rows(connection: Any, statement: Any, parameters: Sequence[Any]) -> tuple[Any, bool]:
-    """Replace conditions that pick rows, as at random, by the keys of one pick; return also whether none is left."""
+    """Replace unstable conditions, such as random ones, by the keys that they select once.
+
+    Returns:
+        The statement, and whether all its conditions are now stable.
+    """
     conditions = statement._where_criteria
     key = [*statement.table.primary_key]
     stable = tuple(each for each in conditions if not is_unstable(str(each.compile(dialect=connection.dialect))))
@@ -147,7 +163,7 @@ def _with_picked_rows(connection: Any, statement: Any, parameters: Sequence[Any]
 
 
 def _restricted(statement: Any, before: _Before) -> Any:
-    """Leave out rows of other entities that begin to match after the read."""
+    """Return the statement without the rows of other entities that begin to match after the read."""
     for watch, rows in zip(before.watches, before.rows, strict=True):
         if len(rows) * len(before.watches) < _MAX_PARAMETERS:
             statement = statement.where(or_(watch.key.in_([*{row[0] for row in rows} - {None}]), watch.key.is_(None)))
@@ -157,17 +173,23 @@ def _restricted(statement: Any, before: _Before) -> Any:
 def _changes(
     connection: Any, watch: TableWatch, rows: Sequence[Any], result: Any, highest: int | None
 ) -> dict[str, bool]:
-    """Return what ``TableWatch.changes`` does. Rows that can't be found again count as changed."""
+    """Return the entities that a statement has changed, as ``TableWatch.changes`` does.
+
+    Rows that can't be found again count as changed.
+    """
     width = 1 + len(watch.columns)
     context = result.context
     key = [*watch.table.primary_key]
     before = [row[:width] for row in rows]
+    # An INSERT of several rows names its parameters ``column_m0``, ``column_m1`` and so on.
     names = re.compile(rf"{re.escape(watch.key.key)}(_m\d+)?").fullmatch
     written = [(value,) for each in context.compiled_parameters for name, value in each.items() if names(name)]
+    # Rows are read again only by a primary key of one column. Without one, mark all that were read or written.
     if len(key) != 1:
         return watch.changes([], [*before, *written])
     keys = [row[width] for row in rows] if not context.isinsert else _inserted_keys(result)
     conditions = [key[0].in_(part) for part in batches(keys)]
+    # SQLAlchemy does not know the generated keys, so read all rows above the earlier highest key.
     if highest is not None and not keys:
         conditions.append(key[0] > highest)
     after = [row[:width] for each in conditions for row in connection.execute(_selected(watch).where(each))]
@@ -176,7 +198,7 @@ def _changes(
 
 
 def _inserted_keys(result: Any) -> list[object]:
-    """Empty unless SQLAlchemy knows all."""
+    """Return the keys of the inserted rows; empty unless SQLAlchemy knows all of them."""
     try:
         keys = [row[0] for row in result.inserted_primary_key_rows]
     except InvalidRequestError:  # the statement returns rows of its own

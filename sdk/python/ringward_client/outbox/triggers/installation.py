@@ -34,10 +34,13 @@ def uninstall(transaction: Transaction) -> None:
 
 
 class Audit(NamedTuple):
-    """types: whose triggers are missing, disabled or outdated. problem: says so.
+    """The result of comparing the triggers with the declarations.
 
-    is_error: the database has other triggers, and could have these. gap: a warning about triggers that miss only
-    one kind of statement.
+    Attributes:
+        types: The types whose triggers are missing, disabled or outdated.
+        problem: The message about those types.
+        is_error: Whether a table lacks triggers that it could have, although the database has others.
+        gap: A warning about triggers that miss only one kind of statement.
     """
 
     types: Collection[str]
@@ -51,7 +54,7 @@ class Audit(NamedTuple):
         return "; ".join(filter(None, (self.problem, self.gap)))
 
     def logged(self) -> Audit:
-        """Log the text, if there is one."""
+        """Log the text, if there is one, and return the audit."""
         if self.text:
             log.warning("%s", self.text)
         return self
@@ -62,6 +65,7 @@ def audit(database: Database, transaction: Transaction) -> Audit:
     triggers = triggers_of(transaction)
     found = [each for each in database.watches if triggers.exists(each) and not triggers.records(each)]
     problems = []
+    # ``columns`` is empty for what cannot have triggers, such as a view. Installing would not help those.
     if tables := {each.key.table for each in found if triggers.columns(each)}:
         problems.append(
             f"the outbox triggers on {', '.join(sorted(tables))} are missing or outdated, so changes may be missed;"
@@ -77,7 +81,11 @@ def audit(database: Database, transaction: Transaction) -> Audit:
 
 
 def verify_triggers(database: Database, *, raises: bool = False) -> None:
-    """Log what an audit finds, or that it failed. raises: InvalidDeclaration instead, if it finds an error."""
+    """Audit the triggers, and log the findings or that the audit failed.
+
+    Args:
+        raises: Raise InvalidDeclaration instead if the audit finds an error.
+    """
     try:
         with database.transaction(is_snapshot=True) as transaction:
             found = audit(database, transaction)
@@ -89,10 +97,11 @@ def verify_triggers(database: Database, *, raises: bool = False) -> None:
 
 
 class MigrationRun:
-    """A run of an application's migrations. Call ``before`` and ``after`` around each of its statements.
+    """Keeps the triggers working during a run of an application's migrations.
 
-    SQLite refuses to drop a column that a trigger names, and drops the triggers of a table that is rebuilt. So they are
-    removed and renewed around such statements, in the migration's transaction.
+    Call ``before`` and ``after`` around each statement. SQLite refuses to drop a column that a trigger names, and drops
+    the triggers of a table that is rebuilt. So they are removed and renewed around such statements, in the migration's
+    transaction.
     """
 
     def __init__(self, database: Database, transaction: Transaction) -> None:
@@ -100,7 +109,8 @@ class MigrationRun:
         self._transaction = transaction
         triggers = triggers_of(transaction)
         is_new = not any(triggers.exists(each) for each in database.watches if each.sources)
-        self._compares = is_new or triggers.has_outbox  # the first load of existing rows is left to the user
+        # If existing tables get their first outbox, the initial load of their rows is left to the user.
+        self._compares = is_new or triggers.has_outbox
         if not triggers.installed:
             install(database, transaction)
 
@@ -120,10 +130,11 @@ class MigrationRun:
         if _changes_table(statement) and (self._transaction.is_sqlite or _renames_table(statement)):
             tables = {each.key.table for each in self._database.watches}
             if any(_mentions(statement, table) for table in tables):
+                # Postpone the comparison, since the migrations are not finished. ``finish`` makes it due.
                 _renew(self._database, self._transaction, compares=self._compares, due_at=time.time() + _MIGRATION_S)
 
     def finish(self) -> None:
-        """Renew all triggers."""
+        """Renew all triggers, and make the postponed comparisons due."""
         _renew(self._database, self._transaction, compares=self._compares)
         if triggers_of(self._transaction).may_change():
             statement = "UPDATE ringward_outbox SET due_at = 0 WHERE entity LIKE ? AND error = ''"
@@ -131,11 +142,17 @@ class MigrationRun:
 
 
 def _renew(database: Database, transaction: Transaction, *, compares: bool, due_at: float = 0.0) -> None:
-    """compares: have the worker compare the types whose triggers change, since those may have missed something."""
+    """Create, replace and remove triggers until they match the declarations.
+
+    Args:
+        compares: Have the worker compare the types whose triggers change, since those may have missed something.
+        due_at: When that comparison is due.
+    """
     if not _plan(database, transaction)[0]:
         return
     triggers_of(transaction).lock()
-    statements, kinds = _plan(database, transaction)  # another process may have been first
+    # Plan again under the lock: another process may have been first.
+    statements, kinds = _plan(database, transaction)
     _run(transaction, statements)
     triggers = triggers_of(transaction)
     for watch in database.watches:
@@ -146,7 +163,10 @@ def _renew(database: Database, transaction: Transaction, *, compares: bool, due_
 
 
 def _plan(database: Database, transaction: Transaction) -> tuple[list[str], Collection[str]]:
-    """Return the statements to run, and the types that they concern. Other applications keep their triggers."""
+    """Return the statements to run, and the types that they concern.
+
+    Triggers on the tables of other applications are left alone.
+    """
     triggers = triggers_of(transaction)
     if not triggers.may_change():
         return [], ()

@@ -152,7 +152,13 @@ SELECT name, enumsortorder::text, enumlabel FROM types JOIN pg_enum ON enumtypid
 
 
 class _Trigger(NamedTuple):
-    """A function and one of its triggers, if it has any. storage: the function's comment; see ``renewal``."""
+    """A trigger function and one of its triggers, if it has any.
+
+    Attributes:
+        watch: The name of the watch.
+        storage: The function's comment; see ``PostgresTriggers.renewal``.
+        name: The name of the trigger.
+    """
 
     watch: str
     body: str
@@ -173,7 +179,11 @@ class _WatchedTable(NamedTuple):
 
 
 class PostgresTriggers:
-    """The triggers as they are now. installed: the table of each watch that has some, by the watch's name."""
+    """The triggers of a PostgreSQL database, as they were when this object was created.
+
+    Attributes:
+        installed: The table of each watch that has triggers, by the watch's name.
+    """
 
     def __init__(self, transaction: Transaction) -> None:
         self._execute = transaction.execute
@@ -185,15 +195,15 @@ class PostgresTriggers:
         self.installed: Mapping[str, str] = {each.watch: each.table for each in self._triggers}
 
     def may_change(self) -> bool:
-        """Whether there is an outbox, and the role may create and replace its functions."""
+        """Return whether there is an outbox, and the role may create and replace its functions."""
         return self._may_create and all(each.is_owned for each in self._triggers)
 
     def lock(self) -> None:
-        """Wait for other installations."""
+        """Take the lock that serializes installations, until the transaction ends."""
         self._execute("SELECT pg_advisory_xact_lock(hashtext('ringward triggers'))::text")
 
     def exists(self, watch: Watch) -> bool:
-        """Whether there is a table or a view."""
+        """Return whether the watched table or view exists."""
         return bool(self._tables(watch))
 
     def columns(self, watch: Watch) -> Mapping[str, int]:
@@ -201,7 +211,7 @@ class PostgresTriggers:
         return {row[0]: row[1] for row in self._execute(_COLUMNS, [quoted(*watch.key[:2])])}
 
     def may_have_rows(self, watch: Watch) -> bool:
-        """False if the table is absent or certainly empty."""
+        """Return False if the table is absent or certainly empty."""
         table = quoted(*watch.key[:2])
         return self.exists(watch) and bool(
             self._execute(f"SELECT 1 WHERE row_security_active({literal(table)}::text)")
@@ -209,12 +219,15 @@ class PostgresTriggers:
         )
 
     def records(self, watch: Watch) -> bool:
-        """Whether all columns are watched, perhaps among others. A new partition inherits only the row trigger."""
+        """Return whether enabled triggers watch all columns of a watch, perhaps among others."""
         tables = self._tables(watch)
         row, truncate = self._names(watch)
+        # A new partition inherits only the row trigger, so the one for TRUNCATE is required only on the root.
         needed = {(truncate, tables[0].name), *((row, each.name) for each in tables)}
         body = next((each.body for each in self._triggers if each.watch == watch.name), "")
-        virtual = [] if "virtual_names text[]" in body else self._of_columns(_VIRTUAL, watch)  # as of 0.3.0
+        # Functions of 0.3.0 don't compute virtual columns. They pass if they watch the columns that those read, unless
+        # the key or the subject itself is virtual.
+        virtual = [] if "virtual_names text[]" in body else self._of_columns(_VIRTUAL, watch)
         return (
             needed <= {(each.name, each.qualified_table) for each in self._triggers if each.is_enabled}
             and all(f"OLD.{quoted(each)}" in body for each in (*watch.columns, *(base for *_, base in virtual)))
@@ -232,11 +245,14 @@ class PostgresTriggers:
         return [f"DROP FUNCTION {self._function(name)}() CASCADE", f"DROP SEQUENCE IF EXISTS {self._function(name)}"]
 
     def renewal(self, watch: Watch) -> list[str]:
-        """Return the statements that install a watch; none if it is as it should be. Raises InvalidDeclaration.
+        """Return the statements that install a watch; none if it is up to date.
 
         Rewriting a table, replacing a column, attaching a partition, renaming an enum's label and altering a virtual
         column change values without firing a trigger. So the function's comment is a digest of all these, and a
         difference counts as a renewal.
+
+        Raises:
+            InvalidDeclaration: The outbox already serves a table of the same name in another schema.
         """
         tables = self._tables(watch)
         numbers = self.columns(watch)
@@ -266,14 +282,16 @@ class PostgresTriggers:
     def _trigger_statements(
         self, watch: Watch, tables: Sequence[_WatchedTable], present: Sequence[_Trigger]
     ) -> list[str]:
+        """Return the statements that create, enable and drop triggers until the tables have the wanted ones."""
         row, truncate = self._names(watch)
         function = self._function(watch.name)
+        # The statement for each trigger and table; empty if nothing needs to be done.
         wanted = {}
         for table, is_partition, *_ in tables:
             call = f"EXECUTE FUNCTION {function}({'1' * is_partition})"
             wanted[truncate, table] = f"CREATE TRIGGER {truncate} BEFORE TRUNCATE ON {table} {call}"
             wanted[row, table] = f"CREATE TRIGGER {row} AFTER INSERT OR UPDATE OR DELETE ON {table} FOR EACH ROW {call}"
-            if is_partition:  # which gets that of its parent
+            if is_partition:  # it inherits the row trigger of its parent
                 wanted[row, table] = ""
         for each in (each for each in present[::-1] if each.name):  # parents first
             table = each.qualified_table
@@ -293,14 +311,17 @@ class PostgresTriggers:
         return sorted(tuple(row) for row in self._execute(query, [quoted(*watch.key[:2])]) if row[0] in watch.columns)
 
     def _tables(self, watch: Watch) -> list[_WatchedTable]:
-        """The table, and then its partitions or children."""
+        """Return the watched table, followed by its partitions or children."""
         return [*map(_WatchedTable._make, self._execute(_TABLES, [quoted(*watch.key[:2])]))]
 
     def _function(self, name: str) -> str:
         return quoted(self._schema, f"ringward_{name}")
 
     def _names(self, watch: Watch) -> tuple[str, str]:
-        """A table that several schemas share has triggers for each outbox."""
+        """Return the names of the row trigger and of the TRUNCATE trigger.
+
+        They depend on the outbox's schema, since a table that several schemas share has triggers for each outbox.
+        """
         stem = f"ringward_{digest(self._schema, watch.name)}"
         return f"{stem}_row", f"{stem}_truncate"
 

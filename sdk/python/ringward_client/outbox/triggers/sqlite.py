@@ -1,4 +1,4 @@
-"""Generates and inspects the triggers on SQLite. The methods are those of ``PostgresTriggers``.
+"""Generates and inspects the triggers on SQLite.
 
 ``REPLACE`` deletes conflicting rows without firing a trigger, so these are marked before an INSERT or UPDATE.
 """
@@ -18,7 +18,10 @@ _watch_of = re.compile(r"ringward_([0-9a-f]{12})_\w+").fullmatch
 
 
 class SqliteTriggers:
-    """The triggers as they are now. A trigger cannot reach from an attached database into the main one."""
+    """The triggers of a SQLite database, with the methods of ``PostgresTriggers``.
+
+    A trigger cannot reach from an attached database into the main one, so only tables of the main database get any.
+    """
 
     def __init__(self, transaction: Transaction) -> None:
         self._transaction = transaction
@@ -47,13 +50,17 @@ class SqliteTriggers:
         if watch.key.schema not in ("", "main") or self._kinds.get(watch.key.table.lower()) != "table":
             return ()
         found = {name for (name,) in self._execute("SELECT name FROM pragma_table_xinfo(?)", [watch.key.table])}
+        # SQLite's names ignore case, so accept the declaration's spelling too.
         return found | {each for each in watch.columns if each.lower() in map(str.lower, found)}
 
     def may_have_rows(self, watch: Watch) -> bool:
         return self.exists(watch) and bool(self._execute(f"SELECT 1 FROM {quoted(*watch.key[:2])} LIMIT 1"))
 
     def records(self, watch: Watch) -> bool:
-        """Triggers of 0.3.0 lack some keys. They pass, since only REPLACE needs those; a renewal adds them."""
+        """Return whether the triggers watch all columns of a watch.
+
+        Triggers of 0.3.0 lack some unique keys. They pass, since only REPLACE needs those; a renewal adds them.
+        """
         present = self._definitions.get(watch.name, {})
         keys = (
             [each for each in self._keys(watch) if each.is_plain and not _has_same_mark(each, watch)] if present else []
@@ -111,12 +118,19 @@ class SqliteTriggers:
 
 
 def _has_same_mark(key: UniqueKey, watch: Watch) -> bool:
-    """Whether rows that conflict have the same entity and subject."""
+    """Return whether rows that conflict on a key have the same entity and subject."""
     return all((each.name, "BINARY") in key.parts for each in (watch.key, watch.subject) if each)
 
 
 def _mark(watch: Watch, row: str, *, is_whole: str, is_deleted: str = "0", prefix: str = "") -> str:
-    """Return a SELECT of the mark for OLD, NEW or each row of a table. It ends with a WHERE clause."""
+    """Return a SELECT of the mark for OLD, NEW or each row of a table.
+
+    It ends with a WHERE clause, to which the caller may add conditions.
+
+    Args:
+        is_whole: An SQL condition for delivering the whole entity.
+        is_deleted: An SQL condition for marking the entity as deleted.
+    """
     scope = literal(watch.version) + (f" || ':' || {_text(row, watch.subject)}" if watch.subject else "")
     source = "" if row in ("OLD", "NEW") else f" FROM {row}"
     present = " AND ".join(f"{row}.{quoted(each.name)} IS NOT NULL" for each in (watch.key, watch.subject) if each)

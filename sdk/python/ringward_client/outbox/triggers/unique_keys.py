@@ -18,9 +18,13 @@ _may_raise = re.compile(r"json|->", re.IGNORECASE).search
 
 
 class UniqueKey(NamedTuple):
-    """reads: the columns whose change may cause a conflict. conflict: a condition for a BEFORE trigger.
+    """A unique index or the rowid of a table.
 
-    parts: the column, or None for an expression, and the collation of each. is_plain: all are declared columns.
+    Attributes:
+        reads: The columns whose change may cause a conflict.
+        conflict: The condition that a row conflicts with ``NEW``, for a BEFORE trigger.
+        parts: The column (None for an expression) and the collation of each part.
+        is_plain: Whether all parts are declared columns.
     """
 
     reads: Sequence[str]
@@ -41,7 +45,9 @@ def unique_keys(transaction: Transaction, table: str) -> Iterator[UniqueKey]:
         [table],
     )
     keys = [(execute("SELECT name, coll FROM pragma_index_xinfo(?) WHERE key", [row[0]]), row[2]) for row in indexes]
-    if not execute("SELECT 1 FROM pragma_index_info(?)", [table]):  # which has rows for a table WITHOUT ROWID
+    # This pragma returns rows only for a table WITHOUT ROWID.
+    if not execute("SELECT 1 FROM pragma_index_info(?)", [table]):
+        # A primary key without an index of its own is an alias of the rowid.
         aliases = (name for name, *_, is_pk in columns if is_pk and all(row[1] != "pk" for row in indexes))
         keys.append(([(next(aliases, _ROWID), "BINARY")], None))
     for parts, definition in keys:
@@ -50,12 +56,14 @@ def unique_keys(transaction: Transaction, table: str) -> Iterator[UniqueKey]:
         reads = [
             *dict.fromkeys([*(name for name, _ in parts if name), *(each for each in new if each.lower() in words)])
         ]
+        # SQLite computes NEW only from the columns that a trigger names, so a generated column needs all of them.
         if any(is_generated and name in reads for name, _, is_generated, _ in columns):
-            reads = [name for name, *_ in columns]  # SQLite computes NEW from only the columns that a trigger names
+            reads = [name for name, *_ in columns]
         row = ", ".join(f"{new[each]} AS {quoted(each)}" for each in reads) or "1"
         tests = []
         for number, (name, collation) in enumerate(parts):
             term = quoted(name) if name else f"({terms[number]})"
+            # A JSON function raises on a malformed value, which the predicate of a partial index may exclude.
             where = f" WHERE {predicate}" if predicate and _may_raise(term) else ""
             value = new[name] if name else f"(SELECT {term} FROM (SELECT {row}) AS {quoted(table)}{where})"
             tests.append(f"{term} = {value} COLLATE {quoted(collation)}")
@@ -64,7 +72,11 @@ def unique_keys(transaction: Transaction, table: str) -> Iterator[UniqueKey]:
 
 
 def _new_value(name: str, default: str | None) -> str:
-    """After the trigger, REPLACE puts the default of a NOT NULL column in place of NULL. A name as default is text."""
+    """Return the SQL for the value that a column of ``NEW`` will be stored with.
+
+    After the trigger, REPLACE puts the default of a NOT NULL column in place of NULL. SQLite reads a bare name as a
+    default as text.
+    """
     if default is None:
         return f"NEW.{quoted(name)}"
     return f"coalesce(NEW.{quoted(name)}, {literal(_unquoted(default)) if _is_name(default) else default}\n)"
