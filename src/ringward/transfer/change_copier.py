@@ -111,7 +111,10 @@ class ChangeCopier:
 
     def _write(self, items: Sequence[DataItem]) -> None:
         """Write under the latest schema, or else under an older version, which the application may have pinned."""
-        if not items or not (refusal := self._try_write(items, "")):
+        if not items:
+            return
+        refusal = self._try_write(items, "")
+        if not refusal:
             return
         if len(items) > 1:
             self._write(items[: len(items) // 2])

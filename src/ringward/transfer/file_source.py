@@ -91,9 +91,11 @@ class FileSource(FileReader):
     def rows(self, after: int) -> Iterator[Row]:
         """As Source says."""
         row = None
-        for row in self._reader.rows(0 if self._grants else after):  # a row may conflict with one before the break
+        # With grants, a resumed import reads from the start: a row may conflict with one before the interruption.
+        for row in self._reader.rows(0 if self._grants else after):
             self.columns = self._reader.columns
-            if (checked := self.checked(row)).position > after:
+            checked = self.checked(row)
+            if checked.position > after:
                 yield checked
         if row is None and not after:
             content = "has only a schema" if self.has_schema() else "is empty"
@@ -136,9 +138,12 @@ class FileSource(FileReader):
 
     def _checked_attribute(self, item: Attribute, line: int | str) -> Attribute | Rejected:
         value = item.value.value
-        if any(map(_is_nan, value)) if isinstance(value, tuple) else _is_nan(value):
+        has_nan = any(map(_is_nan, value)) if isinstance(value, tuple) else _is_nan(value)
+        if has_nan:
             self.warnings.add("a value is NaN, which often stands for a missing value", line, str(item))
-        if not self._is_native and (shown := item.value.mistyped_list()):  # a validation file has warned already
+        # The reader of a validation file has already warned of mistyped lists.
+        shown = None if self._is_native else item.value.mistyped_list()
+        if shown:
             self.warnings.add(f"{item.entity_type}${item.name}: {MISTYPED_LIST}", f"{line}: read as {shown}")
         return self._check_id(item.entity_id, line) or item
 

@@ -95,7 +95,9 @@ class ImportLog:
         try:
             if self._rejected is None:
                 self._rejected = self.rejected_file.open("a", encoding="utf-8", errors="backslashreplace", newline="")
-                if not (self._rejected.tell() if self._rejected.seekable() else self.progress.rejected):
+                # A pipe has no position, so there the count shows whether the header has been written.
+                has_heading = self._rejected.tell() if self._rejected.seekable() else self.progress.rejected
+                if not has_heading:
                     heading = ["line", "reason"] if self._has_lines else ["reason"]
                     csv.writer(self._rejected).writerow([*heading, *map(as_text_cell, columns)])
             csv.writer(self._rejected).writerows(

@@ -37,7 +37,8 @@ def validation_files_in(folder: str) -> dict[str, list[str]]:
     reads: dict[str, list[str]] = {}
     named: set[str] = set()
     for path in paths:
-        reads[path], seen = [path], {os.path.realpath(path)}
+        reads[path] = [path]
+        seen = {os.path.realpath(path)}
         for each in reads[path]:  # grows, since a named file may name others
             for other in outline_of(each).named:
                 if (real := os.path.realpath(other)) not in seen:
@@ -69,8 +70,11 @@ def _places(document: SourceDocument, section: YamlMap) -> Iterator[str]:
     """Yield the existing files that a section names. The text of an inline schema is not one."""
     for key in _PATH_KEYS:
         for node in _items(section.entries.get(key)):
+            if not isinstance(node, YamlScalar):
+                continue
             with suppress(UnusableFile):
-                if isinstance(node, YamlScalar) and os.path.exists(place := place_beside(document, node.text.strip())):
+                place = place_beside(document, node.text.strip())
+                if os.path.exists(place):
                     yield place
 
 

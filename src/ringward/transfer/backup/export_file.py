@@ -86,9 +86,12 @@ def write_export(state: TenantState, emit: Emit, run: ExportRun | None = None) -
     counts = {"relationships": 0, "attributes": 0, "timed": 0}
     for item in state.read_rows():
         emit_value(encode_row(item))
-        counts[
-            "attributes" if isinstance(item, Attribute) else "relationships" if item.period == ALWAYS else "timed"
-        ] += 1
+        if isinstance(item, Attribute):
+            counts["attributes"] += 1
+        elif item.period == ALWAYS:
+            counts["relationships"] += 1
+        else:
+            counts["timed"] += 1
     emit(_trailer(digest.hexdigest(), **counts) + "\n")
 
 
@@ -198,9 +201,8 @@ class ExportFile:
                 timed += last.startswith('{"timed": "')
                 yield last
                 last = line
-        if last.rstrip() != _trailer(
-            digest.hexdigest(), relationships=relationships, attributes=attributes, timed=timed
-        ):
+        expected = _trailer(digest.hexdigest(), relationships=relationships, attributes=attributes, timed=timed)
+        if last.rstrip() != expected:
             raise UnusableFile(f"{self._place}: the checksum at its end is missing or another: it is not whole")
 
     @contextmanager

@@ -25,7 +25,9 @@ from ringward.transfer.orphans import report_orphans
 
 _log = logging.getLogger(__name__)
 
-_EXAMPLE_ID, _EXAMPLE_NAME = "t1", "example tenant"  # of every new database
+# The tenant that every new database has.
+_EXAMPLE_ID = "t1"
+_EXAMPLE_NAME = "example tenant"
 
 
 def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | None, is_dry_run: bool) -> VersionRules:

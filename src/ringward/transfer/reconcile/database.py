@@ -84,7 +84,8 @@ class Shards:
     def columns(self, sql: str) -> Sequence[str]:
         """See SqlDatabase."""
         first, *others = (each.columns(sql) for each in self._databases)
-        if other := next((each for each in others if each != first), None):
+        other = next((each for each in others if each != first), None)
+        if other:
             raise ReadFailed(f"the shards return different columns, {first} and {other}; name them in the query")
         return first
 

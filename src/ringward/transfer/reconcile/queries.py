@@ -82,7 +82,8 @@ def _map(node: YamlNode, name: str, *, required: Sequence[str], optional: Sequen
     known = [*required, *optional]
     for key in node.entries:
         if key not in known:
-            hint = f"did you mean {near!r}?" if (near := closest_name(key, known)) else f"use {', '.join(known)}"
+            near = closest_name(key, known)
+            hint = f"did you mean {near!r}?" if near else f"use {', '.join(known)}"
             raise InvalidRequest(f"{name}:{node.lines[key]}: unknown key {key!r}; {hint}")
     for key in required:
         if key not in node.entries:

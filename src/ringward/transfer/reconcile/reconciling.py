@@ -114,7 +114,10 @@ class Reconciler:
                 self._check_deletions(candidates)
             for batch in self._batches((each for each in candidates if each.wanted != INVALID), due_at):
                 self._sleep(max(0.0, batch.due_at - self._clock()))
-                (self._verify if batch.is_written else self._confirm)(batch, pool)
+                if batch.is_written:
+                    self._verify(batch, pool)
+                else:
+                    self._confirm(batch, pool)
 
     def _check_deletions(self, candidates: Comparison) -> None:
         if candidates.deletions > self._options.max_deletions:
@@ -163,7 +166,10 @@ class Reconciler:
         moved: list[Difference] = []
         for before, now in self._read_again(batch.differences):
             if now.wanted != now.stored and self._is_usable(now):
-                (confirmed if now == before else moved).append(now)
+                if now == before:
+                    confirmed.append(now)
+                else:
+                    moved.append(now)
         self._requeue(batch._replace(differences=moved, round=batch.round + 1))
         if not self._options.repair:
             self._count(confirmed)
@@ -224,7 +230,8 @@ class Reconciler:
         """Wait for the write in the background, and queue what the node accepted for verification."""
         if self._writing is None:
             return
-        (batch, refusals), self._writing = self._writing, None
+        batch, refusals = self._writing
+        self._writing = None
         refused = dict(chain.from_iterable(refusals))
         for each, reason in refused.items():
             self._refuse(f"{each}: {reason}")

@@ -75,8 +75,11 @@ class ApplicationSide:
             for source in self._sources:
                 with _naming(source.query):
                     for row in self._read_some(source, groups):
-                        if (key := row[:6]) in keys and found.setdefault(key, row[6]) != row[6]:
-                            found[key] = AMBIGUOUS
+                        key = row[:6]
+                        if key in keys:
+                            first_value = found.setdefault(key, row[6])
+                            if first_value != row[6]:
+                                found[key] = AMBIGUOUS
         return found
 
     def unmatched_templates(self) -> list[tuple[Query, Declared]]:
@@ -133,9 +136,12 @@ class ApplicationSide:
             if declared.subject_id and len(ids) <= _FEW_ENTITIES:
                 where |= declared.subject_id.condition({key[4] for key in keys}, source.columns)
             for cells in self._database.rows(source.query.sql, where):
-                try:  # no checks: the keys have passed them, or are stored
-                    if (item := template(cells)) and (row := _row_of(item))[6] not in _EMPTY_VALUES:
-                        yield row
+                # No checks here: the keys either passed them in ``read_all``, or are stored.
+                try:
+                    if item := template(cells):
+                        row = _row_of(item)
+                        if row[6] not in _EMPTY_VALUES:
+                            yield row
                 except InvalidRequest:
                     yield from _placeholder(source, declared, cells)
 
@@ -146,17 +152,17 @@ class ApplicationSide:
             return None
         if fault := self._rules.fault_of(item):
             raise InvalidRequest(fault)
-        if not isinstance(item, Attribute) and (key := item.key).subject_id == WILDCARD:
+        if isinstance(item, Attribute):
+            name = (item.entity_type, item.name)
+            warning = None if name in self._warned else list_warning(item)
+            if warning:
+                self._warned.add(name)
+                _log.warning(f"{warning} (only the first such row is shown)")
+        elif item.key.subject_id == WILDCARD:
+            key = item.key
             entity = self._schema.entities[key.entity_type]
             if not entity.is_wildcard(key.relation, key.subject):
                 raise InvalidRequest("'*' is a wildcard only where the relation declares it, as in @user:*")
-        if (
-            isinstance(item, Attribute)
-            and (name := (item.entity_type, item.name)) not in self._warned
-            and (warning := list_warning(item))
-        ):
-            self._warned.add(name)
-            _log.warning(f"{warning} (only the first such row is shown)")
         return _row_of(item)
 
 

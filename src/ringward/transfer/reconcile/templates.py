@@ -96,10 +96,10 @@ def declared_by(template: str, schema: CompiledSchema) -> Declared:
     userset = "" if userset == ELLIPSIS_RELATION else userset
     try:
         admit_tuple(schema, RelationTuple(entity_type, "", relation, subject_type, subject_id, userset))
-    except NotFound as error:  # a subject that depends on the row is checked with each row
-        if error.code is not ErrorCode.SUBJECT_TYPE_NOT_FOUND or not references_in(
-            [subject_type, userset] if parts else [subject]
-        ):
+    except NotFound as error:
+        # A subject whose type or relation comes from a column is checked with each row instead.
+        subject_names = [subject_type, userset] if parts else [subject]
+        if error.code is not ErrorCode.SUBJECT_TYPE_NOT_FOUND or not references_in(subject_names):
             raise
     targets = schema.entities[entity_type].targets_with_wildcards(relation)
     grants = {target for target in targets if is_grant(schema, target)}
