@@ -28,11 +28,17 @@ _DELETIONS_AT_ONCE = 1000
 
 
 class ChangeCopier:
-    """Copies transactions in order. refused: how many items the target has refused.
+    """Copies transactions in order.
 
-    A target that knows no times gets a relationship when it starts, and loses it when it ends, but only while the copy
-    runs. waiting: the relationships whose start or end it still has to get.
-    Raises CallFailed at once unless the target is reachable, accepts the key and has a schema for the tenant.
+    On a target that does not support times, a relationship is written when it starts and deleted when it ends, but only
+    while the copy runs.
+
+    Attributes:
+        refused: The number of items that the target has refused.
+        waiting: The relationships whose start or end such a target has yet to receive.
+
+    Raises:
+        CallFailed: The target is unreachable, rejects the key, or has no schema for the tenant.
     """
 
     def __init__(self, source: NodeClient, target: NodeClient) -> None:
@@ -53,12 +59,16 @@ class ChangeCopier:
             raise CallFailed(message, grpc.StatusCode.NOT_FOUND)
 
     def copy(self, transaction: FeedCommit) -> None:
-        """Delete, then write, what the transaction changed. Copying a transaction twice is harmless.
+        """Apply a transaction's deletions, then its writes.
 
-        Raises CallFailed if the target keeps failing for about a minute.
+        Copying a transaction twice is harmless.
+
+        Raises:
+            CallFailed: The target kept failing for about a minute.
         """
         changes = ((item_of(change), change.operation) for change in transaction.data_changes)
-        last = {item.key: (item, operation) for item, operation in changes}  # a new value is deleted and written
+        # Keep only the last change of each item: a new value arrives as a deletion followed by a write.
+        last = {item.key: (item, operation) for item, operation in changes}
         deleted: list[Stored] = []
         written: list[DataItem] = []
         for item, operation in last.values():
@@ -69,7 +79,8 @@ class ChangeCopier:
             elif self._keeps_times:
                 written.append(item)
             elif operation == FeedChange.OPERATION_SCHEDULE and isinstance(item, Relationship):
-                deleted.append(item.key)  # it may have held until now
+                # It may have been in effect until now. The feed reports it again when it starts.
+                deleted.append(item.key)
                 self._wait_for(item)
             else:
                 written.append(self._without_times(item))
@@ -91,9 +102,10 @@ class ChangeCopier:
             BatchWriter(self._target).delete(bundled[start : start + _DELETIONS_AT_ONCE])
 
     def _delete_by_filter(self, item: Stored, snap_token: str) -> None:
-        """Delete with Data.Delete. Its filter for ``group:a`` also matches ``group:a#member``, which is written again.
+        """Delete an item with Data.Delete, and write back the usersets that its filter also deletes.
 
-        Those usersets are read from the source, so that a run that ends between the two calls does not lose them.
+        The filter for ``group:a`` also matches ``group:a#member``. Such usersets are read from the source, so that a
+        run that ends between the two calls does not lose them.
         """
         if isinstance(item, RelationTuple):
             pattern = DataPattern(*item)
@@ -116,6 +128,7 @@ class ChangeCopier:
         refusal = self._try_write(items, "")
         if not refusal:
             return
+        # Bisect to find the refused items. A single one is tried under each version in turn, until one accepts it.
         if len(items) > 1:
             self._write(items[: len(items) // 2])
             self._write(items[len(items) // 2 :])
@@ -124,7 +137,7 @@ class ChangeCopier:
             _log.warning(f"{self._target.address} refuses {items[0]}: {refusal}")
 
     def _try_write(self, items: Sequence[DataItem], version: str) -> str:
-        """Return why the target refuses the items; empty if they were written."""
+        """Write the items, and return why the target refused them, or "" on success."""
         try:
             write_items(self._caller, self._target.tenant, items, version)
         except CallFailed as error:
@@ -134,7 +147,7 @@ class ChangeCopier:
         return ""
 
     def _without_times(self, item: DataItem) -> DataItem:
-        """Return an item that holds as a target without times can store it."""
+        """Return an item in effect without its times, and remember a relationship that will end."""
         if isinstance(item, Attribute):
             return item
         if item.period.ends_at is not None:

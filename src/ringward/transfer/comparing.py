@@ -1,7 +1,7 @@
-"""Compares two large sets of relationships and attributes that come in any order, in little memory.
+"""Compares two large, unordered sets of relationships and attributes in little memory.
 
-Items are divided by their hashes among buckets, and of each bucket only the hashes' XOR is kept. Where the buckets of
-both sides differ, both are read once more, and what belongs to those buckets is compared item by item.
+Items are hashed into buckets, and only the XOR of each bucket's hashes is kept. If buckets differ, both sides are read
+once more, and the items of those buckets are compared one by one.
 """
 
 from __future__ import annotations
@@ -14,17 +14,20 @@ from ringward.model.attributes import Attribute
 from ringward.node_access.data_text import DataItem
 
 _BUCKETS = 1 << 14
-_MAX_ITEMS = 50_000  # kept of one side
+_MAX_ITEMS = 50_000  # about how many items of one side are held in memory
 
 ReadItems = Callable[[], Iterable[DataItem]]
 
 
 @dataclass(frozen=True, slots=True)
 class SetComparison:
-    """What came of comparing two sets.
+    """The result of comparing two sets.
 
-    count: of the items of the first. missing: what only the first has; surplus: what only the second has. is_complete:
-    False if there are so many differences that only a part of them was looked for.
+    Attributes:
+        count: The number of items in the first set.
+        missing: The items that only the first set has.
+        surplus: The items that only the second set has.
+        is_complete: False if there are so many differences that only some of them were looked for.
     """
 
     count: int
@@ -39,12 +42,16 @@ class SetComparison:
 
 
 def compare(first: ReadItems, second: ReadItems) -> SetComparison:
-    """Compare what two functions read; both may be called twice and must read the same then."""
+    """Compare the items that two functions read.
+
+    Each may be called twice, and must read the same items both times.
+    """
     count, ours = _fingerprints(first())
     count_of_second, theirs = _fingerprints(second())
     if ours == theirs:
         return SetComparison(count)
     differing = [bucket for bucket in range(_BUCKETS) if ours[bucket] != theirs[bucket]]
+    # Buckets fill about evenly, so this many of them hold _MAX_ITEMS.
     max_buckets = max(1, _MAX_ITEMS * _BUCKETS // max(count, count_of_second, 1))
     chosen = frozenset(differing[:max_buckets])
     here = _items_in(first(), chosen)
@@ -58,7 +65,7 @@ def compare(first: ReadItems, second: ReadItems) -> SetComparison:
 
 
 def _fingerprints(items: Iterable[DataItem]) -> tuple[int, array[int]]:
-    """How many items there are, and the XOR of the hashes in each bucket."""
+    """Return the number of items, and the XOR of the hashes in each bucket."""
     found = array("q", bytes(8 * _BUCKETS))
     count = 0
     for count, item in enumerate(items, 1):  # noqa: B007 - the last number counts
@@ -72,5 +79,5 @@ def _items_in(items: Iterable[DataItem], buckets: frozenset[int]) -> dict[object
 
 
 def _key(item: DataItem) -> object:
-    """What two equal items have in common; for a value its repr, as a NaN does not equal itself."""
+    """Return the key by which items are compared, which has a value's repr since NaN does not equal itself."""
     return (*item.key, item.value.kind, repr(item.value.value)) if isinstance(item, Attribute) else item

@@ -46,7 +46,12 @@ _WARNINGS = {
 
 
 class FileSource(FileReader):
-    """The checked rows of a file, as a Source. is_native: a validation file, whose ids and names are taken as is."""
+    """The checked rows of a file, as an ``ImportSource``.
+
+    Args:
+        is_native: Whether the file is a validation file or a schema of Ringward, whose ids and names are taken as they
+            are.
+    """
 
     def __init__(self, reader: FileReader, context: ReadContext, *, is_native: bool = False) -> None:
         self.warnings = context.warnings
@@ -63,33 +68,37 @@ class FileSource(FileReader):
         self._grants: Grants | None = None
 
     def use_schema(self, schema: CompiledSchema | None, versions: Iterable[CompiledSchema] = ()) -> None:
-        """Set the schema that the rows are written under, and forget earlier rows. versions: as of Grants."""
+        """Set the schema that the rows are written under, and forget earlier rows.
+
+        Args:
+            versions: Further schema versions, as ``Grants`` takes them.
+        """
         self._schema = schema
         if schema and not self._is_native:
             self._names = RowNames(schema, self._renamed if self._has_schema else None, self.warnings.add)
             self._grants = Grants(schema, self.warnings.add, versions=versions) or None
 
     def check_columns(self) -> Sequence[str]:
-        """As FileReader says."""
+        """See ``FileReader``."""
         with self.warnings.muted():
             return self._reader.check_columns()
 
     def has_schema(self) -> bool:
-        """As FileReader says."""
+        """See ``FileReader``."""
         return self._reader.has_schema()
 
     def schemas(self) -> Sequence[str]:
-        """As Source says."""
+        """See ``ImportSource``."""
         schemas = self._reader.schemas()
         self._has_schema = bool(schemas)
         return schemas
 
     def share_read(self) -> float | None:
-        """As Source says."""
+        """See ``ImportSource``."""
         return self._reader.share_read()
 
     def rows(self, after: int) -> Iterator[Row]:
-        """As Source says."""
+        """See ``ImportSource``."""
         row = None
         # With grants, a resumed import reads from the start: a row may conflict with one before the interruption.
         for row in self._reader.rows(0 if self._grants else after):
@@ -114,6 +123,7 @@ class FileSource(FileReader):
                     if has_ended(item):
                         self.warnings.add(_ENDED, line, str(item))
                     return self._check_ids(item.key, line) or item
+                # The relation takes conditions, so even a row without one must replace the relationship's other forms.
                 return self._change(self._grants, Conditional(item), line)
             if isinstance(item, Conditional):
                 renamed = item._replace(relationship=self._renamed_relationship(item.relationship))
@@ -152,6 +162,7 @@ class FileSource(FileReader):
             return None
         entity = self._schema.entities.get(item.entity_type) if self._schema else None
         if entity and entity.is_wildcard(item.relation, item.subject):
+            # The subject is a wildcard that the relation declares, so only the entity's id can be suspect.
             return self._check_id(item.entity_id, line)
         return self._check_id(item.entity_id, line) or self._check_id(item.subject_id, line)
 

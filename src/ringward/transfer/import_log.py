@@ -24,9 +24,15 @@ _SAVE_EVERY_S = 1.0
 
 @dataclass(slots=True)
 class ImportProgress:
-    """Where an import is. position: all rows up to it are dealt with. rejected_bytes: of the file of rejected rows.
+    """How far an import has come.
 
-    written counts relationships and attributes; read, rejected and skipped count rows.
+    Attributes:
+        position: All rows up to this position are done.
+        written: The number of relationships and attributes written.
+        rejected: The number of rows rejected.
+        rejected_bytes: The size of the file of rejected rows.
+        read: The number of rows read.
+        skipped: The number of rows skipped.
     """
 
     position: int = 0
@@ -38,10 +44,13 @@ class ImportProgress:
 
 
 class ImportLog:
-    """The progress of one import, in a file below the user's state folder, and its rejected rows, in another.
+    """Keeps an import's progress in a file below the user's state folder, and its rejected rows in another.
 
-    subject: what the import is, source and target. version: of the source; with another one it begins anew. has_lines:
-    whether positions are numbers of lines, for the file of rejected rows to name.
+    Args:
+        subject: Identifies the import, by its source and target.
+        version: The version of the source. Progress that was saved for another version is discarded.
+        rejected: The file for rejected rows.
+        has_lines: Whether positions are line numbers, which the file of rejected rows then includes.
     """
 
     def __init__(self, subject: Sequence[object], version: object, rejected: Path, *, has_lines: bool = True) -> None:
@@ -49,12 +58,17 @@ class ImportLog:
         self.progress = ImportProgress()
         self._has_lines = has_lines
         self._file = state_file(subject)
+        # Normalize it through JSON, so that it compares equal to the saved one.
         self._version = json.loads(json.dumps(version, default=str))
         self._rejected: TextIO | None = None
         self._saved_at_s = 0.0
 
     def resume(self) -> bool:
-        """Take up the progress of an earlier run; return whether there was one. Raises UnusableFile as ``settle``."""
+        """Load the progress of an earlier run, and return whether there was one.
+
+        Raises:
+            UnusableFile: The file of rejected rows cannot be changed.
+        """
         try:
             saved = parse_json(self._file.read_text("utf-8"))
             if saved.pop("version") == self._version:
@@ -65,16 +79,25 @@ class ImportLog:
         return self.progress.position > 0
 
     def begin_anew(self) -> None:
-        """Forget an earlier run. Raises UnusableFile as ``settle``."""
+        """Discard the progress and the rejected rows of an earlier run.
+
+        Raises:
+            UnusableFile: The file of rejected rows cannot be removed.
+        """
         self._file.unlink(missing_ok=True)
         self._close_rejected()
         self.progress = ImportProgress()
         self._cut_rejected()
 
     def settle(self, position: int, written: int, rejected: Sequence[tuple[Row, str]], columns: Sequence[str]) -> None:
-        """Note that all rows up to a position are done. Raises UnusableFile if rejected rows cannot be written."""
+        """Record that all rows up to a position are done.
+
+        Raises:
+            UnusableFile: The rejected rows cannot be written.
+        """
         if time.monotonic() - self._saved_at_s > _SAVE_EVERY_S:
-            self.save()  # first, while the position and the caller's row counts agree
+            # Save before updating: the caller adds to ``read`` and ``skipped`` only after this returns.
+            self.save()
         if rejected:
             self._write_rejected(rejected, columns)
         self.progress.position = position
@@ -82,13 +105,13 @@ class ImportLog:
         self.progress.rejected += len(rejected)
 
     def save(self) -> None:
-        """Write the progress down; without a place for it, the import can only begin anew."""
+        """Save the progress, if possible; otherwise a later run starts from the beginning."""
         self._saved_at_s = time.monotonic()
         self._close_rejected()
         save_state(self._file, {**asdict(self.progress), "version": self._version})
 
     def finish(self) -> None:
-        """Forget the progress: the import is done."""
+        """Delete the saved progress of a finished import."""
         self._file.unlink(missing_ok=True)
 
     def _write_rejected(self, rejected: Sequence[tuple[Row, str]], columns: Sequence[str]) -> None:
@@ -118,7 +141,7 @@ class ImportLog:
             self._rejected = None
 
     def _cut_rejected(self) -> None:
-        """Have the file of rejected rows end where the saved progress does; somebody may have removed it."""
+        """Truncate the file of rejected rows, if it still exists, to the size that was saved with the progress."""
         try:
             if is_stream(self.rejected_file):
                 return
@@ -131,7 +154,7 @@ class ImportLog:
 
 
 def state_file(subject: Sequence[object]) -> Path:
-    """Where the state of an import is kept. Source: XDG Base Directory Specification."""
+    """Return the path of an import's state file, by the XDG Base Directory Specification."""
     digest = sha256(json.dumps(subject, default=str).encode()).hexdigest()[:20]
     home = os.environ.get("XDG_STATE_HOME", "")
     folder = Path(home) if home.startswith("/") else Path(os.environ.get("HOME") or Path.home()) / ".local" / "state"
@@ -139,7 +162,7 @@ def state_file(subject: Sequence[object]) -> Path:
 
 
 def save_state(file: Path, state: Mapping[str, object]) -> None:
-    """Replace the file in one step. Where that cannot be done, a later run begins anew."""
+    """Replace a state file atomically, ignoring errors: without the file, a later run starts from the beginning."""
     with suppress(OSError):
         file.parent.mkdir(parents=True, exist_ok=True)
         written = file.with_suffix(".new")

@@ -20,38 +20,46 @@ from ringward.transfer.import_log import ImportProgress
 from ringward.transfer.source import ImportSource, Row, RowRules, Writable, has_ended
 
 BATCH_SIZE = 1000
-"""Items in one write, which is what nodes accept unless set otherwise."""
+"""The most items in one write, which is the default limit of nodes."""
 
 
 class Writer(Protocol):
-    """Where items go, from several threads at once."""
+    """A thread-safe sink for the items of an import."""
 
     def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:
-        """Write the items, and return those that are refused, each with its reason."""
+        """Write the items, and return the refused ones, each with its reason."""
         ...
 
     def stop(self) -> None:
-        """Make no more attempts at what fails."""
+        """Stop retrying failed calls."""
         ...
 
 
 class ProgressLog(Protocol):
-    """Where it is noted how far an import has come, as in an ImportLog."""
+    """Records how far an import has come, as ``ImportLog`` does."""
 
     progress: ImportProgress
 
     def settle(self, position: int, written: int, rejected: Sequence[tuple[Row, str]], columns: Sequence[str]) -> None:
-        """Note that all rows up to a position are done."""
+        """Record that all rows up to a position are done."""
         ...
 
     def save(self) -> None:
-        """Write the progress down."""
+        """Save the progress."""
         ...
 
 
 @dataclass(slots=True)
 class _ImportBatch:
-    """Rows that follow each other. rows: of each item. rejected: rows with a reason. read, skipped: row counts."""
+    """Consecutive rows that are written together.
+
+    Attributes:
+        end: The position of the last row.
+        read: The number of rows.
+        skipped: The number of rows that are skipped.
+        rows: The row of each item, in the order of ``items``.
+        rejected: The rows that failed the checks, once for each reason.
+    """
 
     end: int = 0
     read: int = 0
@@ -65,10 +73,15 @@ class _ImportBatch:
 def import_rows(
     source: ImportSource, rules: RowRules, writer: Writer, log: ProgressLog, *, calls: int, tell: Callable[[], None]
 ) -> None:
-    """Import what is behind the log's position. tell: called whenever the log has moved on.
+    """Import the rows after the log's position.
 
-    Batches are written side by side and settled in order, so that the log never says more than is done. If an error
-    ends it, the log says how far it came.
+    Batches are written concurrently and recorded in order, so the log never claims more than is done. After an error,
+    the
+    log says how far the import came.
+
+    Args:
+        calls: The number of concurrent writes.
+        tell: Called whenever the log has advanced.
     """
     pending: deque[tuple[_ImportBatch, Future[Mapping[Writable, str]]]] = deque()
 
@@ -87,6 +100,7 @@ def import_rows(
         last_attributes: Future[Mapping[Writable, str]] | None = None
         try:
             for batch in _batches(source, rules, log.progress.position):
+                # The last value of an attribute counts, so a batch with attributes waits for the previous such batch.
                 after = last_attributes if batch.has_attributes else None
                 pending.append((batch, pool.submit(_write_batch, writer, batch, after)))
                 if batch.has_attributes:
@@ -106,7 +120,7 @@ def import_rows(
 def _settle_done(
     pending: deque[tuple[_ImportBatch, Future[Mapping[Writable, str]]]], settle_first: Callable[[], None]
 ) -> None:
-    """Settle the first batches for as long as they are written or being written; the others are not begun."""
+    """Cancel the batches that have not begun, wait for the others, and record them up to the first failure."""
     for _, written in pending:
         written.cancel()
     while pending and not pending[0][1].cancelled() and pending[0][1].exception() is None:
@@ -116,11 +130,16 @@ def _settle_done(
 def _write_batch(
     writer: Writer, batch: _ImportBatch, after: Future[Mapping[Writable, str]] | None
 ) -> Mapping[Writable, str]:
-    """Write a batch. Attributes are written in the order of their rows, as the last value of each counts."""
+    """Write a batch, and return the refused items, each with its reason.
+
+    Args:
+        after: A write to wait for first, whether it succeeds or not.
+    """
     if after is not None:
         after.exception()
     refused: dict[Writable, str] = {}
-    now = time.time()  # of two periods with a gap, the earlier is written and the later refused
+    # Sort by start, so that of two periods with a gap, the earlier is written and the later refused.
+    now = time.time()
     items = sorted(batch.items, key=lambda item: _start_of(item, now))
     while items:
         latest = {item.key if isinstance(item, Attribute) else item: item for item in items}
@@ -128,7 +147,8 @@ def _write_batch(
         if not newly_refused:
             break
         refused |= newly_refused
-        unset = {item.key for item in newly_refused if isinstance(item, Attribute)}  # these get their previous value
+        # Only the last value of each attribute was sent. Where that was refused, try the value before it.
+        unset = {item.key for item in newly_refused if isinstance(item, Attribute)}
         items = [item for item in items if isinstance(item, Attribute) and item.key in unset and item not in refused]
     return refused
 
@@ -144,7 +164,8 @@ def _batches(source: ImportSource, rules: RowRules, after: int) -> Iterator[_Imp
     for row in source.rows(after):
         items = row.items
         batch.read += 1
-        if any(map(fault_of, items)):  # all or nothing: the faulty item may restrict the others
+        # Reject the whole row, since the faulty item may restrict the others.
+        if any(map(fault_of, items)):
             batch.rejected += [(row, fault) for fault in map(fault_of, items) if fault]
         elif all(map(has_ended, items)):
             batch.skipped += 1

@@ -1,4 +1,4 @@
-"""Detects the format of a file to import, and opens it as a Source."""
+"""Detects the format of a file to import, and opens it as an ``ImportSource``."""
 
 from __future__ import annotations
 
@@ -49,9 +49,15 @@ _SCHEMA_START = re.compile(
 def open_source(
     place: str | TextFile, options: FileOptions, kind_of: KindOf, *, encoding: str = "", tenant: str = ""
 ) -> FileSource:
-    """Open a file of any format but that of exports; ``-`` is standard input. Raises UnusableFile.
+    """Open a file in any format but that of exports.
 
-    tenant: the one that gets the rows.
+    Args:
+        place: The file; ``-`` is standard input.
+        kind_of: Returns the kind that the schema declares for an attribute.
+        tenant: The tenant that gets the rows.
+
+    Raises:
+        UnusableFile: The file cannot be read, or is in no known format.
     """
     context = ReadContext(options, kind_of, tenant=tenant)
     reader = _open_reader(place, context=context, encoding=encoding)
@@ -61,12 +67,12 @@ def open_source(
 def open_store(
     document: SourceDocument, root: YamlNode, context: ReadContext, *, encoding: str = ""
 ) -> FileReader | None:
-    """Return a store file of SpiceDB or OpenFGA as a Source of unchecked rows; None if it may be a validation file."""
+    """Return a reader of the unchecked rows of a SpiceDB or OpenFGA store file; None if it may be a validation file."""
     return store_file_of(document, root, context, open_file=partial(_open_reader, context=context, encoding=encoding))
 
 
 def schema_key(text: str) -> str | None:
-    """Return the key under which a store would have a text, if that begins like a model of OpenFGA or SpiceDB."""
+    """Return the store file key that would hold a text, if the text begins like a model of OpenFGA or SpiceDB."""
     found = _SCHEMA_START.match(text)
     return found.lastgroup if found else None
 
@@ -80,15 +86,18 @@ def store_of_schema(document: SourceDocument, key: str) -> YamlMap:
 def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) -> FileReader:
     file = TextFile(place, encoding) if isinstance(place, str) else place
     head = with_line_feeds(file.head())
+    # A store file names other files, which are opened here too. The same file twice could be a cycle.
     if file.path and any(other.path and file.path.samefile(other.path) for other in context.files):
         raise UnusableFile(f"{file.place} is included more than once")
     context.files.append(file)
     suffix = Path(file.place.lower().removesuffix(".gz")).suffix
     key = _SCHEMA_KEYS.get(suffix) or schema_key(head)
     is_schema = not key and _is_own_schema(file, head, suffix)
+    # JSON and tables are streamed, so they are recognized by their head. All other formats are read whole, below.
     if not (key or is_schema) and suffix not in (".yaml", ".yml"):
         if _JSON.match(head):
             return JsonFile(file, context)
+        # --row and --columns describe a table, so they win over a head that looks like YAML.
         if context.options.templates or context.options.columns or not _YAML.search(head):
             return TableFile(file, context)
     document = SourceDocument(file.place, file.read())
@@ -101,46 +110,48 @@ def _open_reader(place: str | TextFile, *, context: ReadContext, encoding: str) 
 
 
 def _is_own_schema(file: TextFile, head: str, suffix: str) -> bool:
-    """Whether a file begins like a schema. A ``.perm`` file may begin with a mistake, or with a long comment."""
+    """Return whether a file is a schema in Ringward's language."""
     if _OWN_SCHEMA_START.match(head):
         return True
     if suffix != ".perm" or _YAML.search(head):
         return False
+    # A .perm file may begin with a mistake or with a long comment, so look beyond its head.
     with file.reading_ahead():
         if head.strip() and _ONLY_COMMENTS(head) and _ONLY_COMMENTS(file.read()):
-            return True  # the compiler says that it has no entity
+            return True  # let the compiler report that it has no entity
     with file.reading_ahead(), file.opened() as text:
         return any(re.search(r"\bentity\s+\w+\s*\{", line) for line in file.lines(text))
 
 
 class _SchemaAlone(FileReader):
-    """A file that is nothing but a schema, as a Source."""
+    """Reads a file that holds only a schema."""
 
     def __init__(self, document: SourceDocument, context: ReadContext) -> None:
         self._text = checked_schema(SchemaFile(document.place, document.text), context)
         self._context = context
 
     def has_schema(self) -> bool:
-        """As FileReader says."""
+        """See ``FileReader``."""
         return True
 
     def schemas(self) -> Sequence[str]:
-        """As Source says."""
+        """See ``ImportSource``."""
         return [self._text]
 
     def rows(self, after: int) -> Iterator[Row]:  # noqa: ARG002 - there are none
-        """As Source says."""
+        """See ``ImportSource``."""
         return iter(())
 
 
 class ScenarioFile(FileReader):
-    """The schema and data of a validation file, as a Source; a position is the number of an item."""
+    """Reads the schema and data of a validation file; a position is the number of an item."""
 
     def __init__(self, document: SourceDocument, context: ReadContext) -> None:
         try:
             self._file = read_validation_file(document)
             if self._file.composed and not self._file.composed.is_verbatim:
-                self._file.composed.compile()  # later, an error would name a line of the composed text
+                # Compile now, while an error can name its own file and line and not one of the composed text.
+                self._file.composed.compile()
         except InvalidSchema as error:
             raise UnusableFile(*schema_problems(error)) from error
         except LimitExceeded as error:
@@ -154,19 +165,19 @@ class ScenarioFile(FileReader):
         self.tenant = self._file.tenant
 
     def has_schema(self) -> bool:
-        """As FileReader says."""
+        """See ``FileReader``."""
         return True
 
     def schemas(self) -> Sequence[str]:
-        """As Source says."""
+        """See ``ImportSource``."""
         return [self._file.schema]
 
     def share_read(self) -> float | None:
-        """As Source says."""
+        """See ``ImportSource``."""
         return self._read / max(len(self._file.relationships) + len(self._file.attributes), 1)
 
     def rows(self, after: int) -> Iterator[Row]:
-        """As Source says."""
+        """See ``ImportSource``."""
         stored: Iterable[DataItem] = chain(self._file.relationships, self._file.attributes)
         for position, item in enumerate(stored, 1):
             self._read = position

@@ -21,20 +21,26 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Orphans:
-    """Stored data of one kind that only one of two schemas admits. count: up to MAX_COUNTED. example: its text."""
+    """Stored data of one kind that only one of two schemas admits.
+
+    Attributes:
+        what: The kind, such as ``relationships document#owner@team``.
+        count: The number of rows, up to MAX_COUNTED.
+        example: The text of one row.
+    """
 
     what: str
     count: int
     example: str
 
     def __str__(self) -> str:
-        """Such as ``12 stored relationships document#owner@team, such as document:1#owner@team:a``."""
+        """Return, for example, ``12 stored relationships document#owner@team, such as document:1#owner@team:a``."""
         more = " or more" if self.count == MAX_COUNTED else ""
         return f"{self.count}{more} stored {self.what}, such as {self.example}"
 
 
 def find_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema) -> Sequence[Orphans]:
-    """Return the data that counts under the tenant's stored schema, and not under a new one. Raises CallFailed."""
+    """Return the data that counts under the tenant's stored schema, and not under a new one."""
     entities = dict(schema.entities)
     direct = direct_relations(schema)
     for (type_, permission), relation in direct_relations(stored).items():
@@ -46,12 +52,16 @@ def find_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchem
 
 
 def find_revived(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema) -> Sequence[Orphans]:
-    """Return the data that counts under a new schema, and not under the tenant's stored one. Raises CallFailed."""
+    """Return the data that counts under a new schema, and not under the tenant's stored one."""
     return [found for kind in orphaned_kinds(schema, stored) for found in _counted(node, kind)]
 
 
 def report_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema, *, may_refuse: bool) -> None:
-    """Warn about the rows that an imported schema orphans or revives. may_refuse: raise UnusableFile for orphans."""
+    """Warn about the rows that an imported schema orphans or revives.
+
+    Args:
+        may_refuse: Whether to raise UnusableFile if there are orphans.
+    """
     problems = [f"the new schema orphans {found}" for found in find_orphans(node, stored, schema)]
     if problems and may_refuse:
         raise UnusableFile(
@@ -65,7 +75,7 @@ def report_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSch
 
 
 def _counted(node: NodeClient, kind: DataKind) -> Iterator[Orphans]:
-    """The stored rows of a kind, if there are any."""
+    """Yield a count of the stored rows of a kind, if there are any."""
     subject = (kind.subject_type, kind.subject_id, kind.subject_relation)
     if max(map(len, (kind.entity_type, kind.relation, *subject, kind.attribute))) > MAX_NAME_LENGTH:
         return  # no request can write or read it

@@ -15,7 +15,7 @@ from ringward.node_access.data_text import DataItem
 from ringward.schema.admission import admit_attribute, admit_tuple
 from ringward.schema.compiled import CompiledSchema
 
-_MAX_SHAPES = 10_000  # of relationships whose outcome is kept; a schema admits fewer
+_MAX_SHAPES = 10_000  # bounds the cache of outcomes by shape; a schema admits fewer shapes
 
 
 class Rejected(NamedTuple):
@@ -27,8 +27,9 @@ class Rejected(NamedTuple):
 class Conditional(NamedTuple):
     """A relationship with the name of a condition, and with its stored values as a JSON object.
 
-    unused: the columns of its row that are not imported, with their cells. may_lack_values: the row has no place for
-    values, so any that its source had are lost.
+    Attributes:
+        unused: The columns of its row that are not imported, each with its cell.
+        may_lack_values: Whether the row has no column for values, so that any that its source had are lost.
     """
 
     relationship: Relationship
@@ -44,17 +45,19 @@ class Conditional(NamedTuple):
 
 
 Writable = DataItem | PatternChange
-"""What an import writes whole or not at all."""
+"""An item that an import writes atomically."""
 
 RowItem = Writable | Conditional | Rejected
-"""What a row says. A FileSource turns each Conditional of its reader into a PatternChange."""
+"""An item of a row. A FileSource turns each Conditional of its reader into a PatternChange."""
 
 
 class Row(NamedTuple):
-    """A row of a source: what it says, and its cells as they were.
+    """A row of a source, with its parsed items and its original cells.
 
-    position: where it ends; it grows from row to row. items: none only if the row is skipped, on request or with a
-    warning. line: where it is in the file, if that differs from the position.
+    Attributes:
+        position: Where the row ends. It grows from row to row.
+        items: Empty only if the row is skipped, on request or with a warning.
+        line: Where the row is in the file, if that differs from the position.
     """
 
     position: int
@@ -64,25 +67,33 @@ class Row(NamedTuple):
 
 
 class ImportSource(Protocol):
-    """Where an import gets its rows from. columns: what the cells of its rows are called."""
+    """Provides the rows of an import.
+
+    Attributes:
+        columns: The names of the cells of its rows.
+    """
 
     columns: Sequence[str]
 
     def schemas(self) -> Sequence[str]:
-        """The schema texts to write before the rows, oldest first; often none."""
+        """Return the schema texts to write before the rows, oldest first; often there are none."""
         ...
 
     def rows(self, after: int) -> Iterator[Row]:
-        """The rows behind a position, always in the same order. Raises UnusableFile if the rest cannot be read."""
+        """Yield the rows after a position, always in the same order.
+
+        Raises:
+            UnusableFile: The rest cannot be read.
+        """
         ...
 
     def share_read(self) -> float | None:
-        """How much has been read, from 0 to 1; None if nobody knows."""
+        """Return the share that has been read, from 0 to 1, or None if that is unknown."""
         ...
 
 
 class RowRules:
-    """Tells why a relationship or attribute cannot be stored: names, ids, and the schema if there is one.
+    """Validates relationships and attributes: their names and ids, and against the schema if there is one.
 
     Whether the schema admits a relationship depends only on its names and on whether its subject is ``*``, so the
     outcome is cached for each such shape.
@@ -93,7 +104,7 @@ class RowRules:
         self._by_shape: dict[tuple[str, str, str, str, bool], str] = {}
 
     def fault_of(self, item: RowItem) -> str:
-        """Why it cannot be stored; empty if it can."""
+        """Return why an item cannot be stored, or "" if it can."""
         if isinstance(item, Relationship):
             return self._fault_of_relationship(item.key)
         if isinstance(item, Rejected | Conditional):
@@ -139,10 +150,10 @@ class RowRules:
 
 
 def has_ended(item: RowItem) -> bool:
-    """Whether an item is a relationship that has ended, by this machine's clock."""
+    """Return whether an item is a relationship that has ended, by this machine's clock."""
     return isinstance(item, Relationship) and item.period is not ALWAYS and item.period.has_ended(time.time())
 
 
 def shape_of(item: RelationTuple) -> RelationTuple:
-    """Return a relationship that stands for all that differ from this one only in ids other than a wildcard."""
+    """Return the relationship with placeholders for its ids, except for a wildcard subject."""
     return item._replace(entity_id="a", subject_id=WILDCARD if item.subject_id == WILDCARD else "b")

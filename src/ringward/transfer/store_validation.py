@@ -46,7 +46,11 @@ def read_store(document: SourceDocument) -> ValidationFile | None:
 
 
 def translated_schema(document: SourceDocument, warn: Callable[[str], None]) -> str | None:
-    """Return the schema that an import would write; None if the document has no model. Raises UnusableFile."""
+    """Return the schema that an import would write, or None if the document has no model.
+
+    Raises:
+        UnusableFile: An import would refuse the document.
+    """
     context = ReadContext(FileOptions(), lambda *_: None)
     root = _root_of(document)
     store = open_store(document, root, context) if root else None
@@ -105,13 +109,14 @@ class _StoreReader:
         )
 
     def _test_context(self, keys: YamlMap) -> Context:
-        store = open_store(self._document, keys, replace(self._context, files=[]))  # tests may share a tuple file
+        # Start with no opened files, since several tests may name the same tuple file.
+        store = open_store(self._document, keys, replace(self._context, files=[]))
         items = self._items(store) if store else {}
         holding = (item.key for item in items if isinstance(item, Relationship) and item.period.holds_at(time()))
         return Context(tuples=tuple(holding), attributes=tuple(item for item in items if isinstance(item, Attribute)))
 
     def _items(self, store: ImportSource) -> dict[DataItem, str]:
-        """Return the valid items of a store, each with its place. The others become problems."""
+        """Return the valid items of a store, each with its place, and record the others as problems."""
         self._source.use_schema(self._schema)
         rules = RowRules(self._schema)
         places: dict[DataItem, str] = {}

@@ -9,9 +9,12 @@ from ringward.transfer.files.reading import FileOptions, InputShape
 
 
 def unused_options(options: FileOptions, shape: InputShape) -> Iterator[str]:
-    """Yield a warning for each option without an effect. shape: of the whole input, so after ``check_columns``.
+    """Yield a warning for each option that has no effect.
 
     ``--where`` is refused instead, and ``--strict`` holds for an input without columns.
+
+    Args:
+        shape: The shape of the whole input, which is known after ``check_columns``.
     """
     if not shape.has_table:
         yield from _without_effect({"columns": options.columns, "delimiter": options.delimiter}, "is not CSV or TSV")
@@ -34,6 +37,7 @@ def unused_options(options: FileOptions, shape: InputShape) -> Iterator[str]:
         return
     for option, names in named.items():
         for name in dict.fromkeys(names):
+            # A table's columns can be given by number, which is not among the names.
             is_number = shape.has_table and name.isdecimal() and option != "ignore-column"
             if not (is_number or column_name(name) in shape.columns):
                 yield f"--{option} names the column {name!r}, which no row has; check its spelling"

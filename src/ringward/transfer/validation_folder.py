@@ -1,4 +1,4 @@
-"""Finds the files of a folder that ``validate`` runs, and tells them from the files that they name."""
+"""Finds the files of a folder that ``validate`` runs, as opposed to the files that these refer to."""
 
 from __future__ import annotations
 
@@ -20,17 +20,22 @@ _MAY_HAVE_KEYS = re.compile("|".join(_PATH_KEYS + _RUNNABLE_KEYS))  # saves pars
 
 
 class _FileOutline(NamedTuple):
-    """is_runnable: the file has a schema or assertions. named: the files that it names."""
+    """What a YAML file contains, as far as finding the files to run needs it.
+
+    Attributes:
+        is_runnable: Whether the file has a schema or assertions.
+        named: The files that it names.
+    """
 
     is_runnable: bool = False
     named: Sequence[str] = ()
 
 
 def validation_files_in(folder: str) -> dict[str, list[str]]:
-    """Return the YAML files to run, each with the files that it reads, including itself. Raises as ``files_in``.
+    """Return the YAML files to run, each with the files that it reads, including itself.
 
     A file is left out if it has neither a schema nor assertions, and a file that has either names it. Any other file is
-    returned, so that one whose schema was lost still fails.
+    returned, so that one whose schema was lost still fails. This raises as ``files_in`` does.
     """
     outline_of = cache(_outline)
     paths = files_in(folder, (".yaml", ".yml"))
@@ -51,7 +56,7 @@ def validation_files_in(folder: str) -> dict[str, list[str]]:
 
 
 def _outline(path: str) -> _FileOutline:
-    """A file that cannot be read has an empty outline. Running it reports the error."""
+    """Return a file's outline, which is empty if it cannot be read: running the file reports that error."""
     if not os.path.isfile(path):
         return _FileOutline()
     try:
@@ -67,7 +72,7 @@ def _outline(path: str) -> _FileOutline:
 
 
 def _places(document: SourceDocument, section: YamlMap) -> Iterator[str]:
-    """Yield the existing files that a section names. The text of an inline schema is not one."""
+    """Yield the existing files that a section names, which leaves out the text of an inline schema."""
     for key in _PATH_KEYS:
         for node in _items(section.entries.get(key)):
             if not isinstance(node, YamlScalar):

@@ -30,18 +30,21 @@ _REFUSALS = frozenset({
 _NO_SCHEMA = "ERROR_CODE_SCHEMA_NOT_FOUND"
 _NO_BUNDLE = "ERROR_CODE_BUNDLE_NOT_FOUND"
 _TOO_MANY = "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED"
-_CHANGES_PER_CALL = 100  # each has several items, and a node takes 1000 unless set otherwise
+_CHANGES_PER_CALL = 100  # each has several items, and by default a node accepts 1000 items
 
 DELETION_BUNDLE = "ringward_import_deletions"
-"""The bundle that ``BatchWriter.delete`` needs for a moment."""
+"""The temporary bundle that ``BatchWriter.delete`` creates."""
 
 _W = TypeVar("_W", bound=Writable)
 
 
 class BatchWriter:
-    """Adds relationships and attributes, and deletes them. Its methods may be called from several threads.
+    """Adds and deletes relationships and attributes.
 
-    version_for: returns the schema version to write an item under, empty for the latest; see ``VersionRules``.
+    It is thread-safe.
+
+    Args:
+        version_for: Returns the schema version to write an item under, empty for the latest; see ``VersionRules``.
     """
 
     def __init__(self, node: NodeClient, version_for: Callable[[DataItem], str] = lambda _: "") -> None:
@@ -50,10 +53,12 @@ class BatchWriter:
         self._caller = RetryingCaller(node)
 
     def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:
-        """Add the items, and return those that the node refuses, each with its reason. A change is never split.
+        """Add the items, and return the ones that the node refuses, each with its reason.
 
-        Writing what is there changes nothing, so a call without an answer is made again. Raises CallFailed if no
-        attempt is answered, and for refusals that are about the caller.
+        A ``PatternChange`` is never split. Writes are idempotent, so a call without an answer is retried.
+
+        Raises:
+            CallFailed: No attempt was answered, or the refusal is about the caller and not about an item.
         """
         by_version: defaultdict[str, list[DataItem]] = defaultdict(list)
         changes = []
@@ -81,6 +86,7 @@ class BatchWriter:
         except CallFailed as error:
             if error.code is grpc.StatusCode.UNIMPLEMENTED:
                 raise CallFailed(f"importing times needs a newer node: {error}", error.code) from error
+            # Without a schema every item would be refused, so bisecting would not help.
             if error.code not in _REFUSALS or error.reason == _NO_SCHEMA:
                 raise
             if len(items) == 1:
@@ -90,9 +96,12 @@ class BatchWriter:
         return {}
 
     def delete(self, items: Sequence[Stored]) -> None:
-        """Delete exactly these items, in one transaction if the node takes as many. Raises CallFailed.
+        """Delete exactly these items, in one transaction if the node accepts that many.
 
-        A filter of Data.Delete that names ``group:a`` would match ``group:a#member`` as well, so a bundle does it.
+        A filter of Data.Delete that names ``group:a`` would match ``group:a#member`` as well, so this runs a bundle.
+
+        Raises:
+            CallFailed: A call to the node failed.
         """
         tenant = self._tenant
         bundle = base_pb2.DataBundle(name=DELETION_BUNDLE, operations=[_deletion_of(items)])
@@ -119,23 +128,24 @@ class BatchWriter:
                 pb.BundleDeleteResponse,
             )
         except CallFailed as error:
-            if error.reason != _NO_BUNDLE:  # an attempt without an answer has deleted it
+            # The bundle is already gone if an earlier attempt deleted it and its answer was lost.
+            if error.reason != _NO_BUNDLE:
                 raise
 
     def stop(self) -> None:
-        """Make no more attempts at what fails."""
+        """Stop retrying failed calls."""
         self._caller.stop()
 
 
 class NoWriter:
-    """Takes everything and writes nothing."""
+    """A writer for dry runs, which accepts everything and writes nothing."""
 
     def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:  # noqa: ARG002 - as the protocol has it
-        """Refuse none."""
+        """Return no refusals."""
         return {}
 
     def stop(self) -> None:
-        """Nothing is to be stopped."""
+        """Do nothing."""
 
 
 def write_items(
@@ -146,9 +156,12 @@ def write_items(
     *,
     only_adds: bool = False,
 ) -> str:
-    """Write items in one transaction; return its snap token. Only times need more than base.v1. Raises CallFailed.
+    """Write items in one transaction, and return its snap token or raise CallFailed.
 
-    only_adds: times are joined with the stored ones instead of replacing them.
+    It uses ``base.v1`` unless an item has times.
+
+    Args:
+        only_adds: Whether to merge times with the stored ones instead of replacing them.
     """
     if any(isinstance(item, Relationship) and item.period != ALWAYS for item in items):
         change = add_request(tenant, items) if only_adds else apply_request(tenant, PatternChange(write=items))
@@ -159,7 +172,8 @@ def write_items(
         if isinstance(item, Attribute):
             request.attributes.append(attribute_to_proto(item))
             continue
-        message = request.tuples.add()  # a third of the time that `tuple_to_proto` takes, for imports of millions
+        # Filling the message in place takes a third of the time of `tuple_to_proto`, and imports have millions of rows.
+        message = request.tuples.add()
         entity = message.entity
         subject = message.subject
         entity.type, entity.id, message.relation, subject.type, subject.id, subject.relation = item.key
@@ -167,7 +181,7 @@ def write_items(
 
 
 def delete_by_pattern(caller: NodeClient | RetryingCaller, tenant: str, pattern: DataPattern) -> str:
-    """Delete with base.v1, which does not tell how much; return the snap token. Raises CallFailed."""
+    """Delete by a pattern with ``base.v1``, which reports no count, and return the snap token."""
     request = pb.DataDeleteRequest(
         tenant_id=tenant,
         tuple_filter=pattern.tuple_filter or base_pb2.TupleFilter(),
@@ -179,7 +193,7 @@ def delete_by_pattern(caller: NodeClient | RetryingCaller, tenant: str, pattern:
 def _deletion_of(items: Sequence[Stored]) -> base_pb2.Operation:
     return base_pb2.Operation(
         relationships_delete=dict.fromkeys(str(item) for item in items if not isinstance(item, Attribute)),
-        attributes_delete=dict.fromkeys(  # the value is there for the form only
+        attributes_delete=dict.fromkeys(  # the syntax requires a value, which is ignored
             f"{item.entity_type}:{item.entity_id}${item.name}|boolean:true"
             for item in items
             if isinstance(item, Attribute)

@@ -43,12 +43,13 @@ def if_implemented() -> _SuppressFailure:
 
 
 def if_schema_exists() -> _SuppressFailure:
-    """Suppress the failure of a call for a tenant without a schema. Permify names the reason in the text only."""
+    """Suppress the failure of a call for a tenant without a schema."""
+    # Permify gives the reason only in the message.
     return _SuppressFailure(lambda error: "ERROR_CODE_SCHEMA_NOT_FOUND" in (error.reason or str(error)))
 
 
 def list_tenant_ids(node: NodeClient) -> tuple[list[str], bool]:
-    """The ids of the node's tenants, and whether they include those that were never registered."""
+    """Return the ids of the node's tenants, and whether they include tenants that were never registered."""
     with if_implemented():
         request = backup.BackupListTenantsRequest(page_size=PAGE_SIZE)
         listed = pages(node, "/ringward.v1.Backup/ListTenants", request, backup.BackupListTenantsResponse)
@@ -57,19 +58,20 @@ def list_tenant_ids(node: NodeClient) -> tuple[list[str], bool]:
 
 
 def registered_tenants(node: NodeClient) -> Iterator[base_pb2.Tenant]:
-    """The tenants that Tenancy.List returns."""
+    """Yield the tenants that Tenancy.List returns."""
     for page in pages(node, "/base.v1.Tenancy/List", pb.TenantListRequest(page_size=100), pb.TenantListResponse):
         yield from page.tenants
 
 
 def restore_tenant(node: NodeClient, tenant: Tenant) -> None:
-    """Register a tenant with its name and time, or replace these."""
+    """Register a tenant with its name and creation time, replacing those of an existing one."""
     with if_implemented():
         request = backup.BackupWriteTenantRequest(
             tenant_id=tenant.id, name=tenant.name, created_at=time_to_proto(tenant.created_at)
         )
         RetryingCaller(node).call("/ringward.v1.Backup/WriteTenant", request, backup.BackupWriteTenantResponse)
         return
+    # Without the Backup service a tenant can only be created, with the current time.
     lost = "name and creation time"
     if all(each.id != tenant.id for each in registered_tenants(node)):
         created = pb.TenantCreateRequest(id=tenant.id, name=tenant.name)
@@ -79,7 +81,7 @@ def restore_tenant(node: NodeClient, tenant: Tenant) -> None:
 
 
 def read_versions(node: NodeClient) -> list[SchemaRecord]:
-    """The schema versions of the node's tenant, oldest first.
+    """Return the schema versions of the node's tenant, oldest first.
 
     Without the Backup service the texts are printed from the compiled form, which may raise NotPrintable.
     """
@@ -102,7 +104,7 @@ def read_versions(node: NodeClient) -> list[SchemaRecord]:
 
 
 def read_latest_version(node: NodeClient) -> SchemaRecord | None:
-    """The latest of ``read_versions``; None if the tenant has no schema."""
+    """Return the tenant's latest schema version, or None if it has no schema."""
     with if_implemented():
         request = backup.BackupListSchemasRequest(tenant_id=node.tenant, page_size=1)
         page = node.call("/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse)
@@ -111,14 +113,17 @@ def read_latest_version(node: NodeClient) -> SchemaRecord | None:
 
 
 def read_text(node: NodeClient, version: str) -> str:
-    """The stored text of a version, of the latest if ``version`` is empty. Raises CallFailed if there is none.
+    """Return the stored text of a schema version, or of the latest if ``version`` is empty.
 
-    Without the Backup service it is printed from the compiled form, which may raise NotPrintable.
+    Raises:
+        CallFailed: There is no such version.
+        NotPrintable: The node lacks the Backup service, and the compiled form cannot be printed.
     """
     with if_implemented():
         request = backup.BackupListSchemasRequest(tenant_id=node.tenant, version=version, page_size=0 if version else 1)
         for page in pages(node, "/ringward.v1.Backup/ListSchemas", request, backup.BackupListSchemasResponse):
-            for each in page.versions:  # earlier releases list all versions
+            # Earlier releases ignore the request's version, and list them all.
+            for each in page.versions:
                 if version in ("", each.version):
                     return each.schema
     return print_definition(read_version(node, version))
@@ -154,7 +159,7 @@ def write_version(node: NodeClient, text: str) -> SchemaRecord:
 
 
 def parse_time(text: str) -> datetime:
-    """Read a time as Schema.List prints it, ``2024-01-15 09:30:00 +0000 UTC``. Raises ValueError."""
+    """Parse a time as Schema.List prints it, ``2024-01-15 09:30:00 +0000 UTC``, or raise ValueError."""
     day, time, offset, *_ = text.split()
     return datetime.fromisoformat(f"{day}T{time}{offset}").astimezone(UTC)
 

@@ -1,8 +1,8 @@
 """Writes and reads export files.
 
 A file is JSON lines: a header, the schema versions from the oldest, bundles, relationships, attributes, and a trailer
-with counts and the SHA-256 of all lines before it. Rows are read exactly as they were written: none of the guesses that
-other formats need apply. A header field that a release does not know is no error.
+with counts and the SHA-256 of all lines before it. Rows are read exactly as they were written, without the heuristics
+that other formats need. An unknown header field is not an error.
 
 If there are timed relationships, the trailer begins with their count. Releases without times expect the checksum
 there, so they reject the whole file.
@@ -54,8 +54,10 @@ _encode = json.JSONEncoder(ensure_ascii=False).encode
 class ExportRun(NamedTuple):
     """Identifies the files of one ``export --all-tenants``.
 
-    started_at: ISO 8601, in UTC. tenants: how many files it writes. has_unregistered: whether the node could list the
-    tenants that were never registered.
+    Attributes:
+        started_at: The start, in ISO 8601 and UTC.
+        tenants: The number of files that the run writes.
+        has_unregistered: Whether the node could list the tenants that were never registered.
     """
 
     started_at: str
@@ -96,7 +98,7 @@ def write_export(state: TenantState, emit: Emit, run: ExportRun | None = None) -
 
 
 def encode_row(item: DataItem) -> object:
-    """The JSON value of a row. Unlike the text form of an attribute, it is unambiguous."""
+    """Return the JSON value of a row, which unlike the text form of an attribute is unambiguous."""
     if isinstance(item, Relationship):
         return str(item) if item.period == ALWAYS else {"timed": str(item)}
     entity = f"{item.entity_type}:{item.entity_id}"
@@ -104,16 +106,25 @@ def encode_row(item: DataItem) -> object:
 
 
 def is_export(file: TextFile) -> bool:
-    """Whether a file starts like an export, even if it is cut within the first line. Raises UnusableFile."""
+    """Return whether a file starts like an export, even if it is truncated within the first line.
+
+    Raises:
+        UnusableFile: The file cannot be read.
+    """
     head = file.head()[: len(_START)]
     return bool(head) and _START.startswith(head)
 
 
 class ExportFile:
-    """An export file, as a Source; a position is the number of a line.
+    """An export file as an ``ImportSource``, whose positions are line numbers.
 
-    Raises UnusableFile for a file that is not whole, before any of its rows are read. warnings: about the unknown keys
-    that it has come across, which a later release may have written.
+    Attributes:
+        warnings: Warnings about the unknown keys found so far, which a later release may have written.
+        run: The run of ``export --all-tenants`` that wrote the file, or None.
+        state: The tenant that the file holds.
+
+    Raises:
+        UnusableFile: The file is incomplete or is not an export. This is raised before any row is returned.
     """
 
     columns: Sequence[str] = ("json",)
@@ -125,6 +136,7 @@ class ExportFile:
         self.warnings = InputWarnings()
         self._place = file.place
         self._file = file if file.path else self._copy_of(file)
+        # Read the whole file once now, so that a wrong checksum is found before anything is imported.
         lines = [each for each in enumerate(self._verified_lines(), 1) if each[1].startswith(_DEFINITIONS)]
         with self._decoding():
             header, *values = (self._parse(number, line, _DEFINITION_KEYS) for number, line in lines)
@@ -132,19 +144,22 @@ class ExportFile:
             self.state = self._state_of(header, values)
 
     def schemas(self) -> Sequence[str]:
-        """See Source."""
+        """Return the texts of the schema versions, oldest first."""
         return [record.text for record in self.state.versions]
 
     def share_read(self) -> float | None:
-        """See Source."""
+        """See ``ImportSource``."""
         return self._file.share_read()
 
     def rows(self, after: int) -> Iterator[Row]:
-        """See Source."""
+        """See ``ImportSource``."""
         return (Row(number, [item], [line.rstrip()]) for number, item, line in self._decoded(after))
 
     def _copy_of(self, stream: TextFile) -> TextFile:
-        """A temporary copy of a stream, since an export is read twice. It is deleted with this object."""
+        """Copy a stream to a temporary file, since an export is read twice.
+
+        The file is deleted with this object.
+        """
         # Windows cannot open a file again that is deleted on closing.
         with stream.opened() as text, NamedTemporaryFile(prefix="ringward-", delete=False) as copy:
             weakref.finalize(self, os.unlink, copy.name)
@@ -188,11 +203,12 @@ class ExportFile:
         )
 
     def _verified_lines(self) -> Iterator[str]:
-        """All lines but the trailer. Raises UnusableFile at the end if the trailer does not match them."""
+        """Yield all lines but the trailer, then raise UnusableFile if the trailer does not match them."""
         digest = sha256()
         relationships = attributes = timed = 0
         with self._file.opened() as text:
             lines = self._file.lines(text)
+            # Stay one line behind, since only the end of the file shows which line is the trailer.
             last = next(lines, "")
             for line in lines:
                 digest.update(last.encode(errors="surrogateescape"))

@@ -23,16 +23,25 @@ _DATA_FILE = re.compile(r"\.(json|ndjson|csv|tsv|ya?ml|perm|fga|zed)(\.gz)?$", r
 
 
 class ExportFolder(NamedTuple):
-    """files: the path of each tenant's file. is_complete: whether the source is known to have had no other tenant."""
+    """The files of one export in a folder.
+
+    Attributes:
+        files: The path of each tenant's file, by tenant id.
+        is_complete: Whether the source is known to have had no other tenant.
+    """
 
     files: Mapping[str, str]
     is_complete: bool
 
 
 def read_folder(folder: str, *, only: str | None = None) -> ExportFolder:
-    """Verify the files of a folder, and return those of its newest run. Raises UnusableFile if one is missing.
+    """Verify the files of a folder, and return those of its newest run.
 
-    only: the one tenant to return.
+    Args:
+        only: Return only this tenant's file; the run then need not be complete.
+
+    Raises:
+        UnusableFile: A file is missing or damaged, or two files hold the same tenant.
     """
     found: list[tuple[str, str, ExportRun | None]] = []
     for path in sorted([*Path(folder).glob("*.jsonl"), *Path(folder).glob("*.jsonl.gz")]):
@@ -44,6 +53,7 @@ def read_folder(folder: str, *, only: str | None = None) -> ExportFolder:
         advice = "for its .perm files, use `ringward schema write`" if has_schema else "name other files one at a time"
         raise UnusableFile(f"{folder}: the folder has no export files; {advice}")
     _warn_of_other_files(folder)
+    # Runs sort by their start. Exports of a single tenant have no run, and count only if no file has one.
     newest = max((run for _, _, run in found if run), default=None)
     files: dict[str, str] = {}
     for file, tenant, run in found:
@@ -64,7 +74,7 @@ def read_folder(folder: str, *, only: str | None = None) -> ExportFolder:
 
 
 def _warn_of_other_files(folder: str) -> None:
-    """Name the files that may have data, such as a seed file that somebody has put beside the exports."""
+    """Warn of skipped files that may hold data, such as a seed file beside the exports."""
     names = sorted(path.name for path in Path(folder).glob("[!.]*"))
     others = [name for name in names if _DATA_FILE.search(name) and not name.endswith(".rejected.csv")]
     if others:

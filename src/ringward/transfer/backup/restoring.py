@@ -31,11 +31,15 @@ _EXAMPLE_NAME = "example tenant"
 
 
 def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | None, is_dry_run: bool) -> VersionRules:
-    """Restore all but the rows into the node's tenant, and return the rules for the rows.
+    """Restore everything but the rows into the node's tenant, and return the rules for the rows.
 
-    choice: ``write``, ``force`` or ``keep``, for a tenant with another schema. Raises UnusableFile, before anything is
-    written, if that choice is needed, a version id has another schema there, or ``write`` would orphan rows of a tenant
-    whose schema versions the file does not continue. Raises CallFailed.
+    Args:
+        choice: What to do if the tenant has another schema: ``write``, ``force`` or ``keep``. None if none was chosen.
+
+    Raises:
+        UnusableFile: A choice is needed, a version id has another schema in the tenant, or ``write`` would orphan rows
+            of a tenant whose schema versions the file does not continue. Nothing has been written then.
+        CallFailed: A call to the node failed.
     """
     target = _read_target(node)
     if choice == "keep" or not state.versions:
@@ -47,12 +51,16 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
         missing = _missing_versions(state, target, may_replace=choice is not None)
         latest = state.versions[-1].text
         if target.versions and not is_same_schema(target.versions[-1].text, latest):
+            # If the file has the tenant's latest version too, its source has made this schema change already. Orphans
+            # are then only reported.
             is_continued = any(record.version == target.versions[-1].version for record in state.versions)
             stored = compile_schema(target.versions[-1].text)
             schema = compile_schema(latest)
             report_orphans(node, stored, schema, may_refuse=choice == "write" and not is_continued)
         versions = [*target.versions, *(missing if is_dry_run else restore_versions(node, missing))]
-        if not (is_dry_run or is_same_schema(versions[-1].text, latest)):  # its id is that of an older version here
+        # The tenant may have the id of the file's latest version as an older version. Only a new id makes that
+        # schema the latest again.
+        if not (is_dry_run or is_same_schema(versions[-1].text, latest)):
             versions.append(write_version(node, latest))
     rules = VersionRules(versions)
     if target.versions:
@@ -63,16 +71,21 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
                 " both forms; to avoid that, import into a new tenant"
             )
     if not is_dry_run:
+        # An import under another id does not take over the exported tenant's name and creation time.
         if state.registration and state.id == target.id and state.registration != target.registration:
             restore_tenant(node, state.registration)
-        for bundle in state.bundles:  # together they may exceed the size of a request
+        # One call for each, since together they may exceed the size of a request.
+        for bundle in state.bundles:
             request = pb.BundleWriteRequest(tenant_id=node.tenant, bundles=[bundle])
             RetryingCaller(node).call("/base.v1.Bundle/Write", request, pb.BundleWriteResponse)
     return rules
 
 
 def can_resume(node: NodeClient, state: TenantState) -> bool:
-    """Whether the tenant has the file's schema versions. If not, the rows of an interrupted import may be gone too."""
+    """Return whether the tenant has the file's schema versions.
+
+    If it does not, the rows of an interrupted import may be gone too.
+    """
     return {record.version for record in state.versions} <= {record.version for record in _read_target(node).versions}
 
 
@@ -101,7 +114,7 @@ def _read_target(node: NodeClient) -> TenantState:
 
 
 def _missing_versions(state: TenantState, target: TenantState, *, may_replace: bool) -> Sequence[SchemaRecord]:
-    """The versions to append to the target. Raises UnusableFile as ``restore_definitions``."""
+    """Return the versions to append to the target, or raise UnusableFile as ``restore_definitions`` describes."""
     stored = {record.version: record.text for record in target.versions}
     for record in state.versions:
         if not is_same_schema(stored.get(record.version, record.text), record.text):
@@ -113,7 +126,8 @@ def _missing_versions(state: TenantState, target: TenantState, *, may_replace: b
     if list(stored) == [record.version for record in state.versions[: len(stored)]]:
         return missing  # the tenant is new, or the file continues its schema versions
     if is_same_schema(target.versions[-1].text, state.versions[-1].text):
-        if missing and Omission.SCHEMA_LAYOUT in target.gaps:  # no Backup service: each import would add them all again
+        # Without the Backup service the versions would get new ids, so each import would add them all again.
+        if missing and Omission.SCHEMA_LAYOUT in target.gaps:
             _log.warning(
                 f"tenant {target.id!r} keeps its schema versions: the node cannot restore those of the file by id"
             )

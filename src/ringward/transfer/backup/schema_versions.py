@@ -1,7 +1,7 @@
 """Finds the schema version under which a stored row can be written again.
 
-A schema change deletes no rows, and a request that pins an older version still sees them. Each was admitted by some
-version, and Data.Write takes a version to hold its rows to::
+A schema change deletes no rows, and a request that pins an older version still sees them. Each row was admitted by some
+version, and Data.Write accepts a version to validate its rows against::
 
     rules = VersionRules(read_versions(node))
     import_rows(source, rules, BatchWriter(node, rules.version_for), ...)
@@ -32,9 +32,13 @@ _compile = lru_cache(32)(compile_schema)
 
 
 class VersionRules(RowRules):
-    """Accepts the rows that any of a tenant's schema versions admits. Thread-safe.
+    """Accepts the rows that any of a tenant's schema versions admits.
 
-    versions: oldest first, with the ids that they have at the target. Older ones are compiled only if a row needs them.
+    It is thread-safe.
+
+    Args:
+        versions: The versions, oldest first, with the ids that they have at the target. Older ones are compiled only if
+            a row needs them.
     """
 
     def __init__(self, versions: Sequence[SchemaRecord]) -> None:
@@ -51,17 +55,20 @@ class VersionRules(RowRules):
         return None
 
     def fault_of(self, item: RowItem) -> str:
-        """Why the item cannot be stored, in terms of the latest version; empty if it can."""
+        """Return why no version admits the item, in terms of the latest, or "" if it can be stored."""
         if not isinstance(item, DataItem):
             return super().fault_of(item)
         return super().fault_of(item) or self._admission(without_times(item))[1]
 
     def version_for(self, item: DataItem) -> str:
-        """The id of the newest version that admits the item; empty if none does."""
+        """Return the id of the newest version that admits the item, or "" if none does."""
         return self._admission(without_times(item))[0]
 
     def _admission(self, item: Stored) -> tuple[str, str]:
-        """The version and the fault, of which one is empty. They depend only on names, kinds and wildcards."""
+        """Return the admitting version and the fault, of which one is empty.
+
+        Both depend only on names, kinds and wildcards, so they are cached by these.
+        """
         if isinstance(item, RelationTuple):
             names = (item.entity_type, item.relation, item.subject_type, item.subject_relation)
             shape: tuple[object, ...] = (*names, item.subject_id == WILDCARD)
@@ -98,7 +105,7 @@ def require_rule_support(versions: Sequence[SchemaRecord]) -> None:
 
 
 def is_same_schema(first: str, second: str) -> bool:
-    """Whether two texts define the same, apart from layout, comments and the order of definitions."""
+    """Return whether two texts define the same schema, apart from layout, comments and the order of definitions."""
     try:
         return first == second or _normalized(first) == _normalized(second)
     except (InvalidSchema, LimitExceeded, NotPrintable):

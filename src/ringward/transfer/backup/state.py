@@ -27,20 +27,26 @@ _PAGE_SIZE = 2000  # a node sends and frees a page without a pause, about 1.5 ms
 
 
 class Omission(StrEnum):
-    """What a source could not provide. Export files store the values."""
+    """A part of a tenant's state that a source could not provide.
+
+    Export files store these values.
+    """
 
     REGISTRATION = "registration"  # whether the tenant is registered, its name and its time
-    BUNDLES = "bundles"  # there may be more
+    BUNDLES = "bundles"  # the list of bundles may be incomplete
     SCHEMA_LAYOUT = "schema_layout"  # texts were printed from the compiled form
-    SNAPSHOT = "snapshot"  # each page of rows shows another moment
+    SNAPSHOT = "snapshot"  # pages of rows may show different moments
 
 
 @dataclass(frozen=True, slots=True)
 class TenantState:
     """A tenant at one moment.
 
-    registration: None if it is not registered. versions: oldest first. read_rows: yields relationships, then
-    attributes; the same ones with each call.
+    Attributes:
+        registration: None if the tenant is not registered.
+        versions: The schema versions, oldest first.
+        read_rows: Yields the relationships, then the attributes; the same ones on each call.
+        gaps: What the source could not provide.
     """
 
     id: str
@@ -58,14 +64,17 @@ class TenantState:
 
 
 def client_for(node: NodeClient, tenant: str) -> NodeClient:
-    """A client of the same node for another tenant."""
+    """Return a client of the same node for another tenant."""
     return node.acting_for(node.access.token, tenant)
 
 
 def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantState:
-    """The state of the node's tenant, with the named bundles or else all.
+    """Return the state of the node's tenant, with the named bundles or else all of them.
 
-    Raises CallFailed, NotPrintable, and InvalidRequest if the tenant is deleted meanwhile.
+    Raises:
+        CallFailed: A call to the node failed.
+        NotPrintable: A schema had to be printed from its compiled form, and could not be.
+        InvalidRequest: The tenant was deleted while it was read.
     """
     gaps: set[Omission] = set()
     if head := _read_head(node):
@@ -73,6 +82,7 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantStat
         snap_token = head.snap_token
         versions = _up_to(head.schema_version, read_versions(node))
     else:
+        # Permify and older releases lack the Backup service.
         tenant = next((each for each in registered_tenants(node) if each.id == node.tenant), None)
         snap_token, versions = _read_by_contract(node)
         if versions:
@@ -100,14 +110,17 @@ def _read_head(node: NodeClient) -> BackupReadTenantResponse | None:
 
 
 def _read_by_contract(node: NodeClient) -> tuple[str, Sequence[SchemaRecord]]:
-    """A snap token, and the versions. These are read last, so that each row has one that admits it."""
+    """Return a snap token and the schema versions, using only ``base.v1``.
+
+    The versions are read after the token, so that every row has a version that admits it.
+    """
     with if_schema_exists():
         return current_snap_token(node), read_versions(node)
     return "", ()
 
 
 def _up_to(latest: str, versions: Sequence[SchemaRecord]) -> Sequence[SchemaRecord]:
-    """The versions without those that were written after the head was read."""
+    """Return the versions up to ``latest``, without those written after the head was read."""
     ids = ["", *(record.version for record in versions)]
     if latest not in ids:
         raise InvalidRequest("the tenant was deleted while it was read")

@@ -1,1 +1,12 @@
-"""Imports the data of a running Permify, and follows its changes."""
+"""Imports the data of a running Permify from its PostgreSQL database, and follows its changes.
+
+The database is only read, from one snapshot in each round. Applying a change twice has no effect, so an interrupted run
+can resume. A final comparison finds the deletions of which Permify has kept no trace.
+
+    mirror.py        drives the rounds, saves the position, and verifies the result
+    database.py      queries Permify's tables
+    definitions.py   imports tenants, schema versions and bundles
+    tenant_rows.py   converts rows to relationships and attributes
+
+Start at mirror.py.
+"""

@@ -1,9 +1,9 @@
-"""Reads a database of Permify: its state at one moment, and what was changed since another.
+"""Reads a database of Permify: its state at one moment, and the changes since an earlier one.
 
-Every row tells the transaction that created it and the one that expired it. A moment is PostgreSQL's own snapshot: the
-transactions that had ended by then. So what a transaction writes that is still open, and commits later than others with
-higher ids, belongs to the changes since that moment. The snapshot is cut off behind Permify's newest transaction, since
-a crash of the server can give higher ids out again.
+Every row records the transaction that created it and the one that expired it. A *moment* is a PostgreSQL snapshot: the
+set of transactions that had ended by then. So the writes of a transaction that is still open count as changes since
+that moment, even if transactions with higher ids have committed. The snapshot is cut off after Permify's newest
+transaction, since the server may reuse higher ids after a crash.
 """
 # ruff: noqa: S608 - statements are put together of constants
 
@@ -34,7 +34,12 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True)
 class PermifyTable:
-    """A table with data of tenants. key: the columns that tell its items apart; value: those that do not."""
+    """A table with the data of tenants.
+
+    Attributes:
+        key: The columns that identify an item.
+        value: The other columns of an item.
+    """
 
     name: str
     key: Sequence[str]
@@ -53,9 +58,13 @@ class PermifyAway(Exception):
 
 
 class PermifyDatabase:
-    """Reads one database over one connection. place: where it is, without user and password.
+    """Reads one database over one connection.
 
-    Raises UnusableFile for an address that cannot be read, quoting nothing of it.
+    Attributes:
+        place: The database's address, without user and password.
+
+    Raises:
+        UnusableFile: The address cannot be parsed. The message quotes none of it.
     """
 
     def __init__(self, address: str) -> None:
@@ -68,15 +77,19 @@ class PermifyDatabase:
         self._connection: PooledConnection | None = None
 
     def connect(self) -> None:
-        """Connect, unless that is done. Raises as ``snapshot``."""
+        """Connect unless already connected, raising as ``snapshot`` does."""
         if self._connection is None:
             self._connection = self.run(connect_to_foreign(self._uri, "import", UnusableFile))
 
     @contextmanager
     def snapshot(self) -> Iterator[PermifySnapshot]:
-        """The state of now, for as long as the context lasts.
+        """Yield the current state, which stays fixed while the context lasts.
 
-        Raises PermifyAway, and UnusableFile for what another attempt does not change; also between two reads.
+        Each read from it may raise the same errors.
+
+        Raises:
+            PermifyAway: The database is unreachable; a retry may succeed.
+            UnusableFile: A retry would fail too.
         """
         self.connect()
         assert self._connection
@@ -85,19 +98,20 @@ class PermifyDatabase:
             self.run(_awaited(transaction.start()))
             yield PermifySnapshot(self, self._connection)
             self.run(_awaited(transaction.rollback()))
-        except BaseException:  # a statement may still run
+        except BaseException:
+            # A statement may still be running, so drop the connection instead of rolling back.
             self._connection.terminate()
             self._connection = None
             raise
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         if self._connection:
             self._connection.terminate()
         self._runner.close()
 
     def run(self, work: Coroutine[Any, Any, _T]) -> _T:
-        """Wait for the answer of the database. Raises as ``snapshot``."""
+        """Run a coroutine of the driver and return its result, raising as ``snapshot`` does."""
         try:
             return self._runner.run(work)
         except (asyncpg.UndefinedTableError, asyncpg.UndefinedColumnError) as error:
@@ -112,7 +126,13 @@ class PermifyDatabase:
 
 
 class PermifySnapshot:
-    """The state at one moment. moment: which one, as text of the type pg_snapshot. Every method may raise as above."""
+    """The database's state at one moment.
+
+    Every method may raise as ``PermifyDatabase.snapshot`` does.
+
+    Attributes:
+        moment: The snapshot, as text of the type pg_snapshot.
+    """
 
     def __init__(self, database: PermifyDatabase, connection: PooledConnection) -> None:
         self._database = database
@@ -120,7 +140,7 @@ class PermifySnapshot:
         self._cursors = 0
         self._fetch("SET LOCAL cursor_tuple_fraction = 1")  # all rows are read, so the first need not come soon
         ((text, newest),) = self._fetch(
-            # a replica does not list the transactions that are open, so none behind the first of them counts as seen
+            # A replica does not list open transactions, so treat everything from the oldest open one on as unseen.
             "SELECT CASE WHEN pg_is_in_recovery() THEN format('%1$s:%1$s:', pg_snapshot_xmin(pg_current_snapshot()))"
             " ELSE pg_current_snapshot()::text END, (SELECT id::text FROM transactions ORDER BY transactions.id DESC"
             " LIMIT 1)"
@@ -129,7 +149,10 @@ class PermifySnapshot:
         self.moment = text_of(trimmed(view, min(int(newest or 0), view.xmax - 1)))
 
     def identity(self) -> str:
-        """What tells this database from others, and from one that takes its name later: replicas have the same."""
+        """Return an id that distinguishes this database from others, even from a later one with its name.
+
+        Replicas have the same id.
+        """
         ((cluster, database),) = self._fetch(
             "SELECT system_identifier, (SELECT oid FROM pg_database WHERE datname = current_database())"
             " FROM pg_control_system()"
@@ -137,11 +160,11 @@ class PermifySnapshot:
         return f"{cluster}/{database}"
 
     def tenants(self) -> Mapping[str, str]:
-        """The name of each tenant that was created, by its id."""
+        """Return the name of each registered tenant, by its id."""
         return {id_: name or id_ for id_, name in self._fetch("SELECT id, name FROM tenants ORDER BY id")}
 
     def definitions(self) -> Mapping[str, str]:
-        """For each tenant with schemas or bundles, a text that changes with them."""
+        """Return, for each tenant with schemas or bundles, a fingerprint that changes when they do."""
         schemas = self._fetch("SELECT tenant_id, max(version) FROM schema_definitions GROUP BY tenant_id")
         bundles = self._fetch(
             "SELECT tenant_id, md5(string_agg(name || payload::text, ',' ORDER BY name)) FROM bundles"
@@ -153,12 +176,12 @@ class PermifySnapshot:
         return found
 
     def schema_versions(self, tenant: str) -> Sequence[str]:
-        """The versions of a tenant's schema, oldest first."""
+        """Return the ids of a tenant's schema versions, oldest first."""
         found = self._fetch("SELECT DISTINCT version FROM schema_definitions WHERE tenant_id = $1", tenant)
         return sorted(version for (version,) in found)
 
     def schema_text(self, tenant: str, version: str) -> str:
-        """A version of the schema, which Permify keeps statement by statement."""
+        """Return the text of a schema version, which Permify stores statement by statement."""
         statements = self._fetch(
             "SELECT serialized_definition FROM schema_definitions WHERE tenant_id = $1 AND version = $2 ORDER BY name",
             tenant,
@@ -167,11 +190,11 @@ class PermifySnapshot:
         return "\n\n".join(text if isinstance(text, str) else bytes(text).decode() for (text,) in statements)
 
     def bundles(self, tenant: str) -> Mapping[str, str]:
-        """The JSON of each bundle, by its name."""
+        """Return the JSON of each bundle, by its name."""
         return dict(self._fetch("SELECT name, payload::text FROM bundles WHERE tenant_id = $1 ORDER BY name", tenant))
 
     def has_data(self, tenant: str) -> bool:
-        """Whether there are relationships or attributes of a tenant."""
+        """Return whether a tenant has any relationships or attributes."""
         ((found,),) = self._fetch(
             f"SELECT EXISTS (SELECT FROM relation_tuples WHERE tenant_id = $1 AND {_LIVE})"
             f" OR EXISTS (SELECT FROM attributes WHERE tenant_id = $1 AND {_LIVE})",
@@ -180,7 +203,7 @@ class PermifySnapshot:
         return bool(found)
 
     def relationship_shapes(self, tenant: str) -> Sequence[Any]:
-        """Entity type, relation, subject type, subject relation and count of a tenant's relationships."""
+        """Return each (entity type, relation, subject type, subject relation) of a tenant, followed by its count."""
         return self._fetch(
             "SELECT entity_type, relation, subject_type, subject_relation, count(*) FROM relation_tuples"
             f" WHERE tenant_id = $1 AND {_LIVE} GROUP BY 1, 2, 3, 4",
@@ -188,7 +211,7 @@ class PermifySnapshot:
         )
 
     def attribute_shapes(self, tenant: str) -> Sequence[Any]:
-        """Entity type, name, one value and count of a tenant's attributes, for each kind of value."""
+        """Return (entity type, name, example value, count) for each attribute of a tenant and kind of value."""
         return self._fetch(
             "SELECT entity_type, attribute, min(value::text), count(*) FROM attributes"
             f" WHERE tenant_id = $1 AND {_LIVE} GROUP BY 1, 2, value ->> '@type'",
@@ -196,7 +219,7 @@ class PermifySnapshot:
         )
 
     def count(self, tenants: Sequence[str]) -> int:
-        """How many relationships and attributes some tenants have."""
+        """Return the total number of relationships and attributes of some tenants."""
         ((found,),) = self._fetch(
             f"SELECT (SELECT count(*) FROM relation_tuples WHERE tenant_id = ANY($1::text[]) AND {_LIVE})"
             f" + (SELECT count(*) FROM attributes WHERE tenant_id = ANY($1::text[]) AND {_LIVE})",
@@ -205,7 +228,7 @@ class PermifySnapshot:
         return int(found)
 
     def live(self, table: PermifyTable, tenant: str, after: int = 0) -> Iterator[Sequence[Any]]:
-        """The live rows of a tenant behind an id, each with its id first, then key and value."""
+        """Yield a tenant's live rows with ids above ``after``, each as its id, key columns and value columns."""
         return self._stream(
             f"SELECT {_columns(table)} FROM {table.name} WHERE tenant_id = $1 AND id > $2 AND {_LIVE} ORDER BY id",
             tenant,
@@ -213,7 +236,7 @@ class PermifySnapshot:
         )
 
     def written(self, table: PermifyTable, tenant: str, since: str) -> Iterator[Sequence[Any]]:
-        """The live rows that were not there at an earlier moment, as ``live`` gives them."""
+        """Yield the live rows that were written after an earlier moment, in the form of ``live``."""
         return self._stream(
             f"SELECT {_columns(table)} FROM {table.name} WHERE tenant_id = $1 AND {_is_later('created_tx_id')}"
             f" AND {_LIVE} ORDER BY id",
@@ -222,7 +245,7 @@ class PermifySnapshot:
         )
 
     def deleted(self, table: PermifyTable, tenant: str, since: str) -> Iterator[Sequence[Any]]:
-        """The rows that expired after an earlier moment, if nothing with the same key lives."""
+        """Yield the rows that expired after an earlier moment, unless a live row has the same key."""
         same = " AND ".join(f"live.{column} = gone.{column}" for column in ("tenant_id", *table.key))
         return self._stream(
             f"SELECT {_columns(table)} FROM {table.name} gone WHERE tenant_id = $1 AND NOT {_LIVE}"
@@ -233,12 +256,12 @@ class PermifySnapshot:
         )
 
     def changed_tenants(self, since: str) -> frozenset[str]:
-        """The tenants whose relationships or attributes were changed after an earlier moment."""
+        """Return the tenants whose relationships or attributes changed after an earlier moment."""
         found = self._fetch(f"SELECT DISTINCT tenant_id FROM transactions WHERE {_is_later('id', '$1')}", since)
         return frozenset(tenant for (tenant,) in found)
 
     def collected_tenants(self, since: str) -> frozenset[str]:
-        """The tenants of which Permify may have collected traces of changes after an earlier moment."""
+        """Return the tenants whose changes since an earlier moment Permify may have garbage-collected."""
         found = self._fetch(
             "SELECT tenant_id FROM transactions GROUP BY tenant_id"
             " HAVING min(id::text::numeric) >= pg_snapshot_xmax($1::text::pg_snapshot)::text::numeric",
@@ -250,9 +273,9 @@ class PermifySnapshot:
         return self._database.run(self._connection.fetch(query, *arguments))
 
     def _stream(self, query: str, *arguments: Any) -> Iterator[Sequence[Any]]:
-        """The rows of a query, some thousands at a time.
+        """Yield the rows of a query, fetching a few thousand at a time.
 
-        The cursor is one of SQL: the driver's would leave a prepared statement behind in a pooler's connection.
+        It declares an SQL cursor, since the driver's would leave a prepared statement behind in a pooler's connection.
         """
         self._cursors += 1
         name = f"rows_{self._cursors}"
@@ -269,8 +292,9 @@ def _columns(table: PermifyTable) -> str:
 
 
 def _is_later(column: str, since: str = "$2") -> str:
-    """The condition for a transaction that had not ended at an earlier moment. Its first part is there for indexes."""
+    """Return the SQL condition that a transaction had not ended at an earlier moment."""
     moment = f"{since}::text::pg_snapshot"
+    # The first test is implied by the second, but lets PostgreSQL use an index.
     return f"{column} >= pg_snapshot_xmin({moment}) AND NOT pg_visible_in_snapshot({column}, {moment})"
 
 

@@ -37,10 +37,14 @@ _NO_BUNDLE = "ERROR_CODE_BUNDLE_NOT_FOUND"
 
 
 class SchemaUpdate(NamedTuple):
-    """How a tenant gets Permify's schema versions; all are oldest first.
+    """The steps that give a tenant Permify's schema versions.
 
-    stored: what the node has. missing: what is to be appended. rewrite: a text to write after that, as it has to be the
-    latest and its id is taken. latest: the schema that checks use afterwards. problems: versions that are left out.
+    Attributes:
+        stored: The versions that the node has, oldest first.
+        latest: The schema that checks use afterwards.
+        missing: The versions to append, oldest first.
+        rewrite: A text to write after them under a new id, since it must be the latest and its id is taken.
+        problems: Messages about versions that are left out.
     """
 
     stored: Sequence[SchemaRecord]
@@ -51,7 +55,7 @@ class SchemaUpdate(NamedTuple):
 
 
 def create_tenant(node: NodeClient, name: str) -> None:
-    """Create the node's tenant, unless it is there."""
+    """Create the node's tenant, unless it exists."""
     try:
         node.call("/base.v1.Tenancy/Create", pb.TenantCreateRequest(id=node.tenant, name=name), pb.TenantCreateResponse)
     except CallFailed as error:
@@ -63,7 +67,10 @@ def create_tenant(node: NodeClient, name: str) -> None:
 
 
 def is_usable_id(tenant: str) -> bool:
-    """False for an id that Permify's Tenancy.Create accepts and all other calls refuse; such a tenant is empty."""
+    """Return whether calls accept a tenant id.
+
+    Permify's Tenancy.Create accepts ids that all other calls refuse, so such a tenant is empty.
+    """
     try:
         check_fields(pb.SchemaListRequest(tenant_id=tenant))
     except AuthzError:
@@ -72,10 +79,13 @@ def is_usable_id(tenant: str) -> bool:
 
 
 def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None) -> SchemaUpdate | None:
-    """What has to be done for the node's tenant to have the latest schema of Permify's; None if neither has any.
+    """Return the update that gives the node's tenant Permify's latest schema, or None if neither has a schema.
 
-    choice: ``write``, ``force`` or ``keep``, for a tenant that has a schema of its own here. Raises UnusableFile if
-    that choice is to be made, if ``write`` would orphan rows, and for a latest version that does not compile.
+    Args:
+        choice: What to do if the tenant has a schema of its own here: ``write``, ``force`` or ``keep``.
+
+    Raises:
+        UnusableFile: A choice is needed, ``write`` would orphan rows, or the latest version does not compile.
     """
     tenant = node.tenant
     stored = read_versions(node)
@@ -86,16 +96,19 @@ def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None
     if not theirs or (stored and choice == "keep"):
         return SchemaUpdate(stored, compile_schema(stored[-1].text)) if stored else None
     latest = _compiled(theirs[-1])
+    # The index of the node's current schema among Permify's versions; -1 if it is none of them.
     known = _find(stored[-1].text, theirs) if stored else -1
     if known < 0 and stored and choice is None:
         raise UnusableFile("it has another schema here than in Permify: choose --schema write or keep")
     if stored and known != len(theirs) - 1:
+        # A schema change that Permify itself has made is followed, and its orphans are only reported.
         report_orphans(node, compile_schema(stored[-1].text), latest, may_refuse=known < 0 and choice == "write")
     ids = {record.version for record in stored}
     missing = []
     problems = []
     wanted = [record for record in theirs if record.version not in ids]
     if wanted and not _keeps_ids(node):
+        # This node gives versions new ids, so earlier imports are not recognized by id. Add only the newer ones.
         wanted = theirs[known + 1 :]
         problems.append(f"requests that pin a schema version fail until {node.address} is upgraded; then import again")
     for record in wanted:
@@ -115,7 +128,7 @@ def write_schemas(node: NodeClient, update: SchemaUpdate) -> Sequence[SchemaReco
 
 
 def bundle_names(node: NodeClient) -> set[str] | None:
-    """The names of the tenant's bundles; None if the node's release cannot list them."""
+    """Return the names of the tenant's bundles, or None if the node's release cannot list them."""
     with if_implemented():
         listed = pages(node, "/ringward.v1.Bundles/List", BundleListRequest(tenant_id=node.tenant), BundleListResponse)
         return {bundle.name for page in listed for bundle in page.bundles} - {DELETION_BUNDLE}
@@ -123,7 +136,7 @@ def bundle_names(node: NodeClient) -> set[str] | None:
 
 
 def read_bundles(snapshot: PermifySnapshot, tenant: str) -> tuple[dict[str, base_pb2.DataBundle], list[str]]:
-    """Permify's bundles that Ringward can run, by name, and a message for each of the others."""
+    """Return Permify's bundles that Ringward can run, by name, and a message for each of the others."""
     bundles = {}
     problems = []
     for name, payload in snapshot.bundles(tenant).items():
@@ -152,7 +165,7 @@ def write_bundles(node: NodeClient, bundles: Iterable[base_pb2.DataBundle]) -> l
 
 
 def delete_bundles(node: NodeClient, names: Iterable[str]) -> None:
-    """Delete those of the bundles that exist."""
+    """Delete the named bundles, ignoring any that do not exist."""
     for name in names:
         try:
             request = pb.BundleDeleteRequest(tenant_id=node.tenant, name=name)
@@ -171,15 +184,16 @@ def _keeps_ids(node: NodeClient) -> bool:
 
 
 def _time_of(version: str) -> datetime:
-    """A version is an xid in base32hex, whose first 32 bits are its time in seconds."""
+    """Return the creation time in a version's id, or the current time if it has none."""
     try:
+        # The id is an xid in base32hex, whose first 32 bits are seconds. Seven digits hold 35 bits.
         return datetime.fromtimestamp(int(version[:7], 32) >> 3, UTC)
     except ValueError:
         return datetime.now(UTC)
 
 
 def _find(text: str, records: Sequence[SchemaRecord]) -> int:
-    """The index of the newest version that defines the same as the text; -1 if there is none."""
+    """Return the index of the newest version that defines the same schema as the text, or -1."""
     return next((at for at in reversed(range(len(records))) if is_same_schema(records[at].text, text)), -1)
 
 

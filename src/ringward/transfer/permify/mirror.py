@@ -1,8 +1,8 @@
 """Synchronizes a node's tenants with a Permify, resuming where an earlier run stopped.
 
-Kept are the moment up to which all changes are taken over, and for each tenant how far its rows are copied. A run, and
-every round while following, does the same: changes since that moment, then the rest of the rows. So it does not matter
-where the last one ended: a change that is made twice changes nothing.
+The saved state is the moment up to which all changes are applied, and for each tenant how far its rows are copied. A
+run, and every round while following, first applies the changes since that moment, then copies the remaining rows.
+Applying a change twice has no effect, so it does not matter where the last run ended.
 """
 
 from __future__ import annotations
@@ -51,11 +51,14 @@ _PAGE_SIZE = 5000
 
 @dataclass(frozen=True, slots=True)
 class MirrorOptions:
-    """How tenants are brought over.
+    """The options of an import from Permify.
 
-    tenant: the only one; empty for all. schema: as ``--schema``, for tenants that have another one; None to ask.
-    rejected: the file for rejected rows; None for one in this folder. calls: how many at once.
-    reconciles: remove the differences that the final comparison finds.
+    Attributes:
+        tenant: The only tenant to import; empty for all.
+        schema: The value of ``--schema``, for tenants that have another schema. With None, such a tenant fails.
+        rejected: The file for rejected rows; None for one in the current folder.
+        calls: The number of concurrent writes.
+        reconciles: Whether to repair the differences that the final comparison finds.
     """
 
     tenant: str = ""
@@ -68,7 +71,12 @@ class MirrorOptions:
 
 @dataclass(frozen=True, slots=True)
 class TenantReport:
-    """The result for one tenant. failure: why its schema was not imported. rows: None if they were not compared."""
+    """The result for one tenant.
+
+    Attributes:
+        failure: Why its schema was not imported; empty if it was.
+        rows: The comparison of its rows; None if they were not compared.
+    """
 
     tenant: str
     failure: str = ""
@@ -82,11 +90,21 @@ class ProgressDisplay(Protocol):
     def __call__(
         self, count: Callable[[], int], *, done: str, share: Callable[[], float | None]
     ) -> AbstractContextManager[Callable[[], None]]:
-        """count: rows so far. done: what was done to them, such as ``written``. share: of all rows, from 0 to 1."""
+        """Return the context.
+
+        Args:
+            count: Returns the number of rows so far.
+            done: What was done to them, such as ``written``.
+            share: Returns their share of all rows, from 0 to 1.
+        """
 
 
 class Mirror:
-    """The tenants of a node that are to be as in Permify. place: of Permify's database."""
+    """Keeps a node's tenants equal to those of a Permify.
+
+    Args:
+        place: The address of Permify's database.
+    """
 
     def __init__(self, node: NodeClient, place: str, options: MirrorOptions, *, progress: ProgressDisplay) -> None:
         self._progress = progress
@@ -106,21 +124,26 @@ class Mirror:
 
     @property
     def changes(self) -> tuple[int, int]:
-        """How many changes were taken over so far: written, deleted."""
+        """The numbers of items written and deleted as changes so far."""
         tenants = self._tenants.values()
         return sum(tenant.written for tenant in tenants), sum(tenant.deleted for tenant in tenants)
 
     @property
     def is_resumed(self) -> bool:
-        """Whether there is a moment up to which all changes are taken over."""
+        """Whether there is a moment up to which all changes are applied."""
         return bool(self._moment)
 
     def resume(self, snapshot: PermifySnapshot, *, from_start: bool) -> None:
-        """Take up what an earlier run has saved, if there was any. from_start: copy all rows again."""
+        """Load the state that an earlier run saved, if there is any.
+
+        Args:
+            from_start: Whether to copy all rows again.
+        """
         self._identity = snapshot.identity()
-        bundles: dict[str, list[str]] = {}  # of every tenant that was imported, also if Permify has deleted it
+        bundles: dict[str, list[str]] = {}  # for every imported tenant, even one that Permify has since deleted
         with suppress(OSError, ValueError, KeyError, TypeError):
             saved = parse_json(state_file(self._subject).read_text("utf-8"))
+            # A moment consists of transaction ids, which mean nothing in another database.
             self._moment = str(saved["moment"]) if saved["database"] == self._identity else ""
             bundles = dict(saved["bundles"])
         if not self._moment:
@@ -152,6 +175,8 @@ class Mirror:
             mirror.update_definitions(snapshot, definitions.get(tenant, ""), names.get(tenant))
             if tenant in changed:
                 mirror.take_over_changes(snapshot, self._moment)
+        # Save the moment before the copy. If the copy is interrupted, the next run still applies the changes to the
+        # rows that were copied.
         self._moment = snapshot.moment
         if not self._options.is_dry_run:
             bundles = {tenant: sorted(mirror.bundles) for tenant, mirror in self._tenants.items()}
@@ -166,7 +191,7 @@ class Mirror:
             yield mirror.verify(snapshot, compares_all=compares_all)
 
     def other_tenants(self) -> Sequence[str]:
-        """The node's tenants that are not known to come from Permify; none if one tenant was chosen."""
+        """Return the node's tenants that are not known to come from Permify; none if one tenant was chosen."""
         if self._options.tenant:
             return []
         return sorted(set(list_tenant_ids(self._node)[0]) - self._tenants.keys())
@@ -187,7 +212,7 @@ class Mirror:
                 mirror.copy(snapshot, tell)
 
     def _selected(self, there: Collection[str]) -> Sequence[str]:
-        """Those of Permify's tenants that are wanted. Raises UnusableFile if the only one wanted is not there."""
+        """Return the tenants to import, sorted, or raise UnusableFile if the chosen one is not among them."""
         found = sorted(there)
         if not self._options.tenant:
             return found
@@ -198,6 +223,7 @@ class Mirror:
 
     def _mirror_of(self, tenant: str) -> TenantMirror:
         rejected = self._options.rejected or Path("permify.rejected.csv")
+        # Each tenant has its own file, so its id goes into the name, unless both the tenant and the file were chosen.
         if not (self._options.tenant and self._options.rejected):
             rejected = rejected.with_name(f"{quote(tenant, safe='')}.{rejected.name}")
         log = ImportLog((*self._subject, tenant), 1, rejected, has_lines=False)
@@ -205,10 +231,14 @@ class Mirror:
 
 
 class TenantMirror:
-    """One tenant of the node, which is the node's tenant whenever a method is called.
+    """Mirrors one tenant.
 
-    written, deleted: how many changes were taken over since this run began, besides what was copied.
-    bundles: the names of those that were imported.
+    The caller sets the client's ``tenant`` to this one before it calls a method.
+
+    Attributes:
+        written: The number of items written as changes in this run, not counting the copy.
+        deleted: The number of items deleted in this run.
+        bundles: The names of the imported bundles.
     """
 
     def __init__(self, node: NodeClient, tenant: str, log: ImportLog, options: MirrorOptions) -> None:
@@ -223,19 +253,24 @@ class TenantMirror:
         self._failure = ""
         self._problems: list[str] = []
         self._schema: CompiledSchema | None = None
-        self._filled_from: PermifySnapshot | None = None  # set if the tenant was empty and got all rows of this
+        self._filled_from: PermifySnapshot | None = None  # the snapshot that an empty tenant got all its rows from
         self._rules: VersionRules | None = None
-        self._former: RowRules | None = None
+        self._former: RowRules | None = None  # the rules of a complete copy from before a schema change
 
     @property
     def is_copied(self) -> bool:
-        """Whether all rows were copied, or none can be, for want of a schema."""
+        """Whether all rows were copied, or none can be because there is no schema."""
         return self._rules is None or self.log.progress.position >= COPIED
 
     def update_definitions(self, snapshot: PermifySnapshot, definitions: str, name: str | None) -> None:
-        """Bring over schemas and bundles, if they are others than at the last call. name: None if it was not created.
+        """Import the schemas and bundles, if they have changed since the last call.
 
-        Rows that the former schema did not admit may fit the new one, so after that all rows are copied again.
+        Rows that the former schema did not admit may fit the new one, so after a schema change all rows are copied
+        again.
+
+        Args:
+            definitions: The fingerprint from ``PermifySnapshot.definitions``.
+            name: The tenant's name; None if it is not registered.
         """
         if definitions == self._definitions:
             return
@@ -257,10 +292,11 @@ class TenantMirror:
         self._definitions = definitions
 
     def take_over_changes(self, snapshot: PermifySnapshot, since: str) -> None:
-        """Delete and write what was deleted and written after an earlier moment."""
+        """Apply the deletions and writes that Permify has made since an earlier moment."""
         if self._rules is None:
             return
-        form = RowRules(None)  # what has another was never stored
+        # An item with an invalid name or id was never stored, so there is nothing to delete.
+        form = RowRules(None)
         deleted = (
             without_times(item) for item in deleted_items(snapshot, self.tenant, since) if not form.fault_of(item)
         )
@@ -279,6 +315,7 @@ class TenantMirror:
             return
         writer: Writer = NoWriter() if self._options.is_dry_run else BatchWriter(self._node, self._rules.version_for)
         is_from_start = not (self.log.progress.position or self._former)
+        # A tenant that starts empty can have no surplus rows, so ``verify`` may skip its comparison.
         if is_from_start and next(read_items(self._node, DataPattern(), page_size=1), None) is None:
             self._filled_from = snapshot
         if self._former:
@@ -343,10 +380,14 @@ class TenantMirror:
         return [f"only here: bundle {name!r}; --reconcile deletes it" for name in surplus]
 
     def _verify_rows(self, snapshot: PermifySnapshot, rules: VersionRules) -> SetComparison:
-        """Compare. To reconcile, repeat while that reduces the differences: one comparison finds a bounded number."""
+        """Compare the rows, and repair the differences if reconciling.
+
+        One comparison finds a bounded number of differences, so the repair repeats while that makes progress.
+        """
         writer = BatchWriter(self._node, rules.version_for)
         found = self._compare(snapshot, rules)
         while self._options.reconciles and not found.is_equal:
+            # An attribute with another value is both missing and surplus. Writing it is enough, and leaves no gap.
             replaced = {item.key for item in found.missing if isinstance(item, Attribute)}
             surplus = [
                 item
@@ -377,34 +418,34 @@ class TenantMirror:
 
 
 class _ChangeLog:
-    """Notes what was written and rejected of changes in the log of a tenant, whose position stays as it is."""
+    """Records the outcome of changes in a tenant's log, without moving the position of its copy."""
 
     def __init__(self, log: ImportLog) -> None:
         self.progress = ImportProgress()
         self._log = log
 
     def settle(self, position: int, written: int, rejected: Sequence[tuple[Row, str]], columns: Sequence[str]) -> None:
-        """As ProgressLog says."""
+        """See ``ProgressLog``."""
         self.progress.position = position
         self.progress.written += written
         self._log.settle(self._log.progress.position, written, rejected, columns)
 
     def save(self) -> None:
-        """As ProgressLog says."""
+        """See ``ProgressLog``."""
         self._log.save()
 
 
 class _LateWriter:
-    """Writes only what a former schema did not admit; the rest is there."""
+    """Writes only the items that a former schema did not admit, since the others are already stored."""
 
     def __init__(self, writer: Writer, former: RowRules) -> None:
         self._writer = writer
         self._former = former
 
     def write(self, items: Sequence[Writable]) -> Mapping[Writable, str]:
-        """As Writer says."""
+        """See ``Writer``."""
         return self._writer.write([item for item in items if self._former.fault_of(item)])
 
     def stop(self) -> None:
-        """As Writer says."""
+        """See ``Writer``."""
         self._writer.stop()

@@ -20,17 +20,18 @@ from ringward.transfer.permify.database import ATTRIBUTES, RELATIONSHIPS, Permif
 from ringward.transfer.source import Rejected, Row
 
 COPIED = 1 << 64
-"""The position behind all rows."""
+"""The position after all rows."""
 
-_FIRST_ATTRIBUTE = 1 << 63  # ids of rows are lower
+_FIRST_ATTRIBUTE = 1 << 63  # added to an attribute's row id, which puts it after all relationships
 
 Records = Iterable[Sequence[Any]]
 
 
 class PermifyRows:
-    """Relationships, then attributes, as a Source; a position is made of a row's table and its id.
+    """Relationships, then attributes, as an ``ImportSource``; a position combines a row's table and its id.
 
-    read: the records of a table behind an id, as PermifySnapshot gives them.
+    Args:
+        read: Returns a table's records with ids above the given one, in the form of ``PermifySnapshot.live``.
     """
 
     columns: Sequence[str] = (*RELATIONSHIPS.key, "attribute", "kind", "value")
@@ -40,24 +41,24 @@ class PermifyRows:
 
     @classmethod
     def live(cls, snapshot: PermifySnapshot, tenant: str) -> PermifyRows:
-        """All that a tenant has at the moment of the snapshot."""
+        """Return the source of all rows that a tenant has in the snapshot."""
         return cls(lambda table, after: snapshot.live(table, tenant, after))
 
     @classmethod
     def written(cls, snapshot: PermifySnapshot, tenant: str, since: str) -> PermifyRows:
-        """What was written after an earlier moment, and is still there."""
+        """Return the source of the live rows that were written after an earlier moment."""
         return cls(lambda table, _: snapshot.written(table, tenant, since))
 
     def schemas(self) -> Sequence[str]:
-        """None: schemas are brought over by themselves."""
+        """Return no schemas, since ``definitions.py`` imports them."""
         return ()
 
     def share_read(self) -> float | None:
-        """Unknown here; who imports several tenants counts them together."""
+        """Return None, since the caller measures progress across all tenants."""
         return None
 
     def rows(self, after: int) -> Iterator[Row]:
-        """As Source says."""
+        """See ``ImportSource``."""
         if after < _FIRST_ATTRIBUTE:
             for record in self._read(RELATIONSHIPS, after):
                 item = relationship_of(record)
@@ -68,27 +69,27 @@ class PermifyRows:
 
 
 def deleted_items(snapshot: PermifySnapshot, tenant: str, since: str) -> Iterator[DataItem]:
-    """What was deleted after an earlier moment. The values of attributes are any."""
+    """Yield the items deleted after an earlier moment, with a placeholder as the value of each attribute."""
     yield from map(relationship_of, snapshot.deleted(RELATIONSHIPS, tenant, since))
     for _, entity_type, entity_id, name, _ in snapshot.deleted(ATTRIBUTES, tenant, since):
         yield Attribute(entity_type, entity_id, name, _ANY_VALUE)
 
 
 def live_items(snapshot: PermifySnapshot, tenant: str) -> Iterator[DataItem | Rejected]:
-    """All relationships and attributes of a tenant."""
+    """Return all relationships and attributes of a tenant."""
     return chain(
         map(relationship_of, snapshot.live(RELATIONSHIPS, tenant)), map(attribute_of, snapshot.live(ATTRIBUTES, tenant))
     )
 
 
 def relationship_of(record: Sequence[Any]) -> Relationship:
-    """The relationship in a record: an id, then the columns of its key."""
+    """Return the relationship in a record, which has an id and then the key columns."""
     item = RelationTuple._make(record[1:])
     return Relationship(item._replace(subject_relation="") if item.subject_relation == ELLIPSIS_RELATION else item)
 
 
 def attribute_of(record: Sequence[Any]) -> Attribute | Rejected:
-    """The attribute in a record: an id, the columns of its key, and the value as JSON."""
+    """Return the attribute in a record, which has an id, the key columns, and the value as JSON."""
     _, entity_type, entity_id, name, text = record
     value = read_any(text)
     return value if isinstance(value, Rejected) else Attribute(entity_type, entity_id, name, value)
@@ -96,7 +97,7 @@ def attribute_of(record: Sequence[Any]) -> Attribute | Rejected:
 
 @lru_cache(maxsize=10_000)  # most are true, false or a small number
 def read_any(text: str | None) -> AttributeValue | Rejected:
-    """A value as Permify keeps it: ``{"@type": "type.googleapis.com/base.v1.BooleanValue", "data": true}``."""
+    """Parse Permify's form of a value: ``{"@type": "type.googleapis.com/base.v1.BooleanValue", "data": true}``."""
     try:
         return value_from_any(json_format.Parse(text or "null", any_pb2.Any()))
     except (ValueError, TypeError, json_format.ParseError) as error:
@@ -116,7 +117,7 @@ _ANY_VALUE = AttributeValue.parse(AttributeKind.BOOLEAN, ["true"])
 
 
 def describe_outdated_rows(snapshot: PermifySnapshot, tenant: str, schema: CompiledSchema) -> Iterator[str]:
-    """One message for each group of rows that Permify's checks follow, but the latest schema no longer admits.
+    """Yield a message for each group of rows that Permify's checks follow, but the latest schema no longer admits.
 
     Rows of a member that no longer exists count in neither system.
     """

@@ -25,7 +25,7 @@ from ringward.transfer.files.columns import Cells
 from ringward.transfer.reconcile.queries import without_terminator
 
 Conditions = Mapping[str, Collection[str]]
-"""The texts that each of some columns may have."""
+"""The allowed values, as texts, of each column to filter on."""
 
 _BUSY_TIMEOUT_S = 30.0
 _ROWS_AT_ONCE = 10_000
@@ -42,14 +42,17 @@ _T = TypeVar("_T")
 
 
 class ReadFailed(Exception):
-    """The database cannot be opened, or a query failed. The message has no password."""
+    """The database cannot be opened, or a query failed.
+
+    The message contains no password.
+    """
 
 
 class SqlDatabase(Protocol):
-    """One connection. All methods raise ReadFailed."""
+    """A connection to a database, whose methods all raise ReadFailed on an error."""
 
     def snapshot(self) -> AbstractContextManager[None]:
-        """Return a context in which all queries see one state. The methods below need it."""
+        """Return a context in which all queries see one state; ``columns`` and ``rows`` must be called inside it."""
         ...
 
     def columns(self, sql: str) -> Sequence[str]:
@@ -61,7 +64,7 @@ class SqlDatabase(Protocol):
         ...
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         ...
 
 
@@ -100,9 +103,10 @@ class Shards:
 
 
 def open_database(place: str) -> SqlDatabase:
-    """Connect to a PostgreSQL address, or open a SQLite file. Raises ReadFailed."""
+    """Connect to a PostgreSQL address or open a SQLite file, or raise ReadFailed."""
     if is_postgres_address(place):
         return _Postgres(place)
+    # The error for a missing SQLite file quotes the path, which must not reveal a password in a mistyped address.
     if _MAY_HOLD_PASSWORD(place) and not Path(place).is_file():
         raise ReadFailed("expected postgres://user:password@host:port/database, or the path of a SQLite file")
     return _Sqlite(place)
@@ -160,7 +164,8 @@ class _Postgres:
         self._runner.close()
 
     def _run(self, work: Awaitable[_T]) -> _T:
-        results: list[_T] = []  # not the task's result, of which Runner makes a repr when it restores SIGINT
+        # Not returned as the task's result, since Runner builds a repr of that when it restores SIGINT.
+        results: list[_T] = []
 
         async def wait() -> None:
             results.append(await work)

@@ -14,7 +14,7 @@ from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, 
 _SWITCHES = ("skip_unmatched", "allow_empty")
 _YAML_LINE_BREAK = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
 
-# Each pattern matches a line comment, or in its first group a text within which -- starts none.
+# Each pattern matches a line comment or, as its first group, quoted text or a block comment, in which -- is no comment.
 _QUOTED = r"""\b[eE]'(?:[^'\\]|\\.|'')*+'|'[^']*'|"[^"]*"|`[^`]*`|(?<![\w$])(?P<tag>\$\w*\$).*?(?P=tag)"""
 _POSTGRES_COMMENT = re.compile(rf"({_QUOTED}|/\*(?:/\*.*?\*/|(?!\*/).)*+\*/)|--[^\r\n]*", re.DOTALL)
 _SQLITE_COMMENT = re.compile(rf"({_QUOTED}|/\*.*?\*/|\[[^\]]*\])|--[^\n]*", re.DOTALL)
@@ -22,9 +22,12 @@ _SQLITE_COMMENT = re.compile(rf"({_QUOTED}|/\*.*?\*/|\[[^\]]*\])|--[^\n]*", re.D
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """A SELECT statement and what its rows mean. place: names it in messages.
+    """A SELECT statement and the templates for its rows.
 
-    skip_unmatched: a row may match no template. allow_empty: a template that matches no row may cause deletions.
+    Attributes:
+        place: Names the query in messages.
+        skip_unmatched: Whether a row may match no template.
+        allow_empty: Whether a template that matches no row may cause deletions.
     """
 
     place: str
@@ -35,7 +38,7 @@ class Query:
 
 
 def read_queries(document: SourceDocument) -> list[Query]:
-    """Return the queries of a file. Raises InvalidRequest, which names the line."""
+    """Return the queries of a file, or raise InvalidRequest with the line at fault."""
     queries = _queries(document.text, document.place)
     # YAML keeps a line break that a blank line follows, so this gives the lines as their author sees them.
     unfolded = _queries(_YAML_LINE_BREAK.sub("\n\n", document.text), document.place)

@@ -35,12 +35,17 @@ _UNUSABLE = {AMBIGUOUS: "rows give it different values", INVALID: "its value is 
 
 
 class RepairRefused(Exception):
-    """A repair would delete what it may not."""
+    """A repair would delete more than the options allow."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReconcileOptions:
-    """settle_s: the longest time between the application's two writes of one change. reason: for the history."""
+    """The options of a reconciliation.
+
+    Attributes:
+        settle_s: The longest time between the application's two writes of one change.
+        reason: The reason that the history records for repairs.
+    """
 
     repair: bool = False
     max_deletions: int = MAX_DELETIONS
@@ -51,10 +56,18 @@ class ReconcileOptions:
 
 @dataclass(slots=True)
 class ReconcileReport:
-    """Counts of a run, kept current. compared: the application's relationships and attributes.
+    """The counts of a run, which are updated as it goes.
 
-    missing, extra, differing: confirmed, or in a repair written and verified. unsettled: those that kept changing.
-    has_written: whether a write was sent.
+    A difference is counted once it is confirmed or, in a repair, written and verified.
+
+    Attributes:
+        compared: The application's relationships and attributes.
+        missing: Items that only the application has.
+        extra: Items that only the tenant has.
+        differing: Items that both have, with different values.
+        refused: Rows that cannot be stored or repaired.
+        unsettled: Differences that kept changing.
+        has_written: Whether a write was sent.
     """
 
     compared: int = 0
@@ -67,7 +80,14 @@ class ReconcileReport:
 
 
 class _RepairBatch(NamedTuple):
-    """Differences as they were last read. is_written: Ringward was then given their wanted values."""
+    """Differences, as they were last read, that wait for their next step.
+
+    Attributes:
+        due_at: When the settle time is over.
+        is_written: Whether the wanted values were written, so that the next step verifies rather than confirms.
+        is_correction: Whether that write corrected an earlier one, so that the differences are not counted.
+        round: The number of the attempt, which grows each time the rows have changed again.
+    """
 
     due_at: float
     differences: Sequence[Difference]
@@ -77,7 +97,12 @@ class _RepairBatch(NamedTuple):
 
 
 class Reconciler:
-    """One run. on_difference: called for each that is counted. on_problem: for each row refused or unsettled."""
+    """Runs one reconciliation.
+
+    Args:
+        on_difference: Called for each difference that is counted.
+        on_problem: Called with a message for each row that is refused or unsettled.
+    """
 
     def __init__(
         self,
@@ -104,7 +129,13 @@ class Reconciler:
         self._deletions = 0
 
     def run(self) -> None:
-        """Compare, and repair on request. Raises RepairRefused, ReadFailed and CallFailed."""
+        """Compare both sides, and repair the tenant if the options ask for it.
+
+        Raises:
+            RepairRefused: The repair would delete more than the options allow.
+            ReadFailed: The application's database cannot be read.
+            CallFailed: A call to the node failed.
+        """
         wanted = self._application.read_all(self._refuse)
         stored = self._tenant.read_all()
         with comparison(wanted, stored) as candidates, ThreadPoolExecutor(_CALLS) as pool:
@@ -120,6 +151,7 @@ class Reconciler:
                     self._confirm(batch, pool)
 
     def _check_deletions(self, candidates: Comparison) -> None:
+        """Raise RepairRefused if the deletions are too many, or suggest a wrong query, database or tenant."""
         if candidates.deletions > self._options.max_deletions:
             raise RepairRefused(
                 f"the repair would delete {candidates.deletions} of {candidates.stored} relationships and attributes,"
@@ -129,6 +161,7 @@ class Reconciler:
         if not candidates.deletions or self._options.allow_mass_deletion:
             return
         emptied = []
+        # A template that matches no row at all may come from a mistake in the query, so it needs permission to delete.
         for query, template in self._application.unmatched_templates():
             if query.allow_empty:
                 emptied.append(template)
@@ -141,6 +174,7 @@ class Reconciler:
         def is_exempt(found: Difference) -> bool:
             if found.stored == TIMED:  # never deleted
                 return True
+            # The deletions that --allow-empty has permitted do not count towards a mass deletion.
             is_emptied = all(each in emptied for each in self._application.declared if each.covers(found[:6]))
             return is_emptied or any(each.can_give(found[:6]) for each in emptied)
 
@@ -186,6 +220,7 @@ class Reconciler:
         moved = [each for key, each in written.items() if wanted.get(key) != each.wanted]
         if not batch.is_correction:
             self._count(each for key, each in written.items() if wanted.get(key) == each.wanted)
+        # Our write overtook a change if Ringward still has what we wrote, and the application no longer does.
         stale = [
             now
             for ours, now in self._read_again(moved)
@@ -194,7 +229,10 @@ class Reconciler:
         self._start_write(batch._replace(differences=stale, is_correction=True, round=batch.round + 1), pool)
 
     def _read_again(self, differences: Sequence[Difference]) -> list[tuple[Difference, Difference]]:
-        """Return each with its present state. The application is read last, nearest to a write."""
+        """Return each difference paired with its current state.
+
+        The application is read last, so that its value is the freshest when it is written.
+        """
         if not differences:
             return []
         before = {each[:6]: each for each in differences}
@@ -203,7 +241,7 @@ class Reconciler:
         return [(each, Difference(*key, wanted.get(key), stored.get(key))) for key, each in before.items()]
 
     def _is_usable(self, found: Difference) -> bool:
-        """Whether a difference can be repaired exactly. Refuses it if not."""
+        """Return whether a difference can be repaired exactly, and report it as refused if not."""
         if found.wanted in _UNUSABLE:
             self._refuse(f"{found.entity}${found.name}: {_UNUSABLE[found.wanted]}")
         elif found.stored == TIMED:
@@ -213,7 +251,10 @@ class Reconciler:
         return False
 
     def _start_write(self, batch: _RepairBatch, pool: Executor) -> None:
-        """Write the wanted values in the background, while the next batch is read. No key is in two batches."""
+        """Write the wanted values in the background, while the next batch is read.
+
+        No key is in two batches, so the write cannot affect that read.
+        """
 
         def not_after() -> float:
             return time.time() + self._stored.timeout_s
@@ -261,7 +302,7 @@ class Reconciler:
 
 
 def _whole_entities(differences: Sequence[Difference]) -> Iterator[Sequence[Difference]]:
-    """Yield parts for one call each, which divide only an entity that is too large for one."""
+    """Yield the differences in parts for one call each, keeping adjacent ones of an entity together."""
     part: list[Difference] = []
     for _, group in groupby(differences, lambda each: each[:2]):
         entity = [*group]

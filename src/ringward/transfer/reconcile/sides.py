@@ -32,8 +32,8 @@ INVALID = "~invalid"
 AMBIGUOUS = "~ambiguous"
 """The value of an attribute for which rows disagree."""
 
-_EMPTY_VALUES = ('""', "[]")  # a rule sees the same where nothing is stored
-_FEW_ENTITIES = 10  # these may be huge, so their subjects are filtered too; with more, the pairs would be too many
+_EMPTY_VALUES = ('""', "[]")  # these count as absent, since a rule sees the same when nothing is stored
+_FEW_ENTITIES = 10  # up to this many, filter by subject too, since each may be huge; more would give too many pairs
 _IDS_PER_CALL = 1000
 _MAX_QUOTED = 100
 
@@ -45,9 +45,12 @@ class _QuerySource(NamedTuple):
 
 
 class ApplicationSide:
-    """The rows that the queries yield. It and its methods raise InvalidRequest and ReadFailed, naming the query.
+    """Reads the rows that the queries yield.
 
-    declared: what each template declares.
+    The constructor and the methods raise InvalidRequest and ReadFailed, naming the query.
+
+    Attributes:
+        declared: What each template declares.
     """
 
     def __init__(self, database: SqlDatabase, queries: Sequence[Query], schema: CompiledSchema) -> None:
@@ -61,14 +64,18 @@ class ApplicationSide:
         self.declared = [each for source in self._sources for each, _ in source.templates]
 
     def read_all(self, refuse: Callable[[str], object]) -> Iterator[Row]:
-        """Yield the rows of one snapshot. refuse: called with a message for each that cannot be stored."""
+        """Yield the rows of one snapshot.
+
+        Args:
+            refuse: Called with a message for each row that cannot be stored.
+        """
         with self._database.snapshot():
             for source in self._sources:
                 with _naming(source.query):
                     yield from self._read_source(source, refuse)
 
     def read(self, keys: Collection[Key]) -> dict[Key, str]:
-        """Return the values of those keys that exist, from a new snapshot."""
+        """Return the values of the keys that exist, from a new snapshot."""
         found: dict[Key, str] = {}
         groups = _by_name(keys)
         with self._database.snapshot():
@@ -83,7 +90,7 @@ class ApplicationSide:
         return found
 
     def unmatched_templates(self) -> list[tuple[Query, Declared]]:
-        """Return the templates that gave nothing in ``read_all``."""
+        """Return the templates that matched no valid row in ``read_all``."""
         return [
             (source.query, each)
             for source in self._sources
@@ -146,7 +153,11 @@ class ApplicationSide:
                     yield from _placeholder(source, declared, cells)
 
     def _checked_row(self, template: RowTemplate, cells: Cells) -> Row | None:
-        """Return None if the template does not match. Raises InvalidRequest for what cannot be stored."""
+        """Return the row that a template makes of the cells, or None if it does not match.
+
+        Raises:
+            InvalidRequest: The row cannot be stored.
+        """
         item = template(cells)
         if item is None:
             return None
@@ -167,7 +178,10 @@ class ApplicationSide:
 
 
 class TenantSide:
-    """The stored rows of the declared relations and attributes. Methods raise CallFailed."""
+    """Reads the stored rows of the declared relations and attributes.
+
+    The methods raise CallFailed.
+    """
 
     def __init__(self, stored: StoredRows, declared: Sequence[Declared]) -> None:
         self._stored = stored
@@ -179,12 +193,13 @@ class TenantSide:
         """Yield the rows that a template covers."""
         for (entity_type, name), templates in self._declared.items():
             patterns = {each.entity_id for each in templates}
+            # If every template names a constant entity id, read only those entities.
             is_constant = len(patterns) <= _IDS_PER_CALL and not any(each.column for each in patterns)
             rows = self._rows(entity_type, name, ids=[each.prefix for each in patterns] if is_constant else ())
             yield from (row for row in rows if any(each.covers(row) for each in templates))
 
     def read(self, keys: Collection[Key]) -> dict[Key, str]:
-        """Return the values of those keys that exist."""
+        """Return the values of the keys that exist."""
         return {
             key: row[6]
             for (entity_type, name), group in _by_name(keys).items()
@@ -238,7 +253,7 @@ def _by_name(keys: Collection[Key]) -> dict[tuple[str, str], list[Key]]:
 
 
 def _selections(keys: Sequence[Key]) -> Iterator[tuple[Sequence[str], object]]:
-    """Yield entity ids, each time with a ``SubjectFilter`` or None, that together cover the keys of one name."""
+    """Yield pairs of entity ids and a ``SubjectFilter`` or None, which together cover the keys of one name."""
     ids = sorted({key[1] for key in keys})
     if len(ids) > _FEW_ENTITIES or not keys[0][3]:
         yield from ((part, None) for part in _parts(ids))

@@ -32,7 +32,7 @@ class IdPattern(NamedTuple):
         return f"{self.prefix}{cells[place_of(self.column, columns)] if self.column else ''}{self.suffix}"
 
     def matches(self, text: str) -> bool:
-        """Whether some row could give this id."""
+        """Return whether some row could produce this id."""
         if self.column is None:
             return text == self.prefix
         return (
@@ -40,7 +40,7 @@ class IdPattern(NamedTuple):
         )
 
     def condition(self, ids: Collection[str], columns: Sequence[str]) -> dict[str, set[str]]:
-        """Return the cells that give these ids, by column; nothing for a constant."""
+        """Return the column's values that produce these ids, keyed by its name; nothing for a constant."""
         if self.column is None:
             return {}
         cells = {each.removeprefix(self.prefix).removesuffix(self.suffix) for each in ids}
@@ -48,9 +48,13 @@ class IdPattern(NamedTuple):
 
 
 class Declared(NamedTuple):
-    """What a template declares. subject_id: None for an attribute, and for a subject that is no ``IdPattern``.
+    """The relation or attribute that a template declares, and the ids that it can produce.
 
-    subjects: matches ``type:id#relation`` of those that it can give. limits_subjects: their id has a constant part.
+    Attributes:
+        name: The relation or attribute.
+        subject_id: None for an attribute, and for a subject whose id is no ``IdPattern``.
+        subjects: Matches ``type:id#relation`` of the subjects that the template can produce.
+        limits_subjects: Whether the subject's id has a constant part.
     """
 
     template: str
@@ -63,11 +67,14 @@ class Declared(NamedTuple):
     limits_subjects: bool = False
 
     def covers(self, key: Sequence[str]) -> bool:
-        """Whether a stored row is compared. Without a constant in the subject's id, subjects of all types are."""
+        """Return whether a stored row is compared under this template.
+
+        Without a constant in the subject's id, subjects of all types are compared.
+        """
         return self.can_give(key) if self.limits_subjects else self._matches_entity(key)
 
     def can_give(self, key: Sequence[str]) -> bool:
-        """Whether some row of the query could give a stored row."""
+        """Return whether some row of the query could produce this stored row."""
         return self._matches_entity(key) and bool(self.subjects.fullmatch(f"{key[3]}:{key[4]}#{key[5]}"))
 
     def _matches_entity(self, key: Sequence[str]) -> bool:
@@ -75,7 +82,12 @@ class Declared(NamedTuple):
 
 
 def declared_by(template: str, schema: CompiledSchema) -> Declared:
-    """Raises InvalidRequest for a template that declares nothing exactly, and NotFound for what the schema lacks."""
+    """Return what a template declares.
+
+    Raises:
+        InvalidRequest: The template does not declare exactly one relation or attribute.
+        NotFound: The schema lacks a name in it.
+    """
     found = _TEMPLATE(template)
     if found is None:
         raise InvalidRequest(f"expected {SHAPE}, got {template!r}")
@@ -103,11 +115,13 @@ def declared_by(template: str, schema: CompiledSchema) -> Declared:
             raise
     targets = schema.entities[entity_type].targets_with_wildcards(relation)
     grants = {target for target in targets if is_grant(schema, target)}
+    # A relation with conditions passes only if its sole target is the grant that the template names.
     if grants and grants != {*targets, RelationTarget(subject_type, userset)}:
         raise InvalidRequest(
             f"{entity_type}#{relation} takes conditions, so {template!r} cannot declare all its rows, and a repair"
             " would delete the others; load this relation with `ringward import`"
         )
+    # The subject does not have the form type:id, as when a column holds all of it, so any subject may result.
     if not parts:
         return Declared(template, entity_type, relation, False, pattern, None)
     subjects = re.compile(f"{_regex(f'{subject_type}:{subject_id}', '.+')}#{_regex(userset, '.*')}")
