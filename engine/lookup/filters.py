@@ -102,8 +102,11 @@ async def filter_of(
     if any(_lists_attribute(leaf, columns) for leaf in all_leaves(expansion.goal)):
         found = lookup_entities(reader, plan, snapshot, request, about=_FEW_RESULTS, memory=memory)
         async with aclosing(found):
-            if not await _allows_unknown(search, request.permission) and (ids := await _few(found)) is not None:
-                return one_of(ID, ids)
+            # A lookup lists only known entities, so it is not enough if unknown ones are allowed too.
+            if not await _allows_unknown(search, request.permission):
+                ids = await _few(found)
+                if ids is not None:
+                    return one_of(ID, ids)
     sources, intermediate = await search.sets(expansion)
     condition = await _FilterTranslation(search, columns, sources, intermediate, candidates).of(expansion.goal)
     if isinstance(condition, AuthzError):

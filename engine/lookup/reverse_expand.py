@@ -149,11 +149,9 @@ Expression = UnionOfSets | IntersectionOfSets | DifferenceOfSets | SetLeaf
 
 def is_plain(expression: Expression) -> bool:
     """True if the set is a union of sets that can be listed."""
-    return (
-        expression.is_plain
-        if isinstance(expression, UnionOfSets)
-        else not isinstance(expression, IntersectionOfSets | DifferenceOfSets | WhereRule)
-    )
+    if isinstance(expression, UnionOfSets):
+        return expression.is_plain
+    return not isinstance(expression, IntersectionOfSets | DifferenceOfSets | WhereRule)
 
 
 def effort_of(expression: Expression) -> int:

@@ -208,7 +208,8 @@ class _SubjectSearch:
         """The stored subjects that may differ from strangers, and those of the context."""
         request = self._request
         schema = self._plan.schema
-        kind, relation = target = (request.subject_type, request.subject_relation)
+        target = (request.subject_type, request.subject_relation)
+        kind, relation = target
         if not relation and kind in schema.subject_arrow_types:
             return KnownEntities(kind), overlay_of(request.context, schema).entity_ids(kind)
         rows = request.context.tuples

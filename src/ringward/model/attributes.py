@@ -159,7 +159,9 @@ class Attribute(NamedTuple):
 
 def list_warning(item: object) -> str:
     """The warning for an attribute whose list looks mistyped, with how it was read; empty for anything else."""
-    if isinstance(item, Attribute) and (shown := item.value.mistyped_list()):
+    if not isinstance(item, Attribute):
+        return ""
+    if shown := item.value.mistyped_list():
         return f"{item.entity_type}:{item.entity_id}${item.name} is read as {shown}: {MISTYPED_LIST}"
     return ""
 

@@ -137,7 +137,9 @@ def note_origin(tenant: str, caller: str) -> None:
 
 def note_queue_wait(waited_s: float) -> None:
     """Note how long the current call has waited in its transport."""
-    if waited_s and (call := _call.get()) is not None:
+    if not waited_s:
+        return
+    if (call := _call.get()) is not None:
         call.add_wait("queue", waited_s)
 
 

@@ -116,9 +116,13 @@ class SubjectMentions:
         if not isinstance(value, dict):
             return value
         redacted = {self._redact_words(key, marker): self.redact(item, marker) for key, item in value.items()}
-        if "type" in value and value.get("id") == self.subject.id:
-            redacted["id"] = marker if value["type"] == self.subject.type else value["id"]
-        elif "type" in value and isinstance(id_ := value.get("id"), str) and has_id_characters(id_):
+        if "type" not in value:
+            return redacted
+        # An object with a type and an id is a reference. The same id under another type names someone else.
+        id_ = value.get("id")
+        if id_ == self.subject.id:
+            redacted["id"] = marker if value["type"] == self.subject.type else id_
+        elif isinstance(id_, str) and has_id_characters(id_):
             redacted["id"] = self._redact_reference(id_, marker)
         return redacted
 

@@ -122,7 +122,9 @@ class _RoundRobin:
                 while True:
                     woken = queue[me] = loop.create_future()
                     await woken
-                    self._began_s = min(self._began_s, now_s := perf_counter())
+                    # The first task that wakes begins the slice. If it is used up, wait again in the same place.
+                    now_s = perf_counter()
+                    self._began_s = min(self._began_s, now_s)
                     if now_s - self._began_s <= CHECK_SLICE_S:
                         self._waiting.move_to_end(tenant)
                         return
@@ -151,7 +153,8 @@ class _Slices:
     ends_at_s = checked_at_s = 0.0
 
     def of_this_loop(self) -> _Slices:
-        if self.loop is not (loop := asyncio.get_running_loop()):
+        loop = asyncio.get_running_loop()
+        if self.loop is not loop:
             self.loop = loop
             self.checks = _RoundRobin(at_once=_CHECKS_PER_SLICE, turns=1)
             self.long_work = _RoundRobin(at_once=1, turns=_TURNS_FOR_CHECKS)
