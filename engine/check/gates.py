@@ -240,7 +240,7 @@ def _undecided_below(roots: Sequence[Gate]) -> list[Gate]:
 
 
 def _upper_bounds(undecided: Sequence[Gate]) -> dict[Gate, Outcome]:
-    """Return the highest outcome that each gate could have if every undecided excluded operand were denied."""
+    """Return the highest outcome that each gate could have if all undecided excluded operands were denied."""
     bounds: dict[Gate, Outcome] = dict.fromkeys(undecided, DENIED)
     raised = list(undecided)
     while raised:

@@ -1,4 +1,4 @@
-"""Sources from which a leaf's set is listed: the store, the context, and the intermediate sets."""
+"""Finds the sources of a leaf's ids: listings in the store, the request's context, and the intermediate sets."""
 
 from __future__ import annotations
 
@@ -30,8 +30,11 @@ NO_IDS: frozenset[str] = frozenset()
 class KnownIds:
     """A set of entity ids as far as it is known.
 
-    sure: ids that are allowed for certain. unsure: ids that a check has to decide; none is in both. All others are
-    denied.
+    No id is in both sets, and an id that is in neither is denied.
+
+    Attributes:
+        sure: The ids that are certainly allowed.
+        unsure: The ids that a check has to decide.
     """
 
     sure: set[str] = field(default_factory=set)
@@ -42,8 +45,12 @@ class KnownIds:
 class CandidateSource:
     """Where the ids of a leaf come from; its set lies within all of these together.
 
-    sure, unsure: what to list. given_sure, given_unsure: ids known without listing. doubted: ids that are unsure
-    wherever they come from.
+    Attributes:
+        sure: Listings of ids that are certainly in the set.
+        unsure: Listings of ids that need a check.
+        given_sure: Ids that are certainly in the set, known without a listing.
+        given_unsure: Ids that need a check, known without a listing.
+        doubted: Ids that need a check even if a ``sure`` listing has them.
     """
 
     sure: Sequence[Listing] = ()
@@ -54,9 +61,11 @@ class CandidateSource:
 
 
 class CandidateSources:
-    """Makes the sources for one request. named: entities that it names, known even if no tuple has them.
+    """Creates the candidate sources of one request.
 
-    of_subject: the outcome of each predicate of the subject's own entity that a leaf needs.
+    Args:
+        named: Entities that the request names, which count as known even if no tuple has them.
+        of_subject: The outcome of each predicate of the subject's own entity that a leaf needs.
     """
 
     def __init__(
@@ -80,7 +89,7 @@ class CandidateSources:
                 leading.setdefault(found.id, set()).add(entity_id)
 
     def of(self, leaf: SetLeaf, intermediate: Mapping[Predicate, KnownIds]) -> CandidateSource:
-        """The source of a leaf whose intermediate sets are complete."""
+        """Return the source of a leaf whose intermediate sets are complete."""
         match leaf:
             case ThroughTuples(edges):
                 return _joined([self.of_edge(edge, self.subjects_of(edge, intermediate)) for edge in edges])
@@ -97,7 +106,7 @@ class CandidateSources:
                 return self._all_or_none(entity_type, self._of_subject[name])
 
     def of_edge(self, edge: TupleEdge, subjects: KnownIds) -> CandidateSource:
-        """The entities that an edge leads to from these subjects."""
+        """Return the source of the entities that an edge leads to from these subjects."""
         return CandidateSource(
             sure=self._listings(edge, subjects.sure),
             unsure=self._listings(edge, subjects.unsure),
@@ -106,7 +115,7 @@ class CandidateSources:
         )
 
     def subjects_of(self, edge: TupleEdge, intermediate: Mapping[Predicate, KnownIds]) -> KnownIds:
-        """The subjects that an edge leads from."""
+        """Return the subjects that an edge leads from."""
         if edge.source is not None:
             return intermediate[edge.source]
         return KnownIds(sure={WILDCARD if edge.is_wildcard else self._subject.id})
@@ -123,13 +132,15 @@ class CandidateSources:
         return NO_IDS.union(*(entities for subject_id, entities in leading.items() if subject_id in ids))
 
     def _of_attribute(self, entity_type: str, attribute: str) -> CandidateSource:
-        """Entities with a contextual value are checked: it replaces the stored one, and may be of the wrong kind."""
+        """Return the source of the entities whose boolean attribute is true."""
+        # A contextual value needs a check: it replaces the stored one, and may be of the wrong kind.
         contextual = self.with_contextual(entity_type, (attribute,))
         listing = WithAttribute(entity_type, attribute, is_true=True)
         return CandidateSource(sure=(listing,), given_unsure=contextual, doubted=contextual)
 
     def _of_rule(self, entity_type: str, call: RuleCall) -> CandidateSource:
-        """All entities without the attributes have the same values, zero, so one evaluation decides them all."""
+        """Return the source of the entities for which a rule may hold."""
+        # Entities without the attributes all have zero values, so one evaluation can rule them all out.
         if self._is_denied_at_zero(call):
             listings = [WithAttribute(entity_type, name) for name in call.arguments]
             return CandidateSource(unsure=listings, given_unsure=self.with_contextual(entity_type, call.arguments))
@@ -151,12 +162,12 @@ class CandidateSources:
             return False
 
     def with_contextual(self, entity_type: str, names: Sequence[str]) -> Set[str]:
-        """The entities for which the request gives one of the attributes."""
+        """Return the ids of the entities for which the request gives one of the attributes."""
         attributes = self._overlay.attributes
         return {key.entity_id for key in attributes if key.entity_type == entity_type and key.name in names}
 
     def known_by_request(self, entity_type: str) -> Set[str]:
-        """The entities that the request names."""
+        """Return the ids of the entities of a type that the request names."""
         return self._overlay.entity_ids(entity_type) | {one.id for one in self._named if one.type == entity_type}
 
 

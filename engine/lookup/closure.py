@@ -1,7 +1,7 @@
-"""Finds the intermediate sets of a lookup: the groups of the subject, the groups that contain them, their folders, …
+"""Finds the intermediate sets of a lookup, such as the subject's groups, their parent groups and their folders.
 
 Works in rounds of listings: the new ids of a set are followed along every edge that leaves it, until no set has new
-ids. A set that is more than a union takes in only ids that a check allows, so nothing beyond it has to be revised.
+ids. A set that is more than a plain union does not accept ids that a check denies, so later sets need no revision.
 """
 
 from __future__ import annotations
@@ -34,9 +34,11 @@ Decide = Callable[[str, str, Sequence[str]], Awaitable[KnownIds]]
 
 
 class Closure:
-    """The intermediate sets of one request.
+    """Computes the intermediate sets of one request.
 
-    scope: the only ids to take in, for the types it names. max_ids: how many ids all sets may have together.
+    Args:
+        scope: For the types that it names, the only ids to accept.
+        max_ids: The most ids that all sets may have together.
     """
 
     def __init__(
@@ -73,7 +75,10 @@ class Closure:
                         self._initial.setdefault(predicate, []).append(sources.of(leaf, {}))
 
     async def sets(self) -> Mapping[Predicate, KnownIds]:
-        """All sets, complete. Raises what listing and checking raise, and LimitExceeded."""
+        """Compute and return all sets.
+
+        Raises what listing and checking raise, and LimitExceeded.
+        """
         new = await self._add_all(self._initial)
         while new:
             sources: dict[Predicate, list[CandidateSource]] = {}
@@ -95,7 +100,8 @@ class Closure:
             self._initial.setdefault(predicate, []).append(from_subject)
 
     async def _add_all(self, sources: Mapping[Predicate, Sequence[CandidateSource]]) -> dict[Predicate, KnownIds]:
-        """Add the ids of the sources to their sets; returns the new ones of each set that has any."""
+        """Add the ids of the sources to their sets, and return the new ids of each set that has any."""
+        # List the sources of all sets together, so that they share the reads of this round.
         listings = [
             (predicate, listing, is_sure)
             for predicate, of_predicate in sources.items()
@@ -119,13 +125,15 @@ class Closure:
         return new
 
     async def _add(self, predicate: Predicate, candidates: KnownIds) -> KnownIds:
-        """Add ids to one set; returns the new ones."""
+        """Add ids to one set, and return the new ones."""
         known = self._found[predicate]
         kind, name = predicate
         allowed = self._scope.get(kind)
         if allowed is not None:
             candidates.sure &= allowed
             candidates.unsure &= allowed
+        # In a plain union, the sources alone decide. For an intersection, exclusion or rule they only give candidates,
+        # which are checked once.
         if is_plain(self._definitions[predicate]):
             new = KnownIds(
                 candidates.sure - known.sure, candidates.unsure - candidates.sure - known.sure - known.unsure
@@ -146,7 +154,11 @@ class Closure:
 
 
 async def list_whole(list_ids: ListIds, listings: Sequence[Listing], limit: Callable[[int], None]) -> list[Set[str]]:
-    """All ids of each listing. limit: is given the length of the longest so far, and may raise."""
+    """Return all ids of each listing.
+
+    Args:
+        limit: Called after each round of reads with the length of the longest list so far. It may raise.
+    """
     found: list[set[str]] = [set() for _ in listings]
     beyond = dict.fromkeys(range(len(listings)), "")
     while beyond:
@@ -163,7 +175,7 @@ async def list_whole(list_ids: ListIds, listings: Sequence[Listing], limit: Call
 
 
 def _by_start(beyond: Mapping[int, str]) -> Iterable[tuple[str, list[int]]]:
-    """Listings that continue from the same id are read together."""
+    """Group the listings by the id from which they continue, so that each group takes one read."""
     together: dict[str, list[int]] = {}
     for number, start in beyond.items():
         together.setdefault(start, []).append(number)

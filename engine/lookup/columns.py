@@ -24,12 +24,12 @@ from ringward.storage.reads import TimedPair, TypedRelation, WithSeveral
 from ringward.storage.versions import Gap, IndexedStore, StoreHead, Versions
 
 MAX_SEVERAL = 10_000
-"""With more entities that have several subjects, a relation is no column."""
+"""A relation cannot be used as a column if more entities than this have several subjects in it."""
 
 MAX_TIMED = 50_000
-"""The timed relationships of one relation that are kept in memory, at about 200 bytes each."""
+"""The most timed relationships of one relation that are kept in memory, at about 200 bytes each."""
 
-_MAX_CHANGED = 100_000  # then the relation is scanned again when it is needed
+_MAX_CHANGED = 100_000  # with more changes, the relation is scanned again when it is next needed
 _MAX_GAP_BYTES = 2**25
 _MAX_CLEARED = 10_000
 _IDS_PER_READ = 1_000
@@ -40,8 +40,10 @@ _EMPTY = Snapshot.at_commit(0)
 class _Several:
     """The entities that may have several subjects in a relation, at the snapshots from ``oldest`` up to the head.
 
-    scan: outlives a call that gives up. changed: those that gained a subject since, each with the head that showed it.
-    cleared: former entries of that, oldest first, each with a head from which on it has at most one subject.
+    Attributes:
+        scan: The first scan of the relation. It continues if the call that started it is cancelled.
+        changed: The entities that have gained a subject since, each with the head that showed it.
+        cleared: Former entries of ``changed``, oldest first, each with a head from which on it has at most one subject.
     """
 
     oldest: Snapshot
@@ -61,9 +63,12 @@ class _Several:
 
 @dataclass(slots=True)
 class _TimedRelationships:
-    """The relationships of a relation that were given times up to the snapshot ``newest``; None if they are too many.
+    """The relationships of a relation that were given times up to a snapshot.
 
-    scan: the one in progress, which outlives a call that gives up.
+    Attributes:
+        newest: That snapshot; None before the first scan.
+        pairs: The relationships; None if they are too many.
+        scan: The scan in progress. It continues if the call that started it is cancelled.
     """
 
     newest: Snapshot | None
@@ -75,9 +80,13 @@ class _TimedRelationships:
 class ColumnTracker:
     """The candidates of one tenant.
 
-    head, horizon: as last followed. changed_at: the first head that showed the present tuples. timed_at: the last head
-    at which the tenant had times; None if there was none. gap: covers the changes that ``several`` has not seen;
-    the next filter reads it. reading: that read, which outlives a call that gives up.
+    Attributes:
+        head: The head of the last update.
+        horizon: The horizon of the last update.
+        changed_at: The first head that showed the current tuples.
+        timed_at: The last head at which the tenant had times; None if there was none.
+        gap: The span of changes that ``several`` has not seen. The next filter reads it.
+        reading: The read of the gap. It continues if the call that started it is cancelled.
     """
 
     head: Snapshot = _EMPTY
@@ -90,9 +99,12 @@ class ColumnTracker:
     reading: asyncio.Task[AuthzError | None] | None = None
 
     def follow(self, head: StoreHead, changes: Versions | None, *, has_times: bool) -> None:
-        """Record an update of the tenant. Needs each one, even without changes: a pending start changes no tuple.
+        """Record an update of the tenant.
 
-        changes: None for a gap.
+        Call it for every update, even one without changes: a pending start changes no tuple.
+
+        Args:
+            changes: None if the changes were not read, which leaves a gap.
         """
         previous = self.head
         self.head = head.snapshot
@@ -118,33 +130,42 @@ class ColumnTracker:
 
 
 class ColumnCandidates:
-    """The candidates for one filter. The tracker must have followed the head up to the snapshot.
+    """The candidates for one filter.
 
-    Methods raise as ``GraphReader``.
+    The tracker must have followed the head up to the snapshot. Methods raise the same errors as ``GraphReader``.
     """
 
     def __init__(self, tracker: ColumnTracker, *, store: IndexedStore, tenant: str, snapshot: Snapshot) -> None:
         self._tracker = tracker
         self._store = store
         self._tenant = tenant
-        self._snapshot = snapshot._replace(time=0)  # what a time changes is among the timed relationships
+        # Drop the time: it affects only timed relationships, which are candidates anyway.
+        self._snapshot = snapshot._replace(time=0)
         self._has_time = bool(snapshot.time)
 
     async def several(self, relation: TypedRelation) -> Set[str] | None:
-        """Return a superset of ``scan_several``; None if the snapshot is too old for that. Raises as it does."""
+        """Return a superset of ``scan_several``; None if the snapshot is too old for that.
+
+        Raises the same errors as ``scan_several``.
+        """
         tracker = self._tracker
+        # Unread changes may add candidates, unless the snapshot is from before them. Concurrent filters share one read,
+        # which is shielded so that cancelling one does not fail the others.
         while tracker.gap and not tracker.gap.since.covers(self._snapshot):
             tracker.reading = tracker.reading or asyncio.create_task(self._read_gap(tracker.gap), context=Context())
             if error := await asyncio.shield(tracker.reading):
                 raise error
         if relation not in tracker.several:
+            # Only later changes are recorded, so the scan must see the current tuples, even if this filter's snapshot
+            # is older.
             head = self._snapshot if self._snapshot.covers(tracker.changed_at) else tracker.head
             scan = asyncio.create_task(self._first_scan(relation, head), context=Context())
             tracker.several[relation] = _Several(tracker.changed_at, scan)
         several = tracker.several[relation]
         if not self._snapshot.covers(several.oldest):
             return None
-        changed = several.changed_for(self._snapshot)  # before the wait, during which ``oldest`` may move
+        # Take these before the await, during which entries may be dropped and ``oldest`` may advance.
+        changed = several.changed_for(self._snapshot)
         found = await asyncio.shield(several.scan)
         if isinstance(found, AuthzError):
             raise found
@@ -156,10 +177,12 @@ class ColumnCandidates:
         if several is None or self._has_time:
             return
         for entity in ids:
+            # If the entity gained a subject after this snapshot, it stays a candidate.
             if entity in several.changed and self._snapshot.covers(several.changed[entity]):
                 del several.changed[entity]
                 several.cleared.append((entity, self._tracker.changed_at))
         while len(several.cleared) > _MAX_CLEARED:
+            # Without the dropped entry, the candidates are incomplete for snapshots from before it was cleared.
             _, several.oldest = several.cleared.popleft()
 
     async def timed(self, relation: TypedRelation) -> Collection[TimedPair] | None:
@@ -176,7 +199,10 @@ class ColumnCandidates:
         return timed.pairs
 
     async def scan_several(self, relation: TypedRelation) -> Set[str]:
-        """Read the entities with several subjects. Raises FailedPrecondition for more than ``MAX_SEVERAL``."""
+        """Read the entities with several subjects.
+
+        Raises FailedPrecondition for more than ``MAX_SEVERAL``.
+        """
         return await self._scan_several(relation, self._snapshot)
 
     def scan_timed(self, relation: TypedRelation) -> AsyncGenerator[Sequence[TimedPair]]:
@@ -206,7 +232,10 @@ class ColumnCandidates:
         return None
 
     async def _read_gap(self, gap: Gap) -> AuthzError | None:
-        """Record the changes of a gap. If they are too many or gone, the relations are scanned again."""
+        """Read and record the changes of a gap.
+
+        If they are too many or have expired, the relations are dropped, and scanned again when they are needed.
+        """
         tracker = self._tracker
         pages = None
         try:
@@ -223,6 +252,7 @@ class ColumnCandidates:
             tracker.reading = None
         if pages is None:
             tracker.several.clear()
+        # The gap may have grown during the read. Then its new part is still to be read.
         has_grown = tracker.several and tracker.gap is not gap
         tracker.gap = tracker.gap._replace(since=gap.until.snapshot) if has_grown and tracker.gap else None
         return None
@@ -231,6 +261,7 @@ class ColumnCandidates:
         try:
             return await self._scan_several(relation, head)
         except AuthzError as error:
+            # Don't cache the failure: the next filter scans again.
             self._tracker.several.pop(relation, None)
             return error
 

@@ -34,7 +34,7 @@ from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import GraphReader, IdRange, Listing
 
-_FEW_GIVEN = 1_000  # ids of a scope that are checked one by one
+_FEW_GIVEN = 1_000  # a scope with up to this many ids is checked id by id, without a traversal
 
 
 async def lookup_entities(
@@ -47,17 +47,24 @@ async def lookup_entities(
     memory: CheckMemory | None = None,
     cache: WindowCache | None = None,
 ) -> AsyncGenerator[str]:
-    """Ids in byte order, without repetition, each exactly if a check of it allows; about: how many are awaited.
+    """Yield the ids of the entities that a check would allow, in byte order and without duplicates.
 
     Entities are those known at the snapshot or named by the request. One whose check fails ends the list with that
     error in its place, and errors that end a whole check are raised as in ``engine/check/check.py``; so a list that
-    ends without error is complete. Raises NotFound for an unknown type or predicate, LimitExceeded for too many
-    intermediate ids.
+    ends without error is complete.
+
+    Args:
+        about: About how many ids the caller will take.
+
+    Raises:
+        NotFound: For an unknown type or predicate.
+        LimitExceeded: For too many intermediate ids.
     """
     if not plan.schema.definition(request.entity_type).has_member(request.permission):
         raise plan.schema.unknown_member(request.entity_type, request.permission)
     search = EntitySearch(reader, plan, snapshot, request, memory, about=about)
-    hidden = WILDCARD if request.entity_type in plan.schema.wildcard_types else None  # it is no entity
+    # The id of the wildcard occurs in tuples, but names no entity.
+    hidden = WILDCARD if request.entity_type in plan.schema.wildcard_types else None
     beyond = request.beyond
     parts = candidate_parts(search.window, beyond=beyond, about=about, cache=cache)
     try:
@@ -71,6 +78,7 @@ async def lookup_entities(
                         yield found
                 elif isinstance(answers[found].outcome, AuthzError) and await search.list_all_leaves():
                     # Which ids need a check depends on the size of the window, and whether the list fails must not.
+                    # So go on from the last id with all leaves listed, which may decide this one without a check.
                     await parts.aclose()
                     parts = candidate_parts(search.window, beyond=beyond, about=about)
                     break
@@ -82,7 +90,11 @@ async def lookup_entities(
 
 
 class EntitySearch:
-    """The listings and checks of one request at one snapshot. about: how many ids the caller will take."""
+    """The listings and checks of one request at one snapshot.
+
+    Args:
+        about: About how many ids the caller will take.
+    """
 
     def __init__(
         self,
@@ -104,7 +116,10 @@ class EntitySearch:
         self._windows: Windows | GivenWindows | None = None
 
     async def window(self, beyond: str, about: int) -> Window:
-        """See ``Windows.following``. The first call finds the intermediate sets."""
+        """Return the next window, as ``Windows.following`` does.
+
+        The first call finds the intermediate sets.
+        """
         self._windows = self._windows or await self._traverse()
         return await self._windows.following(beyond, about)
 
@@ -114,12 +129,13 @@ class EntitySearch:
         return isinstance(self._windows, Windows) and self._windows.list_all_leaves()
 
     async def _traverse(self) -> Windows | GivenWindows:
-        """The windows over the permission, once all intermediate sets are found."""
+        """Find the intermediate sets if they are needed, and return the windows over the permission."""
         request = self.request
         goal = (request.entity_type, request.permission)
         expansion = await self.expansion()
         given = request.scope.get(request.entity_type, frozenset())
         on_the_way = {kind for kind, _ in expansion.intermediate}
+        # If the scope only restricts the results, checking each of its ids gives the same list as a traversal.
         only_goal_scoped = request.scope.keys() == {goal[0]} and goal[0] not in on_the_way
         if only_goal_scoped and len(given) <= _FEW_GIVEN:
             return GivenWindows(given, unsure=given, size=self._about)
@@ -127,6 +143,7 @@ class EntitySearch:
         try:
             sources, intermediate = await self.sets(expansion, named)
         except LimitExceeded:
+            # The intermediate sets are too large, but the ids of the scope can still be checked one by one.
             if only_goal_scoped:
                 return GivenWindows(given, unsure=given, size=self._about)
             raise
@@ -143,7 +160,7 @@ class EntitySearch:
         )
 
     async def expansion(self) -> ReverseExpansion:
-        """The expressions of the permission."""
+        """Return the permission as expressions over sets of entities."""
         request = self.request
         subject = self.request.subject
         await self.plan.prepare([RelationTarget(subject.type, subject.relation)], fits_schema=self.overlay.fits_schema)
@@ -152,7 +169,13 @@ class EntitySearch:
     async def sets(
         self, expansion: ReverseExpansion, named: Sequence[EntityRef] = ()
     ) -> tuple[CandidateSources, Mapping[Predicate, KnownIds]]:
-        """The sources of leaves, and all intermediate sets. named: see ``CandidateSources``. Raises as ``Closure``."""
+        """Return the sources of the leaves, and all intermediate sets.
+
+        Raises the same errors as ``Closure.sets``.
+
+        Args:
+            named: See ``CandidateSources``.
+        """
         subject = self.request.subject
         schema = self.plan.schema
         of_subject = {
@@ -164,11 +187,12 @@ class EntitySearch:
         return sources, await closure.sets()
 
     async def check(self, entity_type: str, name: str, ids: Sequence[str]) -> dict[str, CheckAnswer]:
-        """The answer for each id. As the contract has it, the question itself takes no level of depth."""
+        """Check a predicate at some entities, and return the answer for each id."""
         if not ids:
             return {}
         request = self.request
         questions = [Question(EntityRef(entity_type, found), name, request.subject) for found in ids]
+        # In the contract of lookups, the question itself takes no level of depth.
         together = CheckRequest(request.tenant, questions, request.depth + 1, context=request.context)
         answers = await check(self.reader, self.plan, self.snapshot, together, memory=self._memory)
         return dict(zip(ids, answers, strict=True))
@@ -191,6 +215,6 @@ class EntitySearch:
 
 
 def _parts(ids: Sequence[str]) -> Iterator[Sequence[str]]:
-    """The ids in parts that are checked together."""
+    """Split the ids into parts that are checked together."""
     for start in range(0, len(ids), IDS_PER_PART):
         yield ids[start : start + IDS_PER_PART]

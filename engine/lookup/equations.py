@@ -1,4 +1,4 @@
-"""The rewrites of one entity as equations over sets of subjects: a check for all subjects at once.
+"""Turns the rewrites of one entity into equations over sets of subjects: a check for all subjects at once.
 
 Every predicate of every entity that the permission leads to is a *place* with one equation. The subjects that relations
 hold directly are the unknowns, listed later and window by window. Built in rounds of batched reads, as in a check.
@@ -40,7 +40,7 @@ MAX_PLACES = 250_000
 """Places of one request, at about a kilobyte each; beyond that it fails."""
 
 OWN_ENTITY = " "
-"""In a place, the id that stands for each subject's own entity, as in ``@user.name``. No entity has it."""
+"""In a place, the id that stands for each subject's own entity, as in ``@user.name``; it is not a valid id."""
 
 STRANGER = ""
 """The id of a subject that no tuple names."""
@@ -60,15 +60,15 @@ class SubjectIds(NamedTuple):
     is_complement: bool = False
 
     def has(self, subject_id: str) -> bool:
-        """True if the id is in the set."""
+        """Return whether an id is in the set."""
         return (subject_id in self.ids) is not self.is_complement
 
     def among(self, ids: set[str]) -> set[str]:
-        """Those of the ids that are in the set."""
+        """Return the given ids that are in the set."""
         return ids - self.ids if self.is_complement else ids & self.ids
 
     def complement(self) -> SubjectIds:
-        """All subjects that are not in the set."""
+        """Return the set of all subjects that are not in this one."""
         return SubjectIds(self.ids, not self.is_complement)
 
 
@@ -77,18 +77,19 @@ EVERYBODY = NOBODY.complement()
 
 
 def union(sets: Iterable[SubjectIds]) -> SubjectIds:
-    """The subjects in any of the sets."""
+    """Return the subjects that are in any of the sets."""
     listed: list[frozenset[str]] = []
     complements: list[frozenset[str]] = []
     for ids, is_complement in sets:
         (complements if is_complement else listed).append(ids)
     if not complements:
         return SubjectIds(frozenset().union(*listed))
+    # A subject is missing from the union only if every complement leaves it out and no other set lists it.
     return SubjectIds(complements[0].intersection(*complements[1:]).difference(*listed), is_complement=True)
 
 
 def intersection(sets: Iterable[SubjectIds]) -> SubjectIds:
-    """The subjects in all of the sets."""
+    """Return the subjects that are in all of the sets."""
     return union(found.complement() for found in sets).complement()
 
 
@@ -103,7 +104,7 @@ class Extent(NamedTuple):
 
     @classmethod
     def of(cls, ids: Iterable[str]) -> Extent:
-        """Exactly these subjects."""
+        """Return the extent of exactly these subjects."""
         found = SubjectIds(frozenset(ids))
         return cls(found, found)
 
@@ -147,9 +148,13 @@ Equation = DirectSubjects | CombinedSets | SetReference | Extent
 
 @dataclass(slots=True)
 class Equations:
-    """The equations by place, that of the permission first, and the relations whose subjects are the unknowns.
+    """A system of equations.
 
-    has_exclusion: some equation has an excluded operand. has_subject_arrow: one depends on each subject's own entity.
+    Attributes:
+        by_place: The equation of each place, that of the permission first.
+        direct: The relations whose direct subjects are the unknowns.
+        has_exclusion: Whether any equation has an excluded operand.
+        has_subject_arrow: Whether any equation depends on each subject's own entity.
     """
 
     by_place: dict[Place, Equation] = field(default_factory=dict)
@@ -166,9 +171,12 @@ async def equations_for(
     *places: Place,
     is_solved: Callable[[Place], bool] | None = None,
 ) -> Equations:
-    """The equations of some places for one type of subject. Raises what the reader raises, and LimitExceeded.
+    """Build the equations of some places for one type of subject.
 
-    is_solved: whether the caller will give the solver the set at a place, which then gets no equation.
+    Raises what the reader raises, and LimitExceeded.
+
+    Args:
+        is_solved: Returns whether the caller will give the solver the set at a place. Such a place gets no equation.
     """
     await plan.prepare([target], fits_schema=overlay.fits_schema)
     builder = _Builder(read, plan, target, overlay, is_solved)
@@ -205,12 +213,15 @@ class _Builder:
         self.waiting: list[tuple[Place, PredicatePlan]] = []
 
     def refer_to(self, place: Place) -> SetReference | Extent:
-        """The set at a place, whose equation is built later if it is new; NONE if the predicate can never allow."""
+        """Return a reference to the set at a place; NONE if its predicate can never allow the subject.
+
+        A new place is queued, and its equation is built later.
+        """
         plan = self._predicates.get((place[0], place[2]))
         if plan is None:
             return NONE
         if place not in self.equations.by_place and not (self._is_solved and self._is_solved(place)):
-            self.equations.by_place[place] = NONE  # until it is built
+            self.equations.by_place[place] = NONE  # a placeholder until it is built
             self.waiting.append((place, plan))
             if len(self.equations.by_place) > MAX_PLACES:
                 raise LimitExceeded(f"the lookup visits more than {MAX_PLACES} relations and permissions")
@@ -276,9 +287,11 @@ class _Builder:
     def _excluded(self, place: Place, operand: GatePlan | Leaf, facts: Facts) -> Equation:
         if not isinstance(operand, GatePlan):
             return self._operand(place, operand, facts)
+        # An excluded gate gets a place of its own, so that exclusions never nest within one equation (see
+        # CombinedSets).
         kind, entity_id, name = place
         apart = (kind, entity_id, f"{name} / {len(self.equations.by_place)}")  # no predicate has a blank in its name
-        self.equations.by_place[apart] = NONE  # takes the number
+        self.equations.by_place[apart] = NONE  # reserves the number before nested gates take theirs
         self.equations.by_place[apart] = self._gate(place, operand, facts)
         return SetReference(apart)
 
@@ -308,6 +321,7 @@ class _Builder:
         try:
             return ALL if self._overlay.is_true(EntityAttribute(*place), facts) else NONE
         except AuthzError:
+            # Leave the error to the check of each subject, where another operand may still decide.
             return UNDECIDED
 
     def _rule(self, entity: EntityRef, call: RuleLeaf, facts: Facts) -> Extent:

@@ -67,12 +67,16 @@ _FEW_RESULTS = 10_000
 _IDS_INSTEAD_OF_SCAN = 50_000  # as UUIDs, half of the largest response
 _READS_AT_ONCE = 500
 _PAIRS_PER_TURN = 5_000
-_UNKNOWN = ""  # the id of an entity that nothing names
+_UNKNOWN = ""  # the id of an entity that occurs in no tuple or attribute
 _NO_FACTS = Facts(frozenset(), {}, {}, {})
 
 
 class _Columns(NamedTuple):
-    """The caller's columns. relations: the name that it gave to each."""
+    """The caller's columns.
+
+    Attributes:
+        relations: The name of the column for each relation and type of subject.
+    """
 
     relations: Mapping[tuple[str, RelationTarget], str]
     attributes: Set[str]
@@ -87,9 +91,12 @@ async def filter_of(
     candidates: ColumnCandidates,
     memory: CheckMemory | None = None,
 ) -> Condition:
-    """A condition that holds for a row exactly if a check of it allows, provided that its columns are as stored.
+    """Return a condition that holds for a row exactly if a check of it allows.
 
-    A column may also hold a subject whose relationship has not started or has ended.
+    This assumes that the row's columns match the stored data. A column may also hold a subject whose relationship has
+    not
+    started or has ended.
+
     Raises NotFound and InvalidRequest for an unknown predicate or column, LimitExceeded for a condition that is too
     large, and the error of a check that fails for some row.
     """
@@ -98,7 +105,7 @@ async def filter_of(
     columns = _columns_of(plan.schema, request)
     search = EntitySearch(reader, plan, snapshot, request, memory)
     expansion = await search.expansion()
-    # All entities with an attribute may be far more than those that the subject reaches.
+    # The entities with an attribute may far outnumber those that the subject reaches, so try a plain lookup first.
     if any(_lists_attribute(leaf, columns) for leaf in all_leaves(expansion.goal)):
         found = lookup_entities(reader, plan, snapshot, request, about=_FEW_RESULTS, memory=memory)
         async with aclosing(found):
@@ -136,7 +143,7 @@ class _FilterTranslation:
         self._done: dict[Expression, Condition | AuthzError] = {}
 
     async def of(self, expression: Expression) -> Condition | AuthzError:
-        """The condition; or why there is none."""
+        """Return the condition for an expression, or the error that prevents one."""
         if expression not in self._done:
             match expression:
                 case UnionOfSets(parts):
@@ -165,6 +172,7 @@ class _FilterTranslation:
         for place, part in enumerate((*parts, *excluded)):
             found = await self.of(part)
             if isinstance(found, AuthzError):
+                # Keep going: a later operand may decide alone, and then the error does not matter.
                 errors.append(found)
                 continue
             conditions.append(found if place < len(parts) else negated(found))
@@ -181,6 +189,7 @@ class _FilterTranslation:
                 allowed = await self._decided(predicate)
                 if not await _allows_unknown(self._search, predicate[1]):
                     return one_of(ID, allowed)
+                # Entities without any data are allowed and cannot be listed, so name the denied ones instead.
                 known = await self._listed([KnownEntities(self._type)]) | self._sources.known_by_request(self._type)
                 return negated(one_of(ID, known - allowed))
             case SubjectItself():
@@ -202,12 +211,16 @@ class _FilterTranslation:
         if column is not None and not edge.is_wildcard and source.sure:
             relation = TypedRelation(self._type, edge.relation, *edge.subject)
             test = _ColumnTest(self._search, self._candidates, relation=relation, subjects=subjects.sure)
-            with suppress(LimitExceeded):  # the entities may be fewer than the exceptions
+            # If the column has too many exceptions, fall back to listing the entities, which may be fewer.
+            with suppress(LimitExceeded):
                 return any_of([await test.condition(column, *source.sure), one_of(ID, source.given_sure)])
         return one_of(ID, await self._listed(source.sure) | source.given_sure)
 
     async def _decided(self, predicate: Predicate) -> Set[str]:
-        """The ids of an intermediate set. Raises the error of a check that fails."""
+        """Return the ids of an intermediate set, after checking the unsure ones.
+
+        Raises the error of a check that fails.
+        """
         known = self._intermediate[predicate]
         while known.unsure:
             part = [*islice(known.unsure, _READS_AT_ONCE)]
@@ -225,7 +238,11 @@ class _FilterTranslation:
         return one_of(ID, await self._listed([WithAttribute(self._type, name, is_true=True)]) - replaced | given)
 
     async def _rule(self, call: RuleCall) -> Condition:
-        """Entities without the attributes share one result, so the others that differ from it are named."""
+        """Return the condition for a rule call.
+
+        Entities without the attributes share one result, so the condition names the entities whose result differs from
+        it.
+        """
         search = self._search
         leaf = RuleLeaf.of(self._search.plan.schema.rules[call.rule], call.arguments)
         at_zero = search.overlay.rule_holds(leaf, EntityRef(self._type, _UNKNOWN), {})
@@ -244,7 +261,7 @@ class _FilterTranslation:
 
 
 class _ColumnTest:
-    """Tests a column for some subjects, and decides by id the rows whose column may not show what holds."""
+    """Tests a column for some subjects, and decides by id the rows whose column may differ from the stored relation."""
 
     def __init__(
         self, search: EntitySearch, candidates: ColumnCandidates, *, relation: TypedRelation, subjects: Set[str]
@@ -258,14 +275,20 @@ class _ColumnTest:
         self._excluded: set[str] = set()
 
     async def condition(self, column: str, listing: Listing) -> Condition:
-        """The test with its exceptions. listing: the entities that hold a subject; used if that takes fewer reads."""
+        """Return the test of a column, with its exceptions by id.
+
+        Args:
+            listing: Lists the entities that hold one of the subjects. It is used if that takes fewer reads.
+        """
         candidates = self._candidates
         relation = self._relation
         several = await candidates.several(relation)
         timed = await candidates.timed(relation)
+        # Listing the holders pays off if they are fewer than the timed relationships, or if it can save a scan.
         most = _IDS_INSTEAD_OF_SCAN if several is None or timed is None else len(timed)
         holders = await self._at_most(listing, most) if most else None
 
+        # A column shows only one of several subjects, so such a row is included by id if any of them matches.
         if several is not None:
             await self._decide_several(several)
         elif holders is not None:
@@ -273,9 +296,11 @@ class _ColumnTest:
         else:
             await self._decide_several(await candidates.scan_several(relation))
 
+        # A column may show a subject whose relationship has not started or has ended.
         if timed is not None:
             await (self._decide_timed([*timed]) if holders is None else self._decide_by_holders([*timed], holders))
         elif holders is not None:
+            # There are too many timed relationships to correct the column, and the holders are the exact answer.
             return one_of(ID, holders)
         else:
             async with aclosing(candidates.scan_timed(relation)) as pages:
@@ -302,14 +327,17 @@ class _ColumnTest:
     async def _decide_timed(self, pairs: Sequence[TimedPair]) -> None:
         for start in range(0, len(pairs), _READS_AT_ONCE):
             part = pairs[start : start + _READS_AT_ONCE]
-            unread = {entity for entity, _ in part if entity not in self._several}  # the others may be large
+            # Entities with several subjects have been read already, and may be large.
+            unread = {entity for entity, _ in part if entity not in self._several}
             read = {entity: ids async for entity, ids in self._held(unread)}
             for entity, subject in part:
                 held = self._several.get(entity) or read[entity]
                 if self._subjects.isdisjoint(held):
+                    # The row is denied, but its column may still show the timed subject and match.
                     if subject in self._subjects:
                         self._excluded.add(entity)
                 elif held != {subject}:
+                    # The row is allowed, but its column may show the timed subject instead of the one that matches.
                     self._included.add(entity)
             _ensure_few(len(self._included) + len(self._excluded))
 

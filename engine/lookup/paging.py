@@ -14,7 +14,7 @@ from typing import Literal, NamedTuple, Protocol
 from ringward.model.turns import give_way
 
 ListKind = Literal["allowed", "only", "except"]
-"""What a list shows: the known ids that are allowed, the only subjects that are, or the exceptions from everyone."""
+"""What a list holds: the known ids that are allowed, the only allowed subjects, or the exceptions from everyone."""
 
 IDS_PER_PART = 200
 """Candidates that are checked together."""
@@ -23,9 +23,12 @@ _MIN_IDS_PER_PART = 64
 
 
 class Window(NamedTuple):
-    """The sorted candidates after ``beyond`` and up to ``through``, which is None for the end of the list.
+    """The sorted candidates of a range of ids.
 
-    unsure: those that need a check; the others are in the list.
+    Attributes:
+        unsure: The candidates that need a check. The others are in the list.
+        beyond: The range begins after this id.
+        through: The range ends with this id; None at the end of the list.
     """
 
     ids: Sequence[str]
@@ -34,7 +37,7 @@ class Window(NamedTuple):
     through: str | None
 
     def continues(self, beyond: str) -> bool:
-        """Whether the list goes on in this window after an id."""
+        """Return whether the list continues in this window after an id."""
         return self.beyond <= beyond and (self.through is None or beyond < self.through)
 
 
@@ -60,9 +63,11 @@ async def candidate_parts(
     cache: WindowCache | None = None,
     kind: ListKind = "allowed",
 ) -> AsyncGenerator[tuple[Sequence[str], Set[str]]]:
-    """The candidates after an id, in parts: some ids in order, and a set that tells which of them need a check.
+    """Yield the candidates after an id in parts: some ids in order, and a set that shows which of them need a check.
 
-    read: returns the window after an id, with about so many candidates. about: how many ids the caller will take.
+    Args:
+        read: Takes an id and a size, and returns the window after that id with about that many candidates.
+        about: About how many ids the caller will take.
     """
     is_further = bool(beyond)
     part_size = min(max(about, _MIN_IDS_PER_PART), IDS_PER_PART) if is_further else IDS_PER_PART
@@ -74,6 +79,7 @@ async def candidate_parts(
         if window is None:
             window = await read(through, window_size)
             seen += len(window.ids)
+            # A first page caches a window only if it has found more candidates than it will take.
             if cache and (is_further or seen > about):
                 cache.keep(kind, window)
         for start in range(bisect_right(window.ids, through), len(window.ids), part_size):

@@ -1,4 +1,4 @@
-"""Turns rewrites around: from a subject to the entities on which it has a permission.
+"""Inverts rewrites, so that they lead from a subject to the entities on which it has a permission.
 
 For one goal, a predicate of an entity type, the rewrites become an expression over sets of entity ids: unions,
 intersections and differences of leaves. A leaf is a set that can be listed (the entities whose relation holds given
@@ -38,9 +38,10 @@ Predicate = tuple[str, str]
 class TupleEdge(NamedTuple):
     """Tuples that lead from subjects of one type and relation to the entities whose relation holds them.
 
-    source: the predicate whose set the subjects are; None for the subject of the lookup. is_stored: False if the schema
-    admits no such tuple, so that only the context can have some. is_wildcard: the tuples hold the wildcard in place of
-    the subject of the lookup.
+    Attributes:
+        source: The predicate whose set the subjects come from; None for the subject of the lookup.
+        is_stored: False if the schema admits no such tuple, so that only the context can have some.
+        is_wildcard: Whether the tuples hold the wildcard instead of the subject of the lookup.
     """
 
     entity_type: str
@@ -99,10 +100,12 @@ SetLeaf = ThroughTuples | IntermediateSet | SubjectItself | WhereTrue | WhereRul
 
 @dataclass(frozen=True, slots=True, eq=False)
 class UnionOfSets:
-    """Union; empty without parts.
+    """A union, which is empty if it has no parts.
 
-    is_plain: it consists of unions and leaves that can be listed only, so what is certain for a leaf is certain for the
-    whole. effort: see ``effort_of``, here and below.
+    Attributes:
+        is_plain: Whether it consists only of unions and of leaves that can be listed. Then an id that is certain for a
+            leaf is certain for the whole.
+        effort: See ``effort_of``. The other operations have the same field.
     """
 
     parts: tuple[Expression, ...]
@@ -111,7 +114,7 @@ class UnionOfSets:
 
     @classmethod
     def of(cls, parts: Iterable[Expression]) -> UnionOfSets:
-        """The union of the parts."""
+        """Return the union of the parts."""
         found = tuple(parts)
         return cls(found, all(map(is_plain, found)), max(map(effort_of, found), default=0))
 
@@ -125,7 +128,7 @@ class IntersectionOfSets:
 
     @classmethod
     def of(cls, parts: Iterable[Expression]) -> IntersectionOfSets:
-        """The intersection of one part or more."""
+        """Return the intersection of one or more parts."""
         found = tuple(sorted(parts, key=effort_of))
         return cls(found, effort_of(found[0]))
 
@@ -140,7 +143,7 @@ class DifferenceOfSets:
 
     @classmethod
     def of(cls, base: Expression, excluded: Expression) -> DifferenceOfSets:
-        """``base not excluded``."""
+        """Return ``base not excluded``."""
         return cls(base, excluded, effort_of(base))
 
 
@@ -148,14 +151,14 @@ Expression = UnionOfSets | IntersectionOfSets | DifferenceOfSets | SetLeaf
 
 
 def is_plain(expression: Expression) -> bool:
-    """True if the set is a union of sets that can be listed."""
+    """Return whether a set is a union of sets that can be listed."""
     if isinstance(expression, UnionOfSets):
         return expression.is_plain
     return not isinstance(expression, IntersectionOfSets | DifferenceOfSets | WhereRule)
 
 
 def effort_of(expression: Expression) -> int:
-    """How much may have to be listed for the set: 2 for all entities, 1 for those with an attribute, 0 for less."""
+    """Rank how much may have to be listed for a set: 2 for all entities, 1 for those with an attribute, else 0."""
     match expression:
         case UnionOfSets() | IntersectionOfSets() | DifferenceOfSets():
             return expression.effort
@@ -169,23 +172,28 @@ def effort_of(expression: Expression) -> int:
 
 @dataclass(frozen=True, slots=True)
 class ReverseExpansion:
-    """The expressions of one goal for one type of subject. intermediate: what each intermediate set consists of."""
+    """The expressions of one goal for one type of subject.
+
+    Attributes:
+        intermediate: The expression that defines each intermediate set.
+    """
 
     goal: Expression
     intermediate: Mapping[Predicate, Expression]
 
     def subject_predicates(self) -> list[str]:
-        """The predicates of the subject's own entity that the expressions depend on."""
+        """Return the predicates of the subject's own entity that the expressions depend on."""
         leaves = (leaf for one in (self.goal, *self.intermediate.values()) for leaf in all_leaves(one))
         return sorted({leaf.name for leaf in leaves if isinstance(leaf, WhereSubjectHas)})
 
 
 def reverse_expand(plan: Plan, goal: Predicate, subject: SubjectRef, overlay: Overlay) -> ReverseExpansion:
-    """The expressions for a goal, which must be a predicate of its type."""
+    """Return the expressions for a goal, which must be a predicate of its type."""
     target = RelationTarget(subject.type, subject.relation)
     if overlay.subjects:
         return _GoalExpansion(plan, target, overlay).whole(goal)
-    return plan.derived(_reverse_without_context, goal, target)  # a tenth of the engine's CPU for a lookup
+    # Without contextual tuples the result can be cached, which saves a tenth of the engine's CPU for a lookup.
+    return plan.derived(_reverse_without_context, goal, target)
 
 
 def _reverse_without_context(plan: Plan, goal: Predicate, target: RelationTarget) -> ReverseExpansion:
@@ -193,14 +201,17 @@ def _reverse_without_context(plan: Plan, goal: Predicate, target: RelationTarget
 
 
 def driving_leaves(expression: Expression) -> Iterator[SetLeaf]:
-    """Leaves whose sets together contain the whole set: all of a union, the easiest part of an intersection."""
+    """Yield leaves whose sets together contain the whole set.
+
+    These are all parts of a union, the cheapest part of an intersection, and the base of a difference.
+    """
     return _leaves(
         expression, lambda found: (found.parts[0],) if isinstance(found, IntersectionOfSets) else (found.base,)
     )
 
 
 def all_leaves(expression: Expression) -> Iterator[SetLeaf]:
-    """All leaves."""
+    """Yield all leaves of an expression."""
     return _leaves(
         expression, lambda found: found.parts if isinstance(found, IntersectionOfSets) else (found.base, found.excluded)
     )
@@ -209,7 +220,7 @@ def all_leaves(expression: Expression) -> Iterator[SetLeaf]:
 def _leaves(
     expression: Expression, parts_of: Callable[[IntersectionOfSets | DifferenceOfSets], tuple[Expression, ...]]
 ) -> Iterator[SetLeaf]:
-    """Each leaf once, though a predicate that several others refer to is part of several expressions."""
+    """Yield each leaf once, even if its predicate is part of several expressions."""
     seen: set[int] = set()
     stack = [expression]
     while stack:
@@ -227,11 +238,17 @@ def _leaves(
 
 
 _DEEPEST = 100
-"""Predicates expanded within each other. The next one becomes an intermediate set, which bounds the stack."""
+"""The most predicates that are expanded within each other.
+
+The next one becomes an intermediate set, which bounds the stack.
+"""
 
 
 class _GoalExpansion:
-    """Expands one goal. A predicate met again during its own expansion is on a cycle, so an intermediate set too."""
+    """Expands one goal.
+
+    A predicate that occurs again during its own expansion is on a cycle, and so becomes an intermediate set too.
+    """
 
     def __init__(self, plan: Plan, target: RelationTarget, overlay: Overlay) -> None:
         self._schema: CompiledSchema = plan.schema
@@ -246,7 +263,9 @@ class _GoalExpansion:
         self._expanded: dict[Predicate, Expression] = {}
 
     def whole(self, goal: Predicate) -> ReverseExpansion:
-        """The goal and all intermediate sets, expanded again until no more of them turn up."""
+        """Return the expressions of the goal and of all intermediate sets."""
+        # A predicate may turn out to be an intermediate set after it was inlined elsewhere, so repeat until no new one
+        # appears.
         while True:
             before = len(self._intermediate)
             self._expanded = {}
@@ -262,7 +281,7 @@ class _GoalExpansion:
                 return ReverseExpansion(expression, intermediate)
 
     def _predicate(self, predicate: Predicate) -> Expression:
-        """The set of a predicate, as part of another predicate of its entity."""
+        """Return the set of a predicate, as an operand of another predicate of its entity."""
         if predicate in self._open or len(self._open) == _DEEPEST:
             self._intermediate.add(predicate)
         if predicate in self._intermediate:
@@ -322,7 +341,10 @@ class _GoalExpansion:
         return ThroughTuples(tuple(edges))
 
     def _tuple_to_userset(self, kind: str, relation: str, name: str) -> Expression:
-        """An arrow leads to the entity that a tuple points at, whatever relation of it the tuple names."""
+        """Return the set of an arrow.
+
+        An arrow leads to the entity that a tuple points at, and ignores the subject relation of the tuple.
+        """
         declared = self._schema.entities[kind].relations[relation]
         given = self._contextual.get((kind, relation), set())
         return ThroughTuples(

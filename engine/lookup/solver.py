@@ -38,7 +38,11 @@ _EQUATIONS_PER_TURN = 25
 
 @dataclass(frozen=True, slots=True)
 class SetAlgebra(Generic[S]):
-    """The operations of one representation of sets of subjects. convert: into that representation."""
+    """The operations of one representation of sets of subjects.
+
+    Attributes:
+        convert: Converts ids to that representation.
+    """
 
     convert: Callable[[SubjectIds], S]
     union: Callable[[Sequence[S]], S]
@@ -57,7 +61,11 @@ class Solver:
         self._order: list[tuple[Sequence[Place], bool]] = []
 
     async def at(self, wanted: Place, holding: Mapping[DirectSubjects, frozenset[str]]) -> Extent:
-        """The set at a place; NONE if it has no equation. holding: the direct subjects within the window."""
+        """Return the set at a place; NONE if it has no equation.
+
+        Args:
+            holding: The direct subjects of each relation within the window.
+        """
         found: dict[Place, tuple[SubjectIds, SubjectIds]] = {}
         await self.solve(_OF_IDS, lambda direct: SubjectIds(holding[direct]), found)
         return Extent(*found.get(wanted, NONE))
@@ -77,7 +85,7 @@ class Solver:
                 await give_way()
 
     async def _sort(self) -> list[tuple[Sequence[Place], bool]]:
-        """Each component after those that it leads to, and whether it is a cycle."""
+        """Return the strongly connected components, each after those it refers to, and with whether it is a cycle."""
         successors: dict[Place, list[Place]] = {}
         for place, equation in self._equations.items():
             successors[place] = [below for below in _references(equation) if below in self._equations]
@@ -99,7 +107,7 @@ class _EquationEvaluation(Generic[S]):
     _found: dict[Place, tuple[S, S]]
     _holding: Callable[[DirectSubjects], S]
     _algebra: SetAlgebra[S]
-    _has_met_undecided: bool = False  # until then, both ends of an extent are the same
+    _has_met_undecided: bool = False  # while False, both ends of the extent are equal, so one evaluation is enough
 
     def solve(self, place: Place) -> None:
         """Solve a place that is on no cycle."""
@@ -109,7 +117,7 @@ class _EquationEvaluation(Generic[S]):
         self._found[place] = certain, self._side(equation, _POSSIBLE, {}, {}) if self._has_met_undecided else certain
 
     async def solve_cycle(self, component: Sequence[Place]) -> None:
-        """Solve the places of common cycles."""
+        """Solve the places of one strongly connected component, by the alternating fixpoint."""
         certain = dict.fromkeys(component, self._algebra.convert(NOBODY))
         while True:
             possible = await self._grown(component, _POSSIBLE, excluded=certain)
@@ -120,7 +128,12 @@ class _EquationEvaluation(Generic[S]):
         self._found.update({place: (certain[place], possible[place]) for place in component})
 
     async def _grown(self, component: Sequence[Place], side: int, *, excluded: Mapping[Place, S]) -> dict[Place, S]:
-        """One side of the sets of a component, grown from nobody; in exclusions its places count as ``excluded``."""
+        """Return the least fixed point of one side of a component's sets.
+
+        Args:
+            side: ``_CERTAIN`` or ``_POSSIBLE``.
+            excluded: The fixed sets that the component's places have where they are excluded.
+        """
         growing = dict.fromkeys(component, self._algebra.convert(NOBODY))
         dependents: dict[Place, list[Place]] = {place: [] for place in component}
         for place in component:
@@ -150,6 +163,7 @@ class _EquationEvaluation(Generic[S]):
             return extent[side]
         if isinstance(equation, CombinedSets):
             parts = [self._side(operand, side, growing, excluded) for operand in equation.operands]
+            # A complement swaps the sides: a subject is certainly outside a set only if it is not possibly in it.
             parts += [algebra.complement(self._side(one, 1 - side, excluded, excluded)) for one in equation.excluded]
             return algebra.union(parts) if equation.is_union else algebra.intersection(parts)
         if isinstance(equation, DirectSubjects):

@@ -41,15 +41,21 @@ def lookup_subjects(
     memory: CheckMemory | None = None,
     cache: WindowCache | None = None,
 ) -> AsyncGenerator[str]:
-    """Ids in byte order, without repetition, each exactly if a check of it allows; about: how many are awaited.
+    """Yield the ids of the subjects that a check would allow, in byte order and without duplicates.
 
     Where subjects that no tuple names are allowed, the list has those that occur in tuples at the snapshot or in the
     context; for a type with ``@type.name`` in the schema, all its known entities. If the schema declares a wildcard
     for the type, ``*`` is listed exactly if every subject is allowed.
 
     A subject whose check fails ends the list with that error in its place, and errors that end a whole check are raised
-    as in ``engine/check/check.py``; so a list that ends without error is complete. Raises NotFound for an unknown type
-    or predicate, LimitExceeded for too many equations.
+    as in ``engine/check/check.py``; so a list that ends without error is complete.
+
+    Args:
+        about: About how many ids the caller will take.
+
+    Raises:
+        NotFound: For an unknown type or predicate.
+        LimitExceeded: For too many equations.
     """
     return _SubjectSearch(reader, plan, snapshot, request, memory).ids("allowed", about=about, cache=cache)
 
@@ -57,7 +63,8 @@ def lookup_subjects(
 class SubjectList(NamedTuple):
     """The subjects with the ids, or with ``is_everyone`` all subjects of the type except these.
 
-    has_wildcard: the schema declares a wildcard for the type.
+    Attributes:
+        has_wildcard: Whether the schema declares a wildcard for the type.
     """
 
     is_everyone: bool
@@ -75,12 +82,14 @@ async def lookup_subject_list(
     memory: CheckMemory | None = None,
     cache: WindowCache | None = None,
 ) -> SubjectList:
-    """Exactly the allowed subjects, whether tuples name them or not. Order and errors are as in ``lookup_subjects``.
+    """Return exactly the allowed subjects, whether tuples name them or not.
 
-    The ids never have ``*`` if the schema declares a wildcard for the type. Also raises the error of a check that fails
-    for subjects that no tuple names.
+    Order and errors are as in ``lookup_subjects``. The ids never include ``*`` if the schema declares a wildcard for
+    the
+    type. Also raises the error of a check that fails for subjects that no tuple names.
     """
     lookup = _SubjectSearch(reader, plan, snapshot, request, memory)
+    # On a further page, a cached window shows which kind of list this is, without building the equations.
     if cache and request.beyond and cache.find("only", request.beyond):
         is_everyone = False
     elif cache and request.beyond and cache.find("except", request.beyond):
@@ -109,7 +118,7 @@ class _SubjectSearch:
         self.has_wildcard = not request.subject_relation and request.subject_type in plan.schema.wildcard_types
 
     async def ids(self, kind: ListKind, *, about: int, cache: WindowCache | None) -> AsyncGenerator[str]:
-        """The exceptions from everyone; or the known subjects that are allowed, and the wildcard if all are."""
+        """Yield the denied subjects for the kind "except", else the known allowed ones, with the wildcard if all are."""
         lists_denied = kind == "except"
         read = partial(self._window, lists_denied=lists_denied)
         parts = candidate_parts(read, beyond=self._request.beyond, about=about, cache=cache, kind=kind)
@@ -123,13 +132,16 @@ class _SubjectSearch:
                         yield found
 
     async def allows_strangers(self) -> bool:
-        """The verdict for subjects that no tuple names; raises the error of their check if it fails."""
+        """Return whether subjects that no tuple names are allowed; raise the error of their check if it fails."""
         equations, solver = await self._equations()
         extent = await solver.at(_place(self._request), dict.fromkeys(equations.direct, frozenset()))
         return extent.certain.has(STRANGER) or (extent.possible.has(STRANGER) and await self._is_allowed(STRANGER))
 
     async def _allows_all(self) -> bool:
-        """True if no subject is denied. One whose check fails counts as denied; the list fails where it stands."""
+        """Return whether no subject is denied.
+
+        A subject whose check fails counts as denied here. The list itself fails when it reaches that subject.
+        """
         if not await self.allows_strangers():
             return False
         parts = candidate_parts(partial(self._window, lists_denied=True), beyond="", about=_MAX_WINDOW)
@@ -143,7 +155,7 @@ class _SubjectSearch:
         return True
 
     async def _equations(self) -> tuple[Equations, Solver]:
-        """The equations and their solver, built by the first call."""
+        """Return the equations and their solver, which the first call builds."""
         if self._built is None:
             request = self._request
             schema = self._plan.schema
@@ -157,11 +169,16 @@ class _SubjectSearch:
         return self._built
 
     async def _window(self, beyond: str, about: int, *, lists_denied: bool) -> Window:
-        """The next subjects that may be allowed; with ``lists_denied``, that may be denied unlike strangers."""
+        """Return the next window of subjects that may be allowed.
+
+        Args:
+            lists_denied: Return those that may be denied instead, although subjects without tuples are allowed.
+        """
         request = self._request
         equations, solver = await self._equations()
         if lists_denied and not (equations.has_exclusion or equations.has_subject_arrow):
-            return Window((), frozenset(), beyond, None)  # data can only add to what strangers may do
+            # More data can then only grant more, so nobody is denied what strangers may do.
+            return Window((), frozenset(), beyond, None)
         about = min(max(about, _MIN_WINDOW), _MAX_WINDOW)
         stored = [direct for direct in equations.direct if direct.is_stored]
         target = (request.subject_type, request.subject_relation)
@@ -174,6 +191,8 @@ class _SubjectSearch:
         candidates = set(extent.possible.ids)
         if lists_denied:
             candidates |= extent.certain.ids
+        # The sets name only subjects of the relations that were read. That is not enough to list "everybody except", or
+        # to find who is denied by their own entity.
         needs_all_known = equations.has_subject_arrow if lists_denied else extent.possible.is_complement
         if needs_all_known:
             listing, named = self._known_subjects
@@ -181,6 +200,7 @@ class _SubjectSearch:
             ends += [] if known.through is None else [known.through]
             candidates.update(known.ids, *holding.values(), named)
             candidates.update([WILDCARD] if self.has_wildcard else [])
+        # The solution is valid only as far as every list is complete.
         through = min(ends, default=None)
         within = {found for found in candidates if beyond < found and (through is None or found <= through)}
         certain = extent.certain.among(within)
@@ -188,11 +208,12 @@ class _SubjectSearch:
         ids = within - certain if lists_denied else possible
         unsure = possible - certain
         if self.has_wildcard and WILDCARD in within:
+            # The wildcard is passed on undecided: ``ids`` lists it only if all subjects are allowed.
             ids.add(WILDCARD)
         return Window(sorted(ids), unsure, beyond, through)
 
     async def _is_allowed(self, subject_id: str) -> bool:
-        """The verdict of a check of one subject; raises the error of a check that fails."""
+        """Return whether a check allows one subject; raise its error if it fails."""
         return (await self._check(subject_id)).verdict() is Verdict.ALLOWED
 
     async def _check(self, subject_id: str) -> CheckAnswer:

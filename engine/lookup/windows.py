@@ -41,8 +41,11 @@ _FEW_IDS = 64
 class Windows:
     """Windows over the set of one expression.
 
-    scope: the only ids to look at; None for all. is_restricted: the sources have only a part of the ids, so that they
-    show which ids are in a set, and never which are not. traversed: the ids of the intermediate sets.
+    Args:
+        scope: The only ids to consider; None for all.
+        is_restricted: Whether the sources have only some of the ids. Then they show which ids are in a set, but never
+            which are not.
+        traversed: The number of ids in the intermediate sets.
     """
 
     def __init__(
@@ -70,7 +73,7 @@ class Windows:
         self._given = sorted(NO_IDS.union(*(source.given_sure | source.given_unsure for source in driving)))
 
     def list_all_leaves(self) -> bool:
-        """Leave only rules open from now on, whatever the lists cost. Returns False if that changes nothing."""
+        """List every leaf but rules from now on, whatever it costs, and return whether that changes anything."""
         before = self._bounding
         self._along = [leaf for leaf in self._testing if not isinstance(leaf, WhereRule)]
         self._bounding = (*self._driving, *self._along)
@@ -78,7 +81,7 @@ class Windows:
         return self._bounding != before
 
     async def following(self, beyond: str, about: int) -> Window:
-        """The window beyond an id, with about so many candidates unless that is too few or too many.
+        """Return the window after an id, with about ``about`` candidates unless that is too few or too many.
 
         Every window looks into every list, so it should have some candidates for each. It may also be as large as the
         intermediate sets, which a page has to find again for a new window.
@@ -88,6 +91,8 @@ class Windows:
         listed = await self._listed(self._together, beyond, about)
         start = bisect_right(self._given, beyond)
         given = self._given[start : start + about]
+        # The driving leaves give the candidates, but only up to where the first list is cut off: beyond that, some may
+        # be missing.
         driven = [part for leaf in self._driving for part in (*listed[leaf].sure, *listed[leaf].unsure)]
         bounding = [part for leaf in self._bounding for part in (*listed[leaf].sure, *listed[leaf].unsure)]
         ends = [part.through for part in bounding if part.through is not None]
@@ -102,6 +107,8 @@ class Windows:
         if not candidates:
             return Window((), NO_IDS, beyond, through)
         last = max(candidates)
+        # Now that the number of candidates is known, list the other leaves, and again those whose lists ended too
+        # early.
         short = [leaf for leaf in self._along if not listed[leaf].reaches(last)]
         open_leaves = [leaf for leaf in self._testing if leaf in short or leaf not in listed]
         listed |= await self._tested(open_leaves, candidates, beyond)
@@ -121,7 +128,7 @@ class Windows:
         return await self._listed(_Lists(self._sources, affordable), beyond, about)
 
     def _affordable(self, testing: Iterable[SetLeaf], candidates: int) -> list[SetLeaf]:
-        """The leaves with few enough lists for so many candidates."""
+        """Return the leaves whose lists are few enough to be worth reading for this many candidates."""
         most = _LISTS_PER_CANDIDATE * candidates + _FEW_LISTS
         return [leaf for leaf in testing if not isinstance(leaf, WhereRule) and _lists_of(self._sources[leaf]) <= most]
 
@@ -131,7 +138,11 @@ class Windows:
 
 
 class GivenWindows:
-    """Windows of a fixed size over ids that are known without listing. unsure: those that need a check."""
+    """Windows of a fixed size over ids that are known without listing.
+
+    Args:
+        unsure: The ids that need a check.
+    """
 
     def __init__(self, ids: Iterable[str], *, unsure: Set[str], size: int) -> None:
         self._ids = sorted(ids)
@@ -139,7 +150,7 @@ class GivenWindows:
         self._size = size
 
     async def following(self, beyond: str, _about: int) -> Window:
-        """The window beyond an id."""
+        """Return the window after an id."""
         start = bisect_right(self._ids, beyond)
         ids = self._ids[start : start + self._size]
         through = ids[-1] if start + self._size < len(self._ids) else None
@@ -153,12 +164,16 @@ class _Listed(NamedTuple):
     unsure: Sequence[IdRange]
 
     def reaches(self, last: str) -> bool:
-        """True if all lists are complete up to an id."""
+        """Return whether all lists are complete up to an id."""
         return all(part.through is None or part.through >= last for part in (*self.sure, *self.unsure))
 
 
 class _Lists:
-    """The lists of some leaves, read together. lists: how many the store looks into."""
+    """The lists of some leaves, read together.
+
+    Attributes:
+        lists: The number of lists that the store looks into.
+    """
 
     def __init__(self, sources: Mapping[SetLeaf, CandidateSource], of: Sequence[SetLeaf]) -> None:
         self._sources = {leaf: sources[leaf] for leaf in of}
@@ -168,7 +183,7 @@ class _Lists:
         self.lists = sum(map(_size_of, self.parts.listings))
 
     def by_leaf(self, ranges: Sequence[IdRange]) -> dict[SetLeaf, _Listed]:
-        """The results for the parts, aligned with them, as results for each leaf."""
+        """Group the results, which are in the order of ``parts.listings``, by leaf."""
         numbers = iter(self.parts.numbers)
         return {
             leaf: _Listed(
@@ -184,19 +199,23 @@ def _lists_of(source: CandidateSource) -> int:
 
 
 def _size_of(listing: Listing) -> int:
-    """How many lists the store looks into, which is the cost of a short window."""
+    """Return how many lists the store looks into for a listing, which is the cost of a short window."""
     return len(listing.subject_ids) if isinstance(listing, EntitiesHolding) else 1
 
 
 class DisjointListings(NamedTuple):
-    """Listings without common subjects. numbers: for each original listing, the parts it consists of."""
+    """Listings without common subjects.
+
+    Attributes:
+        numbers: For each original listing, the indexes of the listings that it was split into.
+    """
 
     listings: Sequence[Listing]
     numbers: Sequence[Sequence[int]]
 
 
 def disjoint(listings: Sequence[Listing]) -> DisjointListings:
-    """Listings split so that their common subjects are listed once.
+    """Split listings so that their common subjects are listed once.
 
     ``view = edit or parent.view`` with ``edit = owner or parent.edit`` looks below the folders that the subject may
     view and below those that it may edit, and the latter are among the former.
@@ -220,7 +239,7 @@ def disjoint(listings: Sequence[Listing]) -> DisjointListings:
 
 
 def _by_owners(listings: Mapping[int, EntitiesHolding]) -> Mapping[tuple[int, ...], Sequence[str]]:
-    """The subjects of some listings, by the numbers of the listings that have them."""
+    """Group the subjects of some listings by the numbers of the listings that have them."""
     if len(listings) == 1:
         return {(number,): listing.subject_ids for number, listing in listings.items()}
     owners: dict[str, tuple[int, ...]] = {}
@@ -241,13 +260,14 @@ class _CandidateBounds(NamedTuple):
 
 
 def _bounds(source: CandidateSource, listed: _Listed, candidates: set[str]) -> _CandidateBounds:
-    """What the lists of a leaf show of the candidates; nothing of those beyond the end of a list."""
+    """Return the candidates that are certainly, and possibly, in the set of a leaf."""
     sure = candidates & source.given_sure
     sure.update(*(candidates.intersection(part.ids) for part in listed.sure))
     possible = sure | (candidates & source.given_unsure)
     possible.update(*(candidates.intersection(part.ids) for part in listed.unsure))
     through = min((part.through for part in (*listed.sure, *listed.unsure) if part.through is not None), default=None)
     if through is not None:
+        # A list that was cut off says nothing about the candidates beyond its end.
         possible |= {one for one in candidates if one > through}
     return _CandidateBounds(sure - source.doubted, possible)
 
@@ -255,8 +275,8 @@ def _bounds(source: CandidateSource, listed: _Listed, candidates: set[str]) -> _
 class _WindowEvaluation:
     """Set algebra over the candidates; a leaf that was not listed may contain any of them.
 
-    is_restricted: see ``Windows``. An id missing in such a set may be in it all the same, so a difference with one has
-    no certain ids.
+    Args:
+        is_restricted: See ``Windows``.
     """
 
     def __init__(self, known: Mapping[SetLeaf, _CandidateBounds], candidates: set[str], *, is_restricted: bool) -> None:
@@ -266,7 +286,7 @@ class _WindowEvaluation:
         self._done: dict[int, _CandidateBounds] = {}
 
     def of(self, expression: Expression) -> _CandidateBounds:
-        """The bounds of an expression; one that is part of several is evaluated once."""
+        """Return the bounds of an expression; one that is part of several is evaluated once."""
         done = self._done.get(id(expression))
         if done is None:
             done = self._done[id(expression)] = self._evaluated(expression)
@@ -289,7 +309,9 @@ class _WindowEvaluation:
             case DifferenceOfSets(base, excluded):
                 left = self.of(base)
                 right = self.of(excluded)
+                # An id that a restricted set lacks may still be in it, so nothing certainly escapes the exclusion.
                 certain = set() if self._is_restricted else left.certain - right.possible
                 return _CandidateBounds(certain, left.possible - right.certain)
             case _:
+                # A leaf that was not listed may contain any candidate.
                 return self._known.get(expression) or _CandidateBounds(set(), self._candidates)

@@ -1,1 +1,16 @@
-"""The types that all layers share: requests, tuples, snapshots and errors. Imports no other layer."""
+"""Defines the types that all layers share: requests, tuples, snapshots and errors.
+
+This package imports no other layer.
+
+    tuples.py, attributes.py, periods.py, identifiers.py   the data, its text forms, and valid ids and names
+    check.py, lookup.py, expand.py, conditions.py          the requests and answers of queries
+    snapshot.py                                            snapshots and snap tokens
+    errors.py                                              the tree of errors
+    caller.py, current_call.py                             the caller and the state of the current call
+    history.py, decision_log.py                            entries and queries of the two audit trails
+    context_mask.py, erasure.py                            masking context data, and erasing a subject
+    turns.py                                               sharing the event loop among tenants
+    backoff.py, suggestions.py, xid.py                     retry pauses, "did you mean", and sortable ids
+
+Start at tuples.py, then read check.py.
+"""

@@ -1,4 +1,4 @@
-"""Attribute values: their kinds, zero values and text form ``type:id$name|kind:value``."""
+"""Defines attribute values: their kinds, zero values and text form ``type:id$name|kind:value``."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BOOLEANS = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
 }
-"""The spellings that Go reads as booleans, and so Permify in attributes and in settings."""
+"""The spellings of booleans that Go accepts, and therefore Permify, in attributes and in settings."""
 
 MISTYPED_LIST = "blanks, quotes, brackets and empty items count in a list; write a,b unless they are meant"
 
@@ -43,7 +43,10 @@ class AttributeKind(IntEnum):
 
     @classmethod
     def parse(cls, text: str) -> AttributeKind:
-        """Read ``boolean``, ``string[]`` … Raises InvalidRequest, quoting the text, for any other word."""
+        """Parse a keyword such as ``boolean`` or ``string[]``.
+
+        Raises InvalidRequest, quoting the text, for any other word.
+        """
         name = text.removesuffix("[]").upper() + ("_ARRAY" if text.endswith("[]") else "")
         if not text.isascii() or text != text.lower() or "_" in text or name not in cls.__members__:
             raise InvalidRequest(f"unknown attribute kind {text!r}", ErrorCode.INVALID_ARGUMENT)
@@ -79,14 +82,17 @@ _ZEROS: dict[AttributeKind, Scalar] = {
 
 
 class AttributeValue(NamedTuple):
-    """A value with its kind; lists are tuples. Integers fit in 32 bits."""
+    """A value with its kind.
+
+    Lists are tuples, and integers fit in 32 bits.
+    """
 
     kind: AttributeKind
     value: PlainValue
 
     @classmethod
     def parse(cls, kind: AttributeKind, texts: Sequence[str]) -> AttributeValue:
-        """Read a value from the text of each element, or from a single one if the kind is no list.
+        """Parse a value from the text of each element, or from a single text if the kind is not a list.
 
         Raises InvalidRequest, quoting the text, for one that is not of the kind.
         """
@@ -94,9 +100,11 @@ class AttributeValue(NamedTuple):
         return cls(kind, items if kind.is_array else items[0])
 
     def mistyped_list(self) -> str:
-        """A list of strings as JSON, if it looks like ``a, b`` or ``["a","b"]`` split at commas; else nothing.
+        """Return a list of strings as JSON if it looks mistyped, else the empty string.
 
-        Of a long list, only the part around the first such item is shown.
+        It looks mistyped if it seems to be ``a, b`` or ``["a","b"]`` split at commas. Of a long list, only the part
+        around the
+        first suspicious item is shown.
         """
         if self.kind is not AttributeKind.STRING_ARRAY or not (isinstance(self.value, tuple) and self.value):
             return ""
@@ -109,13 +117,13 @@ class AttributeValue(NamedTuple):
         return shown if len(items) <= _MAX_SHOWN else f"{shown} and {len(items) - _MAX_SHOWN} more"
 
     def __str__(self) -> str:
-        """The text form ``kind:value``, list elements joined by commas."""
+        """Return the text form ``kind:value``, with list elements joined by commas."""
         items = self.value if isinstance(self.value, tuple) else (self.value,)
         return f"{self.kind.keyword}:{','.join(_print_scalar(item) for item in items)}"
 
 
 class EntityAttribute(NamedTuple):
-    """Which attribute of which entity: the key a value is stored under."""
+    """The key of an attribute value: an entity and the name of the attribute."""
 
     entity_type: str
     entity_id: str
@@ -132,13 +140,16 @@ class Attribute(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Attribute:
-        """Read ``type:id$name|kind:value``. Raises InvalidRequest, quoting the text, for any other shape."""
+        """Parse ``type:id$name|kind:value``.
+
+        Raises InvalidRequest, quoting the text, for any other shape.
+        """
         owner, dollar, rest = text.lstrip().partition("$")
         name, bar, typed = rest.partition("|")
         kind_text, colon, value = typed.partition(":")
         if not (dollar and bar and colon and name) or "$" in name:
             raise InvalidRequest(f"expected type:id$name|kind:value, got {text!r}", ErrorCode.VALIDATION)
-        has_times = re.search(r"\s(from|until)\s+\d{4}-\S+:", value)  # which only a relationship can have
+        has_times = re.search(r"\s(from|until)\s+\d{4}-\S+:", value)  # only a relationship can have times
         if "|" in value or has_times:
             message = f"a value in a text has no '|', start or end (Data.Write takes any value), got {text!r}"
             raise InvalidRequest(message, ErrorCode.VALIDATION)
@@ -153,12 +164,12 @@ class Attribute(NamedTuple):
         return EntityAttribute(self.entity_type, self.entity_id, self.name)
 
     def __str__(self) -> str:
-        """The text form ``type:id$name|kind:value``."""
+        """Return the text form ``type:id$name|kind:value``."""
         return f"{self.entity_type}:{self.entity_id}${self.name}|{self.value}"
 
 
 def list_warning(item: object) -> str:
-    """The warning for an attribute whose list looks mistyped, with how it was read; empty for anything else."""
+    """Return a warning for an attribute whose list looks mistyped, showing how it was read; else the empty string."""
     if not isinstance(item, Attribute):
         return ""
     if shown := item.value.mistyped_list():
@@ -167,7 +178,7 @@ def list_warning(item: object) -> str:
 
 
 def _parse_scalar(kind: AttributeKind, text: str) -> Scalar:
-    """The value of a text; blanks around it belong to a string, and to nothing else."""
+    """Parse one value; surrounding whitespace is kept in a string, and ignored otherwise."""
     if kind is AttributeKind.STRING:
         return text
     text = text.strip()
@@ -180,6 +191,7 @@ def _parse_scalar(kind: AttributeKind, text: str) -> Scalar:
                 if INT32_MIN <= number <= INT32_MAX:
                     return number
                 raise ValueError("does not fit in 32 bits")
+            # float() alone would also accept underscores and non-ASCII digits.
             case AttributeKind.DOUBLE if not re.search(r"[_\s]|[^\x00-\x7f]", text):
                 return float(text)
             case _:

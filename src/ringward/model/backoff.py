@@ -14,7 +14,8 @@ _MAX_DOUBLINGS = 60  # an outage may last for any number of attempts, and a floa
 class Backoff:
     """Pauses that start at ``first_s`` and double up to ``longest_s``.
 
-    jitter: the range of a random factor, applied after the cap, so that nodes do not all retry at the same moment.
+    Attributes:
+        jitter: The range of a random factor, applied after the cap, so that nodes do not all retry at the same moment.
     """
 
     first_s: float
@@ -22,7 +23,12 @@ class Backoff:
     jitter: tuple[float, float] = (1.0, 1.0)
 
     def pause_s(self, retries: int, chance: Callable[[], float] = random.random) -> float:
-        """The pause after this many earlier pauses. chance: returns a random number from 0 to 1."""
+        """Return the next pause, in seconds.
+
+        Args:
+            retries: The number of earlier pauses.
+            chance: Returns a random number from 0 to 1.
+        """
         low, high = self.jitter
         factor = low if low == high else low + (high - low) * chance()
         return min(self.first_s * 2.0 ** min(retries, _MAX_DOUBLINGS), self.longest_s) * factor

@@ -1,4 +1,4 @@
-"""The authenticated caller of an RPC: its name, its roles, and the tenants it may use."""
+"""Defines the authenticated caller of an RPC: its name, its roles, and the tenants it may use."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ UNSCOPED_ROLES = ALL_ROLES - {Role.INSIGHT}
 
 
 def granted_roles(named: Iterable[Role]) -> frozenset[Role]:
-    """The roles of a caller who was given these: admin includes all others."""
+    """Return the effective roles of a caller who was given these; admin includes all others."""
     roles = frozenset(named)
     return ALL_ROLES if Role.ADMIN in roles else roles
 
 
 def is_tenant_pattern(text: str) -> bool:
-    """True for a tenant id, for a prefix followed by ``*``, and for ``*`` alone."""
+    """Return whether a text is a tenant id, a prefix followed by ``*``, or ``*`` alone."""
     return _TENANT_PATTERN.fullmatch(text) is not None
 
 
@@ -69,7 +69,7 @@ class TenantScope:
         return (*self._ids, *(f"{prefix}*" for prefix in self._prefixes))
 
     def first_from(self, tenant: str) -> str | None:
-        """The least id of the set that is not less than this one; None if there is none."""
+        """Return the smallest id in the set that is not less than this one; None if there is none."""
         if tenant in self:
             return tenant
         position = bisect_left(self._starts, tenant)
@@ -80,11 +80,16 @@ ALL_TENANTS = TenantScope(["*"])
 
 
 class Caller:
-    """Who makes a call. name: shown in the decision log and the history; never a secret, and empty on an open node.
+    """The identity and rights of a client.
 
-    is_revoked: set when its key is removed or its rights change. verify: raises Unauthenticated once its token no
-    longer holds. Both end its open streams. roles_hint, tenants_hint: appended to refusals, to say where its rights
-    come from.
+    Args:
+        name: Shown in the decision log and the history. Never a secret, and empty on a node without authentication.
+
+    Attributes:
+        is_revoked: Set when the caller's key is removed or its rights change. This ends its open streams.
+        verify: Raises Unauthenticated once the caller's token is no longer valid. This also ends its open streams.
+        roles_hint: Appended to refusals, to say where the caller's roles come from.
+        tenants_hint: The same for its tenants.
     """
 
     __slots__ = ("_name", "is_revoked", "roles", "roles_hint", "tenants", "tenants_hint", "verify")
@@ -110,7 +115,11 @@ class Caller:
         return self._name
 
     def require_role(self, role: Role, action: str) -> None:
-        """Raise PermissionDenied, naming the role, unless the caller has it. action: what needs the role."""
+        """Raise PermissionDenied, naming the role, unless the caller has it.
+
+        Args:
+            action: What needs the role, for the message.
+        """
         if role not in self.roles:
             held = ", ".join(each for each in Role if each in self.roles) or "none"
             hint = "; insight.keys, insight.scope and authn.keys_file grant it" if role is Role.INSIGHT else ""

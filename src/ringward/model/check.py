@@ -1,4 +1,4 @@
-"""The requests and answers of permission checks."""
+"""Defines the requests and answers of permission checks."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ def value_class(cls: type[T]) -> type[T]:
 
 
 class Verdict(Enum):
-    """The outcome of a check that could be decided. A failure is an error, never a verdict."""
+    """The outcome of a check that could be decided.
+
+    A failure is an error, never a verdict.
+    """
 
     ALLOWED = "allowed"
     DENIED = "denied"
@@ -37,10 +40,12 @@ class Verdict(Enum):
 
 @dataclass(frozen=True)
 class Context:
-    """What a request adds to the snapshot for its own evaluation only.
+    """The data that a request adds to the snapshot, for its own evaluation only.
 
-    tuples and attributes overlay the stored ones and are not held against the schema; data is JSON-shaped, numbers as
-    floats, and visible to rules alone.
+    Attributes:
+        tuples: Overlay the stored tuples. They are not validated against the schema.
+        attributes: Overlay the stored attributes, likewise without validation.
+        data: JSON values, with numbers as floats. Only rules can read them.
     """
 
     tuples: Sequence[RelationTuple] = ()
@@ -49,7 +54,7 @@ class Context:
 
     @cached_property
     def digest(self) -> str:
-        """Equal for contexts that evaluate alike, whatever their order; empty for none."""
+        """A hash that is equal for equivalent contexts, whatever their order; empty for an empty context."""
         if not (self.tuples or self.attributes or self.data):
             return ""
         attributes = {attribute.key: attribute.value for attribute in self.attributes}  # the last of equal keys counts
@@ -62,7 +67,11 @@ NO_CONTEXT = Context()
 
 @value_class
 class Question:
-    """May this subject do this to that entity? ``arguments`` only matter where the permission names a rule."""
+    """One question of a check: whether a subject has a permission on an entity.
+
+    Attributes:
+        arguments: The attributes to pass if ``permission`` names a rule; ignored otherwise.
+    """
 
     entity: EntityRef
     permission: str
@@ -72,10 +81,12 @@ class Question:
 
 @value_class
 class CheckRequest:
-    """Questions asked together: one tenant, one snapshot, one schema version, one context.
+    """Questions that share one tenant, snapshot, schema version and context.
 
-    snap_token and schema_version are as the client sent them; empty means head and latest. depth is the number of
-    levels the walk may go below the root.
+    Attributes:
+        depth: The number of levels that the evaluation may go below a question.
+        snap_token: As the client sent it; empty for the head.
+        schema_version: As the client sent it; empty for the latest.
     """
 
     tenant: str
@@ -86,13 +97,17 @@ class CheckRequest:
     context: Context = NO_CONTEXT
 
     def with_questions(self, *questions: Question) -> CheckRequest:
-        """The same request for other questions, faster than ``dataclasses.replace``."""
+        """Return the same request for other questions, faster than ``dataclasses.replace``."""
         return CheckRequest(self.tenant, questions, self.depth, self.snap_token, self.schema_version, self.context)
 
 
 @value_class
 class PermissionsRequest:
-    """What may this subject do to that entity? Every permission is asked, and every relation if ``with_relations``."""
+    """A request to check every permission of an entity for one subject.
+
+    Attributes:
+        with_relations: Whether to check every relation too.
+    """
 
     tenant: str
     entity: EntityRef
@@ -106,17 +121,18 @@ class PermissionsRequest:
 
 @value_class
 class CheckAnswer:
-    """The verdict of one question, or the error that kept it from being decided, and what the walk cost.
+    """The answer to one question.
 
-    check_count counts the members and rule calls the walk looked at for the question's subject, at least 1; questions
-    about one subject asked together report what they took together. Informational.
+    Attributes:
+        outcome: The verdict, or the error that prevented one.
+        check_count: The number of predicates and rule calls visited, at least 1. For information only.
     """
 
     outcome: Verdict | AuthzError
     check_count: int
 
     def verdict(self) -> Verdict:
-        """The verdict. Raises the error that kept the question from being decided."""
+        """Return the verdict, or raise the error that prevented one."""
         if isinstance(self.outcome, AuthzError):
             raise self.outcome
         return self.outcome

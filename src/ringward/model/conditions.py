@@ -1,4 +1,4 @@
-"""The conditions on an application's rows that ``Lookup.Filter`` returns, and how they are combined."""
+"""Defines and combines the conditions on an application's rows that ``Lookup.Filter`` returns."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ ID = ""
 
 
 class Operator(Enum):
-    """IN and IS_TRUE are false for a column without a value, so NOT of them is true."""
+    """The operator of a condition.
+
+    IN and IS_TRUE are false for a column without a value, so their negation is true.
+    """
 
     ANY = auto()
     ALL = auto()
@@ -22,7 +25,12 @@ class Operator(Enum):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Condition:
-    """A tree, whose parts may be shared. size: its nodes and values when written out. levels: its height."""
+    """A tree of conditions, whose parts may be shared.
+
+    Attributes:
+        size: The number of nodes and values when the tree is written out.
+        levels: The height of the tree.
+    """
 
     operator: Operator
     operands: tuple[Condition, ...] = ()
@@ -37,24 +45,24 @@ FALSE = Condition(Operator.ANY)
 
 
 def one_of(column: str, values: Set[str]) -> Condition:
-    """The column has one of the values."""
+    """Return the condition that a column has one of the values."""
     return Condition(Operator.IN, column=column, values=values, size=1 + len(values)) if values else FALSE
 
 
 def is_true(column: str) -> Condition:
-    """The column is true."""
+    """Return the condition that a column is true."""
     return Condition(Operator.IS_TRUE, column=column)
 
 
 def negated(condition: Condition) -> Condition:
-    """The condition does not hold."""
+    """Return the negation of a condition."""
     if condition.operator is Operator.NOT:
         return condition.operands[0]
     return {TRUE: FALSE, FALSE: TRUE}.get(condition) or _over(Operator.NOT, [condition])
 
 
 def any_of(conditions: Iterable[Condition]) -> Condition:
-    """At least one holds. The sets of one column are joined."""
+    """Return the disjunction of conditions, with the value sets of each column merged."""
     operands = _flattened(Operator.ANY, conditions)
     if TRUE in operands:
         return TRUE
@@ -67,7 +75,7 @@ def any_of(conditions: Iterable[Condition]) -> Condition:
 
 
 def all_of(conditions: Iterable[Condition]) -> Condition:
-    """Each holds."""
+    """Return the conjunction of conditions."""
     operands = _flattened(Operator.ALL, conditions)
     if FALSE in operands:
         return FALSE

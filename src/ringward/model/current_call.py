@@ -1,7 +1,7 @@
-"""Carries what belongs to the call that is being served, beside its request.
+"""Holds the state of the current call that is not part of its request.
 
-That is its id, where its time goes, how long it may wait, and whether the reasons of its answer are wanted. Context
-variables carry it, so that it reaches everything that runs for the call. Requests can't, as calls share them.
+That is its id, its waiting times, its deadline, and whether the reasons of its answer are wanted. Context variables
+carry this state, so that it reaches everything that runs for the call. Requests can't carry it, as calls share them.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class RequestIds:
         self._numbers = count(1)
 
     def __call__(self) -> str:
-        """The next id."""
+        """Return the next id."""
         return f"{self._process}-{next(self._numbers)}"
 
 
@@ -37,7 +37,7 @@ class CallHeaders(Protocol):
     """The headers of a call."""
 
     def header(self, name: str) -> str | None:
-        """The value of a header or of gRPC metadata. name: in lower case."""
+        """Return the value of a header or of gRPC metadata, given its name in lower case."""
 
 
 Phase = Literal["queue", "head", "peer", "store", "lock"]
@@ -45,10 +45,17 @@ Phase = Literal["queue", "head", "peer", "store", "lock"]
 
 
 class CurrentCall:
-    """The call that is being served. new_id: makes an id if the client gave none.
+    """The call that is being served.
 
-    traceparent, tracestate: set for calls of a peer that traces them, otherwise empty. tenant, caller: once they are
-    known. peer: the node that it was last forwarded to.
+    Args:
+        new_id: Generates a request id if the client gave none.
+
+    Attributes:
+        traceparent: Set, like ``tracestate``, for a call from a peer that traces it; otherwise empty.
+        tenant: Empty until it is known.
+        caller: Empty until it is known.
+        peer: The node that the call was last forwarded to.
+        phase: What the call is waiting for now, if anything.
     """
 
     traceparent = tracestate = tenant = caller = peer = ""
@@ -63,7 +70,11 @@ class CurrentCall:
 
     @staticmethod
     def from_peer(request_id: str, traceparent: str, tracestate: str) -> CurrentCall:
-        """A call that another node serves and sent a part of here. request_id: the id it has there, if any."""
+        """Create the call for work that another node has forwarded here.
+
+        Args:
+            request_id: The id of the call on that node, if it has one.
+        """
         return _CallFromPeer(request_id, traceparent, tracestate)
 
     @property
@@ -78,13 +89,16 @@ class CurrentCall:
 
     @property
     def request_id(self) -> str:
-        """The client's id, or a new one that is kept. Empty only for a call from a peer that has no id."""
+        """The client's id, or else one that is generated on first use.
+
+        It is empty only for a call from a peer that has no id.
+        """
         if not self._id and self._new_id:
             self._id = self.given_id or self._new_id()
         return self._id
 
     def wait_for(self, phase: Phase | None) -> Phase | None:
-        """Count the time from now on for a phase, or for none. Returns the phase before."""
+        """Start counting time for a phase, or for none, and return the previous phase."""
         before = self.phase
         now_s = perf_counter()
         if before is not None:
@@ -94,19 +108,19 @@ class CurrentCall:
         return before
 
     def add_wait(self, phase: Phase, waited_s: float) -> None:
-        """Count a wait that is over."""
+        """Add a finished wait to the total of its phase."""
         if self._waited_s is None:
             self._waited_s = {}
         self._waited_s[phase] = self._waited_s.get(phase, 0.0) + waited_s
 
     def waits_s(self) -> Mapping[Phase, float]:
-        """How long the call has waited so far."""
+        """Return how long the call has waited so far, by phase."""
         self.wait_for(self.phase)
         return self._waited_s or {}
 
 
 def usable_id(given: str | None) -> str:
-    """The id that a client gave; empty if there is none, or it is too long or not printable ASCII."""
+    """Return the id that a client gave; empty if there is none, or it is too long or not printable ASCII."""
     return given if given and len(given) <= MAX_CHARACTERS and given.isascii() and given.isprintable() else ""
 
 
@@ -129,14 +143,14 @@ set_call = _call.set
 
 
 def note_origin(tenant: str, caller: str) -> None:
-    """Note whose call the current one is."""
+    """Record the tenant and the caller of the current call."""
     if (call := _call.get()) is not None:
         call.tenant = tenant
         call.caller = caller
 
 
 def note_queue_wait(waited_s: float) -> None:
-    """Note how long the current call has waited in its transport."""
+    """Record how long the current call has waited in its transport."""
     if not waited_s:
         return
     if (call := _call.get()) is not None:
@@ -144,7 +158,10 @@ def note_queue_wait(waited_s: float) -> None:
 
 
 class waiting_for:  # noqa: N801 - used like a function
-    """A context whose time the current call counts for a phase. "store" within another phase is part of that."""
+    """A context manager that counts its time as a phase of the current call.
+
+    A "store" phase inside another phase counts as that other phase.
+    """
 
     __slots__ = ("_before", "_call", "_phase")
 
@@ -166,7 +183,7 @@ _deadline: ContextVar[float | None] = ContextVar("deadline", default=None)
 
 
 class time_limited:  # noqa: N801 - used like the function it would be as a generator, at a third of the cost
-    """A context: whatever is done in it has so many seconds left; None for any number."""
+    """A context manager that sets the deadline of the work inside it to ``left_s`` seconds from now; None for none."""
 
     __slots__ = ("_left_s", "_token")
 
@@ -182,28 +199,31 @@ class time_limited:  # noqa: N801 - used like the function it would be as a gene
 
 
 def time_left_s() -> float | None:
-    """Seconds left of the call's time, at least 0; None if it has no limit.
+    """Return the seconds until the call's deadline, at least 0; None if it has none.
 
-    For what divides the time that is left. Everything else that runs for a call needs not ask: it is cancelled.
+    Only code that divides up the remaining time needs this. Other work is simply cancelled at the deadline.
     """
     deadline = _deadline.get()
     return None if deadline is None else max(0.0, deadline - asyncio.get_running_loop().time())
 
 
 class StalenessBound(NamedTuple):
-    """How old a head may be, in seconds; 0 asks for one that is read for the call.
+    """The greatest age of a head that a call accepts, in seconds; 0 requires a head read for the call.
 
-    A head is the newest state of a tenant, and its age counts from the moment at which the reading of it began. So an
-    answer of some age shows every write that was acknowledged longer ago than that.
+    A head is the newest state of a tenant, and its age counts from the start of its read. So an answer of some age
+    shows
+    every write that was acknowledged longer ago than that.
 
-    usual_s: at any time. outage_s: while no head can be read, since the server that takes writes cannot be reached.
+    Attributes:
+        usual_s: The bound at any time.
+        outage_s: The bound while no head can be read, because the server that takes writes is unreachable.
     """
 
     usual_s: float = 0.0
     outage_s: float = 0.0
 
     def limit_s(self, is_writer_lost: bool) -> float:
-        """The greatest age that is accepted now."""
+        """Return the greatest age that is accepted now."""
         return max(self) if is_writer_lost else self.usual_s
 
 
@@ -213,15 +233,15 @@ EXACT = StalenessBound()
 _is_writer_lost: ContextVar[bool] = ContextVar("is_writer_lost", default=False)
 
 is_writer_lost: Callable[[], bool] = _is_writer_lost.get
-"""True if the store should not wait for the writer in the present call. Like a deadline, it changes no result."""
+"""Whether the store should not wait for the writer in the current call. Like a deadline, it changes no result."""
 
 set_writer_lost = _is_writer_lost.set
-"""Say so for the present context."""
+"""Set ``is_writer_lost`` for the current context."""
 
 _wants: ContextVar[bool] = ContextVar("wants_reasons", default=False)
 
 wants_reasons: Callable[[], bool] = _wants.get
-"""True if the reasons of the present call's answers are wanted."""
+"""Whether the current call wants the reasons of its answers."""
 
 set_wants_reasons = _wants.set
-"""Say so for the present context."""
+"""Set ``wants_reasons`` for the current context."""

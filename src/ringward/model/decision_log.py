@@ -1,4 +1,4 @@
-"""Queries of the decision log, and the rows of its table."""
+"""Defines the queries of the decision log, and the rows of its table."""
 
 from __future__ import annotations
 
@@ -15,9 +15,13 @@ RecordPlace = tuple[datetime, str]
 
 
 class StoredDecision(NamedTuple):
-    """A record. record: the whole of it, in the JSON form of ``ringward.v1.Decision``; the rest is for searching it.
+    """One row of the decision log.
 
-    entity, subject: as ``document:plan``. verdict: None for a check that could not be decided.
+    Attributes:
+        entity: In text form, such as ``document:plan``.
+        subject: In text form too.
+        verdict: None for a check that could not be decided.
+        record: The whole record, in the JSON form of ``ringward.v1.Decision``. The other fields serve searches.
     """
 
     id: str
@@ -33,10 +37,14 @@ class StoredDecision(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class DecisionQuery:
-    """Which records are wanted; what is empty matches all. entity, subject: a type alone matches all of that type.
+    """Selects records of the decision log; an empty field matches all.
 
-    only_failed: checks that could not be decided. most: only so many, the newest ones; 0 for all. follows: whether to
-    go on with new records.
+    Attributes:
+        only_failed: Select only checks that could not be decided.
+        entity: An entity, or a type alone to match all of that type.
+        subject: A subject, or likewise a type.
+        most: Return only this many records, the newest ones; 0 for all.
+        follows: Whether to continue with new records as they arrive.
     """
 
     tenant: str
@@ -54,12 +62,12 @@ class DecisionQuery:
 
 
 def id_prefix(time_s: int) -> str:
-    """How the ids of all records of a second begin, so that a record is found as fast by its id as by its time."""
+    """Return the prefix of all record ids of one second, which makes a search by id as fast as one by time."""
     return f"{time_s:0{_TIME_DIGITS}x}"
 
 
 def second_of_id(text: str) -> datetime | None:
-    """The second of the record with this id; None for what is no id."""
+    """Return the second in which the record with this id was made; None if the text is not an id."""
     try:
         return datetime.fromtimestamp(int(text[:_TIME_DIGITS], 16), UTC)
     except (ValueError, OverflowError, OSError):

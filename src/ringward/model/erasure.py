@@ -21,7 +21,7 @@ ERASED_RECORD = '{"erased":true}'
 """Replaces a removed record in a file of the decision log."""
 
 OTHER_NODES = "the decision logs of other nodes"
-"""Begins the entry of ``remaining`` that an erasure at those nodes resolves."""
+"""The start of the entry in ``ErasureReport.remaining`` that an erasure at the other nodes resolves."""
 
 _REDACTED_IN_RECORD = "?"  # no longer than any id, so a record still fits its line
 _MIN_SEARCHED_LENGTH = 3
@@ -36,11 +36,15 @@ _TEXT_ATTRIBUTE = re.compile(r"([^#$]+\$\w+\|string(\[\])?:)(.*)", re.DOTALL)
 
 @dataclass(slots=True)
 class ErasureReport:
-    """What an erasure did, or in a dry run would do. No text in it has the id.
+    """What an erasure did, or in a dry run would do.
 
-    rows: stored versions of relationships, times and attributes. redacted: entries and records about others that named
-    the subject. remaining: where the id is or may be still stored, and what to do. similar: how many items in each
-    place only resemble the id.
+    No text in it contains the id.
+
+    Attributes:
+        rows: The stored versions of relationships, times and attributes.
+        redacted: The entries and records about others that named the subject.
+        remaining: Where the id is or may still be stored, and what to do about it.
+        similar: How many items in each place only resemble the id.
     """
 
     rows: int = 0
@@ -58,7 +62,11 @@ class ErasureReport:
 
 @dataclass(frozen=True, slots=True)
 class Erasure:
-    """One erasure in progress; the store and the decision log add to its report. kept: the bans that stay stored."""
+    """One erasure in progress; the store and the decision log add to its report.
+
+    Attributes:
+        kept: The bans that stay stored.
+    """
 
     tenant: str
     mentions: SubjectMentions
@@ -68,16 +76,22 @@ class Erasure:
 
 
 def is_distinctive(id_: str) -> bool:
-    """Whether an id is unlike a word or a number, as e-mail addresses and UUIDs are."""
+    """Return whether an id is unlike a word or a number, as e-mail addresses and UUIDs are."""
     return "@" in id_ or (len(id_) >= _MIN_DISTINCTIVE_LENGTH and not id_.isalpha() and not id_.isdecimal())
 
 
 class SubjectMentions:
-    """Tells mentions of a subject, which are whole and have its case, from text that only resembles its id.
+    """Finds and redacts the mentions of a subject, as opposed to text that only resembles its id.
 
-    ``type:id`` is a mention. owns_values: so is a value that equals the id, unless that is a number or very
-    short, and a word that equals a distinctive id. owns_caller: so is a caller of that name.
-    needle: lower-case ASCII that every mention and everything similar contains, also in JSON; may be empty.
+    A mention has the whole id, in the same case. ``type:id`` is always a mention.
+
+    Args:
+        owns_values: Also count a value that equals the id, unless that is a number or very short, and a word that
+            equals a distinctive id.
+        owns_caller: Also count a caller whose name is the id.
+
+    Attributes:
+        needle: Lower-case ASCII that every mention and every similar text contains, also in JSON. It may be empty.
     """
 
     def __init__(self, subject: EntityRef, *, owns_values: bool = True, owns_caller: bool = False) -> None:
@@ -96,11 +110,11 @@ class SubjectMentions:
         self._similar = re.compile(f"(?<![a-z]){id_}" if is_searched else self._word.pattern, re.IGNORECASE)
 
     def occurs_in(self, value: object) -> bool:
-        """Whether a text or a JSON value mentions the subject."""
+        """Return whether a text or a JSON value mentions the subject."""
         return bool(self.redact(value) != value)
 
     def resembles(self, value: object) -> bool:
-        """Whether a text or a JSON value has the id in any case, also as a key or as the start of a word."""
+        """Return whether a text or a JSON value has the id in any case, also as a key or as the start of a word."""
         if isinstance(value, dict):
             value = [*value, *value.values()]
         if isinstance(value, list):
@@ -127,7 +141,7 @@ class SubjectMentions:
         return redacted
 
     def redact_fact(self, text: str, marker: str = REDACTED) -> str:
-        """As ``redact``, for the text form of a relationship or an attribute."""
+        """Redact the text form of a relationship or an attribute."""
         if not (found := _TEXT_ATTRIBUTE.fullmatch(text)):
             return self._redact_reference(text, marker)
         key, is_list, value = found.groups()
@@ -135,7 +149,7 @@ class SubjectMentions:
         return self._redact_reference(key, marker) + ",".join(values)
 
     def redact_source(self, text: str, marker: str = REDACTED) -> str:
-        """As ``redact``, for a schema or an error message, in which values are quoted."""
+        """Redact a schema or an error message, in which values are quoted."""
         for quote, value in product("\"'", (self.subject.id, str(self.subject))):
             text = text.replace(quote + value + quote, quote + self.redact(value, marker) + quote)
         return self._redact_words(text, marker)
@@ -146,11 +160,16 @@ class SubjectMentions:
         return Author(self._redact_caller(caller, REDACTED), self.redact(request_id), self.redact(reason), bundle)
 
     def redact_own(self, text: str) -> str:
-        """Redact a text of the erasure itself, such as its reason. There the id means the subject in any case."""
+        """Redact a text of the erasure itself, such as its reason.
+
+        There the bare id counts as a mention, in upper or lower case.
+        """
         return self._word.sub(REDACTED, self._redact_words(text, REDACTED))
 
     def redact_record(self, text: str) -> str | None:
-        """Return a record of the decision log without mentions; None for one of or on the subject, or a damaged one.
+        """Redact a record of the decision log; return None if it must be removed instead.
+
+        That is so if the subject is its entity or subject, or if the record is damaged and mentions the subject.
 
         A context with a mention is masked as a whole, since a replay would take a marker for the value.
         """
@@ -168,7 +187,7 @@ class SubjectMentions:
         return text if changed == record else json.dumps(changed, separators=(",", ":"))
 
     def resembles_record(self, text: str) -> bool:
-        """As ``resembles``, for the fields of a decision record that can name a subject."""
+        """Return whether a field of a decision record that can name a subject resembles the id."""
         try:
             record = json.loads(text)
         except ValueError:
@@ -208,7 +227,7 @@ class SubjectMentions:
 
 
 def _prose_pattern(subject: EntityRef, prefix: str) -> re.Pattern[str]:
-    """Return the pattern of a mention in free text. Its group is what precedes the id."""
+    """Return the pattern of a mention in free text; its group is the text before the id."""
     type_, id_ = map(re.escape, subject)
     delimiters = _PUNCTUATION
     if not re.search("[,=]", subject.id):  # cn=ann is not cn=ann,ou=x

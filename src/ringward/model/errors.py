@@ -1,4 +1,4 @@
-"""The errors that Ringward raises, with the contract's code for each.
+"""Defines the errors that Ringward raises, with the contract's code for each.
 
     AuthzError
     ├── InvalidRequest        the caller must change the request
@@ -6,22 +6,24 @@
     │   ├── DepthExhausted    … or allow a deeper walk
     │   ├── RuleFailed        … or the data a rule was evaluated over
     │   └── SnapshotExpired   … the token: it is older than the horizon, or of a lost history
-    ├── Unauthenticated       the caller must show who it is
+    ├── Unauthenticated       the caller must authenticate
+    ├── PermissionDenied      the caller needs another role or tenant
     ├── NotFound              what the request names does not exist
     │   └── OutsideSchema     … in the schema: the type or permission of a query
     ├── Conflict              what the request creates exists already
     ├── FailedPrecondition    the data is not as the request requires: the caller must read it again
     ├── LimitExceeded         the caller must send less, or later
     ├── DeadlineExceeded      the caller's time ran out
-    ├── OutcomeUnknown        the caller must look whether its write was applied before it writes again
+    ├── OutcomeUnknown        the caller must find out whether its write was applied before it writes again
     ├── NotServed             the caller must ask another server, or the operator switch it on
-    ├── Unavailable           the caller may try again as it is
+    ├── Unavailable           the caller may retry the same request
+    │   └── StorageReadOnly   … the server that should take writes refuses them
     ├── StorageFailed         the operator must act: disk full, file corrupt
-    └── Misconfigured         the operator must change what the node is told
+    └── Misconfigured         the operator must change the node's configuration
         └── RulesUnavailable  … or install the CEL library
 
-The type says whose move it is; the message quotes the offending value; the code, where the contract has one, is what
-travels to clients. How each becomes a gRPC and an HTTP status stands in ``api/errors.py``.
+The class says who can fix the error, and the message quotes the offending value. The code, where the contract has one,
+is sent to clients. ``api/errors.py`` maps each error to a gRPC and an HTTP status.
 """
 
 from __future__ import annotations
@@ -80,7 +82,10 @@ class ErrorCode(IntEnum):
 
 
 class AuthzError(Exception):
-    """The root of the tree. ``str(error)`` explains and quotes the offending value; ``code`` may be None."""
+    """The base class of all errors.
+
+    ``str(error)`` explains the error and quotes the offending value. ``code`` may be None.
+    """
 
     def __init__(self, message: str, code: ErrorCode | None = None) -> None:
         super().__init__(message)
@@ -94,12 +99,19 @@ class InvalidRequest(AuthzError):
 class InvalidSchema(InvalidRequest):
     """Schema text that does not parse or compile.
 
-    line and column are 1-based and point at the offending character. ``str(error)`` is the contract's one-line form
-    ``line:col: message``; ``explain()`` adds the source line, a caret and what would have been accepted there.
-    file: the user's file that has the text, if known. place: the fault as ``file:line``; the text may be a part of it.
+    ``str(error)`` is the contract's one-line form ``line:col: message``. ``explain()`` adds the source line, a caret
+    and
+    what would have been accepted there.
 
-    Clients of the API rely on message and hint. People get summary and advice instead, which default to those, for each
-    of the faults: all errors that were found, including this one.
+    Attributes:
+        line: The line of the offending character, from 1.
+        column: Its column, from 1.
+        message: The wording for clients of the API, which rely on it and on ``hint``.
+        summary: The wording for people. Defaults to ``message``.
+        advice: The hint for people. Defaults to ``hint``.
+        faults: All errors that were found, including this one.
+        file: The user's file that contains the text, if known.
+        place: The position in that file, as ``file:line``. The text may be only a part of the file.
     """
 
     file = place = ""
@@ -127,7 +139,11 @@ class InvalidSchema(InvalidRequest):
         self.faults = [self]
 
     def explain(self, *, plainly: bool = False) -> str:
-        """Several lines: the message, the source line with a caret, and the hint. plainly: summary and advice."""
+        """Return several lines: the message, the source line with a caret, and the hint.
+
+        Args:
+            plainly: Use ``summary`` and ``advice`` instead of ``message`` and ``hint``.
+        """
         message, hint = (self.summary, self.advice) if plainly else (self.message, self.hint)
         caret = "".join("\t" if c == "\t" else " " for c in self.source_line[: self.column - 1]) + "^"
         lines = [
@@ -159,7 +175,11 @@ class Unauthenticated(AuthzError):
 
 
 class PermissionDenied(AuthzError):
-    """The caller is known, and may not do this. tenants: the ids and prefixes of those that it may use."""
+    """The caller is authenticated, but not allowed to do this.
+
+    Attributes:
+        tenants: The ids and prefixes of the tenants that the caller may use.
+    """
 
     def __init__(self, message: str, *, tenants: tuple[str, ...] = ()) -> None:
         super().__init__(message)
@@ -179,13 +199,14 @@ class Conflict(AuthzError):
 
 
 class FailedPrecondition(AuthzError):
-    """A precondition of an atomic change does not hold. Nothing was written."""
+    """A precondition of an atomic change does not hold, so nothing was written."""
 
 
 class LimitExceeded(AuthzError):
     """The request is larger, or comes faster, than the node accepts.
 
-    retry_after_s: after how long the same request may be accepted; None if waiting changes nothing.
+    Attributes:
+        retry_after_s: The delay after which the same request may be accepted; None if waiting does not help.
     """
 
     def __init__(self, message: str, code: ErrorCode | None = None, *, retry_after_s: float | None = None) -> None:
@@ -205,7 +226,7 @@ class OutcomeUnknown(AuthzError):
 
 
 class NotServed(AuthzError):
-    """What is asked for is switched off on this node."""
+    """The requested feature is switched off on this node."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, ErrorCode.NOT_IMPLEMENTED)
@@ -224,7 +245,7 @@ class StorageFailed(AuthzError):
 
 
 class Misconfigured(AuthzError):
-    """What the node is told cannot work, as shows when it is tried: a key that is not the certificate's, say."""
+    """The node's configuration cannot work, for example because a key does not match its certificate."""
 
 
 class RulesUnavailable(Misconfigured):

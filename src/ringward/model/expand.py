@@ -1,4 +1,4 @@
-"""The request of Expand and its answer: a tree that shows how a permission is derived."""
+"""Defines the request of Expand and its answer: a tree that shows how a permission is derived."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ from ringward.model.tuples import EntityRef, SubjectRef
 
 @dataclass(frozen=True, slots=True)
 class ExpandRequest:
-    """How does this permission of that entity come about? Empty token and version mean head and latest."""
+    """A request for the tree of one permission of an entity.
+
+    An empty token means the head, and an empty version the latest.
+    """
 
     tenant: str
     entity: EntityRef
@@ -41,7 +44,7 @@ class Branch:
 
 @dataclass(frozen=True, slots=True)
 class Subjects:
-    """Who is stored under a relation, then who the context adds."""
+    """The subjects of a relation: stored ones, then contextual ones."""
 
     subjects: Sequence[SubjectRef]
 
@@ -62,7 +65,11 @@ class Values:
 
 @dataclass(frozen=True, slots=True)
 class Expansion:
-    """One node of the tree: what ``permission`` of the entity consists of. arguments: of a rule call, else empty."""
+    """One node of the tree: what ``permission`` of the entity consists of.
+
+    Attributes:
+        arguments: The arguments of a rule call; otherwise empty.
+    """
 
     entity: EntityRef
     permission: str

@@ -1,4 +1,4 @@
-"""The history of a tenant: what was changed, when, by whom and why."""
+"""Defines the history of a tenant: what was changed, when, by whom and why."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ MAX_REASON_BYTES = 1000  # three times as many when encoded; gRPC allows 8 KiB o
 
 
 class Author(NamedTuple):
-    """Who made a change, in which request, why, and by running which bundle. A part may be empty; none contains NUL."""
+    """Who made a change, in which request, why, and by running which bundle.
+
+    Any part may be empty, and none contains NUL.
+    """
 
     caller: str = ""
     request_id: str = ""
@@ -36,7 +39,10 @@ SCHEDULE_AUTHOR = Author("(schedule)")
 
 
 class ItemKind(IntEnum):
-    """What a change applies to. The numbers up to TENANT are stored."""
+    """The kind of item that a change applies to.
+
+    The numbers up to TENANT are stored.
+    """
 
     RELATIONSHIP = 1
     ATTRIBUTE = 2
@@ -47,11 +53,15 @@ class ItemKind(IntEnum):
 
 
 class HistoryEntry(NamedTuple):
-    """One item that was written or deleted. A replaced attribute value is a deletion and a write.
+    """One item that was written or deleted.
 
-    id: unique within the tenant. item: the relationship, the attribute, the schema version, the name of the bundle, the
-    id of the tenant or the type of the erased subject. period: the times that a relationship got, or had when it was
-    deleted.
+    Replacing an attribute value is a deletion and a write.
+
+    Attributes:
+        id: Unique within the tenant.
+        item: The relationship, the attribute, the schema version, the name of the bundle, the id of the tenant or the
+            type of the erased subject.
+        period: The times that a relationship was given, or had when it was deleted.
     """
 
     id: str
@@ -65,9 +75,13 @@ class HistoryEntry(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class HistoryFilter:
-    """Selects the entries that match every field that is set. Both times are inclusive.
+    """Selects the entries that match every field that is set.
 
-    relation: also matches the name of an attribute. is_deletion: None selects both writes and deletions.
+    Attributes:
+        relation: Also matches the name of an attribute.
+        is_deletion: None selects both writes and deletions.
+        since: The earliest time, inclusive.
+        until: The latest time, inclusive.
     """
 
     entity_type: str = ""
@@ -87,16 +101,20 @@ class HistoryFilter:
 
 
 def encode_reason(reason: str) -> str:
-    """Return the value of the header for a reason. Raises as ``decode_reason``."""
+    """Return the value of the header for a reason.
+
+    Raises the same errors as ``decode_reason``.
+    """
     header = quote(reason.strip(), safe=" !\"#$&'()*+,/:;<=>?@[\\]^`{|}", errors="surrogateescape")
     decode_reason(header)
     return header
 
 
 def decode_reason(header: str) -> str:
-    """Return the reason in a header. It may also be UTF-8 or Latin-1 that is not percent-encoded.
+    """Return the reason in a header.
 
-    Raises InvalidRequest (VALIDATION) for a reason that is too long, is not UTF-8 or contains NUL.
+    The header may also be UTF-8 or Latin-1 that is not percent-encoded. Raises InvalidRequest (VALIDATION) for a reason
+    that is too long, is not UTF-8 or contains NUL.
     """
     with suppress(UnicodeError):
         header = header.encode("latin-1").decode()  # HTTP headers are read as Latin-1

@@ -43,6 +43,7 @@ is_name = re.compile(rf"[a-zA-Z_][a-zA-Z0-9_]{{0,{MAX_NAME_LENGTH - 1}}}").fullm
 def id_fault(text: str) -> str:
     """Return why a text is not a valid entity or subject id, quoting it; empty if it is valid."""
     if has_id_characters(text):
+        # A character takes at most four bytes, so short ids need not be encoded.
         is_too_long = len(text) > MAX_ID_BYTES // 4 and len(text.encode()) > MAX_ID_BYTES
         return f"{_quoted(text)} is longer than an id may be, {MAX_ID_BYTES} bytes" if is_too_long else ""
     found = _refused_in(text)

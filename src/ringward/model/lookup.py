@@ -1,4 +1,4 @@
-"""The requests of lookups: entities a subject may act on, and subjects that may act on an entity."""
+"""Defines the requests of lookups: for the entities a subject may act on, and the subjects that may act on an entity."""
 
 from __future__ import annotations
 
@@ -14,11 +14,14 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class EntitiesRequest:
-    """Which entities of a type may this subject do this to?
+    """A request for the entities of a type on which a subject has a permission.
 
-    depth bounds the checks of single entities as in CheckRequest. scope: for the types it names, the only ids that are
-    looked at, whether asked for or on the way. beyond: only ids greater than this one. Empty token and version mean
-    head and latest.
+    An empty token means the head, and an empty version the latest.
+
+    Attributes:
+        depth: Bounds the checks of single entities, as in ``CheckRequest``.
+        scope: For the types that it names, the only ids to consider, both as results and on the way to them.
+        beyond: List only ids greater than this one.
     """
 
     tenant: str
@@ -35,16 +38,24 @@ class EntitiesRequest:
 
 @dataclass(frozen=True, slots=True)
 class FilterRequest(EntitiesRequest):
-    """Which condition do the rows of those entities meet? columns: the relations and attributes that the rows have."""
+    """A request for the condition that the rows of those entities meet.
+
+    Attributes:
+        columns: The relations and attributes that the rows have as columns.
+    """
 
     columns: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class SubjectsRequest:
-    """Which subjects of a type, or with a relation which usersets, may do this to that entity?
+    """A request for the subjects of a type that have a permission on an entity.
 
-    beyond: only ids greater than this one. Empty token and version mean head and latest.
+    An empty token means the head, and an empty version the latest.
+
+    Attributes:
+        subject_relation: If set, list the usersets with this relation instead.
+        beyond: List only ids greater than this one.
     """
 
     tenant: str

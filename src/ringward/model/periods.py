@@ -1,4 +1,4 @@
-"""Relationships with their times, and the text form ``doc:1#viewer@user:ann from TIME until TIME``."""
+"""Defines relationships with times, and the text form ``doc:1#viewer@user:ann from TIME until TIME``."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ _FIRST_KEYWORD = re.compile(r"\s(?:from|until)\s", re.IGNORECASE)
 
 
 class Period(NamedTuple):
-    """From ``starts_at`` up to, but not including, ``ends_at``; in whole Unix seconds. None leaves a side open."""
+    """The time from ``starts_at`` up to, but not including, ``ends_at``.
+
+    Both are whole Unix seconds. None leaves a side open.
+    """
 
     starts_at: int | None = None
     ends_at: int | None = None
@@ -33,15 +36,15 @@ class Period(NamedTuple):
         return period
 
     def holds_at(self, time: float) -> bool:
-        """Whether a Unix time lies in the period."""
+        """Return whether a Unix time lies in the period."""
         return (self.starts_at is None or self.starts_at <= time) and (self.ends_at is None or time < self.ends_at)
 
     def has_ended(self, time: float) -> bool:
-        """Whether the period lies before a Unix time."""
+        """Return whether the period has ended by a Unix time."""
         return self.ends_at is not None and self.ends_at <= time
 
     def union(self, other: Period) -> Period | None:
-        """The period that holds whenever either does; None if there is a gap between them."""
+        """Return the period that holds whenever either does; None if there is a gap between them."""
         starts = [bound for bound in (self.starts_at, other.starts_at) if bound is not None]
         ends = [bound for bound in (self.ends_at, other.ends_at) if bound is not None]
         if starts and ends and max(starts) > min(ends):
@@ -49,11 +52,11 @@ class Period(NamedTuple):
         return Period(min(starts) if len(starts) == 2 else None, max(ends) if len(ends) == 2 else None)
 
     def next_transition(self, time: float) -> int | None:
-        """The first start or end after a Unix time; None if there is none."""
+        """Return the first start or end after a Unix time; None if there is none."""
         return next((bound for bound in self if bound is not None and bound > time), None)
 
     def __str__(self) -> str:
-        """The text form ``from TIME until TIME``, without the open sides."""
+        """Return the text form ``from TIME until TIME``, without the open sides."""
         sides = zip(("from", "until"), self, strict=True)
         return " ".join(f"{word} {time_at(bound):%Y-%m-%dT%H:%M:%SZ}" for word, bound in sides if bound is not None)
 
@@ -62,21 +65,25 @@ ALWAYS = Period()
 
 
 class Relationship(NamedTuple):
-    """A relationship with its times: what commands, files and feeds read and write.
+    """A relationship with its times, as commands, files and feeds read and write it.
 
-    key: identifies it, and is all that a check needs to know of one that holds.
+    Attributes:
+        key: The tuple that identifies the relationship. While it holds, a check needs nothing else.
     """
 
     key: RelationTuple
     period: Period = ALWAYS
 
     def __str__(self) -> str:
-        """The text form."""
+        """Return the text form."""
         return str(self.key) if self.period == ALWAYS else f"{self.key} {self.period}"
 
 
 def parse_relationship(text: str) -> Relationship:
-    """Read a relationship, which ``from TIME`` and ``until TIME`` may follow. Raises InvalidRequest."""
+    """Parse a relationship, optionally followed by ``from TIME`` and ``until TIME``.
+
+    Raises InvalidRequest for any other text.
+    """
     keyword = _FIRST_KEYWORD.search(text)
     if keyword is None:
         return Relationship(RelationTuple.parse(text))
@@ -88,7 +95,11 @@ def parse_relationship(text: str) -> Relationship:
 
 
 def parse_time(text: str) -> datetime:
-    """Read an ISO 8601 time. Raises InvalidRequest (VALIDATION), also if it names no zone: that would be a guess."""
+    """Parse an ISO 8601 time.
+
+    Raises InvalidRequest (VALIDATION) for any other text, and for a time without a zone, which would have to be
+    guessed.
+    """
     try:
         time = datetime.fromisoformat(text.upper().replace(" UTC", "Z"))
     except ValueError:

@@ -1,4 +1,4 @@
-"""Snapshots of the data, and the opaque tokens that carry them to clients and back."""
+"""Defines snapshots of the data, and the opaque tokens that carry them to clients and back."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ from ringward.model.errors import InvalidRequest
 
 
 class Snapshot(NamedTuple):
-    """Which transactions are visible: all below xmin, none from xmax on, and between them those not in progress.
+    """The set of visible transactions: all below xmin, none from xmax on, and between them those not in progress.
 
     Snapshots are only partially ordered, so they offer ``covers()``; comparing two with ``<`` means nothing.
     A store that numbers its commits uses ``Snapshot.at_commit``. Source: PostgreSQL, pg_snapshot.
 
-    time: if not 0, a ``GraphReader`` shows the starts and ends up to this Unix time as if they had been applied.
-    epoch: that of the newest transaction, ``xmax - 1``; 0 if it is unknown. late: the visible transactions that were in
-    progress beside the newest. A backup that has the newest and the late ones has all.
+    Attributes:
+        time: If not 0, a ``GraphReader`` shows the starts and ends up to this Unix time as if they had been applied.
+        epoch: The epoch of the newest transaction, ``xmax - 1``; 0 if it is unknown.
+        late: The visible transactions that ran concurrently with the newest. A backup that has the newest and the late
+            ones has all.
     """
 
     xmin: int
@@ -31,17 +33,19 @@ class Snapshot(NamedTuple):
 
     @classmethod
     def at_commit(cls, number: int, epoch: int = 0) -> Snapshot:
-        """The snapshot that sees commits 1 to ``number`` of a store whose commits form one sequence; 0 sees none."""
+        """Return the snapshot that sees commits 1 to ``number`` of a store with sequential commits; 0 sees none."""
         return cls(number + 1, number + 1, epoch=epoch)
 
     def sees(self, xid: int) -> bool:
-        """True if the transaction had committed when the snapshot was taken."""
+        """Return whether a transaction had committed when the snapshot was taken."""
         return xid < self.xmin or (xid < self.xmax and xid not in self.in_progress)
 
     def covers(self, other: Snapshot) -> bool:
-        """True if every transaction visible in ``other`` is visible here."""
-        if not (self.in_progress or other.in_progress):  # as most are: a tenth of what all else takes
+        """Return whether every transaction that is visible in ``other`` is visible here."""
+        # The usual case, at a tenth of the cost of the general one.
+        if not (self.in_progress or other.in_progress):
             return self.xmax >= other.xmin and self.xmax >= other.xmax
+        # All ids from our xmax up to theirs are hidden here, so each of them must be in progress there.
         hidden_there = sum(self.xmax <= xid < other.xmax for xid in other.in_progress)
         return (
             self.xmax >= other.xmin
@@ -51,16 +55,19 @@ class Snapshot(NamedTuple):
 
 
 class Epochs(NamedTuple):
-    """The history of a database. An epoch is the id of a timeline, below 2**61 (docs/adr/0029).
+    """The history of a database.
 
-    survivors: for each earlier epoch that is not yet collected, a snapshot that sees what is left of it.
+    An epoch is the id of a timeline, below 2**61 (docs/adr/0029).
+
+    Attributes:
+        survivors: For each earlier epoch that is not yet collected, a snapshot that sees what is left of it.
     """
 
     current: int = 0
     survivors: Mapping[int, Snapshot] = {}
 
     def has(self, snapshot: Snapshot) -> bool:
-        """False if the snapshot sees a transaction that a restore or a failover has lost."""
+        """Return whether all transactions that a snapshot sees have survived restores and failovers."""
         if snapshot.epoch == self.current or not snapshot.epoch:
             return True
         left = self.survivors.get(snapshot.epoch)
@@ -72,7 +79,12 @@ LOST = "includes writes that were lost in a restore or a failover, or was given 
 
 
 class DatabaseId(NamedTuple):
-    """Which database a snapshot is of. mark: see ``Storage.mark``; a copy has the same. timeline: see ``StoreHead``."""
+    """Identifies the database that a snapshot belongs to.
+
+    Attributes:
+        mark: See ``Storage.mark``. A copy of the database has the same mark.
+        timeline: See ``StoreHead``.
+    """
 
     mark: int
     timeline: str
@@ -82,12 +94,16 @@ class DatabaseId(NamedTuple):
 
 
 def encode_snap_token(snapshot: Snapshot, mark: int | None = None) -> str:
-    """The token for a snapshot: base64 of ``xid:xmin:xmax:xip,…`` in decimal, opaque to clients.
+    """Return the token for a snapshot: base64 of ``xid:xmin:xmax:xip,…`` in decimal, opaque to clients.
 
-    The newest transaction below xmax must have committed, as it has in every snapshot a store gives: it takes the
-    place of the token's own. mark: that of the store, below 2**62. It stands at the end of the list, as an id that no
-    transaction has, so that nodes of the first release read such tokens too. Before it stand, likewise, the late ids
-    mirrored at xmax, the epoch and the time.
+    ``xid`` is the newest transaction below xmax, which must have committed, as it has in every snapshot from a store.
+
+    Further values are appended to the ``xip`` list as ids that no transaction has, so that nodes of the first release
+    can
+    read the token too. In order, these are the late ids mirrored at xmax, the epoch, the time and the mark.
+
+    Args:
+        mark: The mark of the store, below 2**62.
     """
     ids = sorted(snapshot.in_progress)
     if snapshot.epoch:
@@ -102,7 +118,7 @@ def encode_snap_token(snapshot: Snapshot, mark: int | None = None) -> str:
 
 
 def decode_snap_token(token: str) -> Snapshot:
-    """The snapshot a token carries; also reads the contract's legacy form, a transaction id in 8 bytes.
+    """Return the snapshot in a token, or in the contract's legacy form, a transaction id in 8 bytes.
 
     A token of the four-part form always sees its own transaction, the first part. Raises InvalidRequest, quoting the
     token, for anything else.
@@ -117,7 +133,7 @@ def decode_snap_token(token: str) -> Snapshot:
 
 
 def parse_snap_token(token: str, mark: int) -> tuple[Snapshot, bool]:
-    """The results of ``decode_snap_token`` and ``is_of_store``, cached."""
+    """Return the results of ``decode_snap_token`` and ``is_of_store``, cached unless the token is long."""
     return (_parse_cached if len(token) <= _MAX_CACHED_TOKEN else _parse_cached.__wrapped__)(token, mark)
 
 
@@ -129,21 +145,26 @@ def _parse_cached(token: str, mark: int) -> tuple[Snapshot, bool]:
 
 
 def is_of_store(token: str, mark: int, *, accepts_short: bool = False) -> bool:
-    """False if another store than the one with this mark gave a token. Raises as ``decode_snap_token``.
+    """Return whether a token may come from the store with this mark.
 
-    accepts_short: the contract's legacy form counts as ours, though no release ever gave it.
+    Raises the same errors as ``decode_snap_token``.
+
+    Args:
+        accepts_short: Accept the contract's legacy form, although no release ever issued it.
     """
     if is_of_permify(token):
         return accepts_short and _is_short(base64.b64decode(token))
     last = int(base64.b64decode(token).rpartition(b":")[2].rpartition(b",")[2] or 0)
+    # Tokens of the first release have no mark, and are accepted by any store.
     return last < _MARKS_FROM or last - _MARKS_FROM == mark
 
 
 def is_of_permify(token: str) -> bool:
-    """True for a token that no release of Ringward issues. Raises as ``decode_snap_token``.
+    """Return whether a token has a form that no release of Ringward issues.
 
     Ours have a mark, except those of the first release, whose own transaction is the last below xmax and has committed.
-    Permify lists its own transaction as in progress: ``2901:2901:2902:2901``.
+    Permify lists its own transaction as in progress: ``2901:2901:2902:2901``. Raises the same errors as
+    ``decode_snap_token``.
     """
     decode_snap_token(token)
     raw = base64.b64decode(token)
@@ -164,13 +185,16 @@ def _parse_parts(text: str) -> Snapshot:
     if not all(part.isdecimal() and len(part) <= 20 for part in parts):
         raise ValueError(text)
     own, xmin, xmax, *in_progress = (int(part) for part in parts)
+    # The token comes from a client, so bound the size of the set that is built from it.
     if not xmin <= xmax or own - xmax > _MAX_STARTED_SINCE or len(in_progress) > MAX_IN_PROGRESS:
         raise ValueError(text)
     started_since = range(xmax, own)  # ids between the snapshot and its own transaction: not known to have committed
     hidden = {xid for xid in in_progress if xmin <= xid < xmax}.union(started_since) - {own}
+    # Ids from xmax on are not transactions: they carry the values that encode_snap_token has appended.
     time = next((xid - _TIMES.start for xid in in_progress[-2:] if xid >= xmax and xid in _TIMES), 0)
     epoch = next((xid - _EPOCHS.start for xid in in_progress[-3:] if xid >= xmax and xid in _EPOCHS), 0)
     late = tuple(2 * xmax - xid for xid in in_progress if xmax < xid < min(2 * xmax, _EPOCHS.start)) if epoch else ()
+    # A token always sees its own transaction, even one at or above xmax.
     return Snapshot(xmin, max(xmax, own + 1), frozenset(hidden), time, epoch, late)
 
 

@@ -1,4 +1,4 @@
-"""Entities, subjects and relation tuples, and their text forms.
+"""Defines entities, subjects and relation tuples, and their text forms.
 
 Names of types and relations have no separators, and an id may have any but ``#``. So the first ``:`` ends a type, the
 first ``#`` an id, and the first ``@`` behind it a relation: ``user:ann@example.com`` and ``urn:isbn:1`` can be read.
@@ -22,31 +22,37 @@ _SEPARATORS = frozenset(":#@")
 
 
 class EntityRef(NamedTuple):
-    """One entity, written ``type:id``; both parts non-empty, compared exactly. Source: Zanzibar §2.1."""
+    """One entity, written ``type:id``.
+
+    Both parts are non-empty, and are compared exactly. Source: Zanzibar §2.1.
+    """
 
     type: str
     id: str
 
     @classmethod
     def parse(cls, text: str) -> EntityRef:
-        """Read ``type:id``, blanks around it aside. Raises InvalidRequest, quoting the text, for any other shape."""
+        """Parse ``type:id``, ignoring surrounding whitespace.
+
+        Raises InvalidRequest, quoting the text, for any other shape.
+        """
         return cls.part_of_text(text.strip())
 
     @classmethod
     def part_of_text(cls, text: str) -> EntityRef:
-        """As ``parse``, for the part of a longer text, in which blanks belong to the id."""
+        """Parse ``type:id`` as a part of a longer text, where whitespace is not stripped."""
         kind, colon, name = text.partition(":")
         if not (kind and colon and name) or "#" in name:
             raise InvalidRequest(f"expected type:id, got {text!r}", ErrorCode.VALIDATION)
         return cls(kind, name)
 
     def __str__(self) -> str:
-        """The text form ``type:id``."""
+        """Return the text form ``type:id``."""
         return f"{self.type}:{self.id}"
 
 
 class SubjectRef(NamedTuple):
-    """Who a tuple names: an entity, or with a relation the userset of all who hold it, ``group:1#member``."""
+    """The subject of a tuple: an entity, or a userset such as ``group:1#member``, which is all who hold the relation."""
 
     type: str
     id: str
@@ -54,12 +60,15 @@ class SubjectRef(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> SubjectRef:
-        """Read ``type:id`` or ``type:id#relation``; the legacy relation ``...`` means none. Raises InvalidRequest."""
+        """Parse ``type:id`` or ``type:id#relation``; the legacy relation ``...`` means none.
+
+        Raises InvalidRequest for any other shape.
+        """
         return cls.part_of_text(text.strip())
 
     @classmethod
     def part_of_text(cls, text: str) -> SubjectRef:
-        """As ``parse``, for the part of a longer text, in which blanks belong to the names."""
+        """Parse a subject as a part of a longer text, where whitespace is not stripped."""
         owner, hash_sign, relation = text.partition("#")
         if (hash_sign and not relation) or _SEPARATORS.intersection(relation):
             raise InvalidRequest(f"expected type:id#relation, got {text!r}", ErrorCode.VALIDATION)
@@ -67,7 +76,7 @@ class SubjectRef(NamedTuple):
         return cls(entity.type, entity.id, "" if relation == ELLIPSIS_RELATION else relation)
 
     def __str__(self) -> str:
-        """The text form ``type:id`` or ``type:id#relation``."""
+        """Return the text form ``type:id`` or ``type:id#relation``."""
         return f"{self.type}:{self.id}#{self.relation}" if self.relation else f"{self.type}:{self.id}"
 
 
@@ -79,7 +88,7 @@ class EntityRelation(NamedTuple):
     relation: str
 
     def __str__(self) -> str:
-        """The text form ``type:id#relation``."""
+        """Return the text form ``type:id#relation``."""
         return f"{self.entity_type}:{self.entity_id}#{self.relation}"
 
 
@@ -95,7 +104,10 @@ class RelationTuple(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> RelationTuple:
-        """Read the text form, blanks around it aside. Raises InvalidRequest, quoting the text, for any other shape."""
+        """Parse the text form, ignoring surrounding whitespace.
+
+        Raises InvalidRequest, quoting the text, for any other shape.
+        """
         owner, hash_sign, rest = text.strip().partition("#")
         relation, at_sign, subject = rest.partition("@")
         if not (hash_sign and at_sign and relation) or _SEPARATORS.intersection(relation):
@@ -123,5 +135,5 @@ class RelationTuple(NamedTuple):
         return EntityRelation(self.entity_type, self.entity_id, self.relation)
 
     def __str__(self) -> str:
-        """The text form."""
+        """Return the text form."""
         return f"{self.entity}#{self.relation}@{self.subject}"

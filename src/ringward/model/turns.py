@@ -37,23 +37,23 @@ BATCH_S = 0.01
 """How long a batch of checks runs before the rest goes into backlogs, and the next head read begins."""
 
 QUIET_S = 1.0
-"""After this long without a check, slices are ``_QUIET_SLICES`` times as long, since changing them costs a fifth."""
+"""After this long without a check, slices are ``_QUIET_SLICES`` times as long, since switching costs a fifth."""
 
 _QUIET_SLICES = 8
 _THREAD_PAUSE_S = 4 * SLICE_S
-_TURNS_FOR_CHECKS = 6  # from the arrival of a check to its head read, or from there to its reply
-_CHECKS_PER_SLICE = 16  # tasks that are woken; those that find the slice used up keep their places
+_TURNS_FOR_CHECKS = 6  # turns of the loop from the arrival of a check to its head read, or from there to its reply
+_CHECKS_PER_SLICE = 16  # tasks woken per slice; one that finds the slice used up keeps its place in the queue
 
 _check_tenant: ContextVar[str | None] = ContextVar("check_tenant", default=None)
 
 
 def note_checks() -> None:
-    """Say that checks have arrived."""
+    """Record that checks have arrived."""
     _slices.checked_at_s = perf_counter()
 
 
 class as_check:  # noqa: N801 - used like a function
-    """A context whose work is that of a tenant's checks, and so goes before long work."""
+    """A context manager that marks its work as a tenant's checks, which have priority over long work."""
 
     __slots__ = ("_tenant", "_token")
 
@@ -69,20 +69,26 @@ class as_check:  # noqa: N801 - used like a function
 
 
 async def give_way() -> None:
-    """Let other tasks run. Long work calls this at least once in ``SLICE_S``; it is cheap while the slice lasts."""
+    """Let other tasks run.
+
+    Long work calls this at least once in ``SLICE_S``. It is cheap while the slice lasts.
+    """
     if (tenant := _check_tenant.get()) is not None:
         await _slices.of_this_loop().checks.wait(tenant)
     elif (now_s := perf_counter()) >= _slices.ends_at_s:
         call = current_call()
         await _slices.of_this_loop().long_work.wait(call.tenant if call else "")
+        # Run for a quarter of the pause, within bounds, so that long work gets a fifth of the time.
         paused_s = inf if _is_quiet() else perf_counter() - max(now_s, _slices.ends_at_s)
         _slices.ends_at_s = perf_counter() + min(max(SLICE_S, paused_s / 4), SLICE_S * _QUIET_SLICES)
 
 
 def give_way_on_thread() -> None:
-    """As ``give_way``, for Python code that may run on a thread. It sleeps only there, and only while checks arrive.
+    """Let the event loop run, from Python code that may be on another thread.
 
-    Otherwise the thread would take the interpreter's lock for half of the time in which the event loop needs it.
+    It sleeps only on such a thread, and only while checks arrive. Otherwise the thread would hold the GIL for half of
+    the
+    time in which the event loop needs it.
     """
     if (now_s := perf_counter()) < _thread.ends_at_s:
         return
@@ -92,7 +98,10 @@ def give_way_on_thread() -> None:
 
 
 async def in_turns(items: Sequence[T], at_once: int) -> AsyncIterator[Sequence[T]]:
-    """Yield items some at a time, and give way in between. A few items cost no turn of the event loop."""
+    """Yield items in chunks, and let other tasks run in between.
+
+    A single chunk costs no turn of the event loop.
+    """
     for start in range(0, len(items), at_once):
         if start:
             await give_way()
@@ -100,7 +109,12 @@ async def in_turns(items: Sequence[T], at_once: int) -> AsyncIterator[Sequence[T
 
 
 class _RoundRobin:
-    """Tasks that wait for a slice, by tenant. at_once: how many may share one. turns: of the loop, for each slice."""
+    """The queues of tasks that wait for a slice, served round robin by tenant.
+
+    Args:
+        at_once: How many tasks may share one slice.
+        turns: The turns of the event loop from one slice to the next.
+    """
 
     def __init__(self, *, at_once: int, turns: int) -> None:
         self._at_once = at_once

@@ -14,13 +14,22 @@ _COUNTER_END = 1 << 24
 
 
 def format_xid(*, time_s: int, origin: bytes, counter: int) -> str:
-    """20 characters of 0-9a-v for a time in Unix seconds, 5 bytes that tell makers apart, and a count below 2^24."""
+    """Return an id of 20 characters 0-9a-v.
+
+    Args:
+        time_s: The time in Unix seconds.
+        origin: 5 bytes that identify the generator.
+        counter: A number below 2^24.
+    """
     packed = time_s.to_bytes(4, "big") + origin + counter.to_bytes(3, "big")
     return base64.b32hexencode(packed).decode().lower().rstrip("=")
 
 
 def time_of_xid(text: str) -> datetime:
-    """When an id was made, to the second, in UTC. Raises InvalidRequest, quoting the text, if it is no such id."""
+    """Return the time at which an id was made, to the second, in UTC.
+
+    Raises InvalidRequest, quoting the text, if it is not an xid.
+    """
     try:
         packed = base64.b32hexdecode(text.upper() + "=" * (-len(text) % 8))
     except (binascii.Error, ValueError) as error:
@@ -31,9 +40,12 @@ def time_of_xid(text: str) -> datetime:
 
 
 class XidSequence:
-    """Makes ids of one origin; two from one sequence differ unless 2^24 are made within a second.
+    """Generates the ids of one origin, which are unique unless 2^24 are made within a second.
 
-    clock gives Unix seconds. origin (5 bytes) and first_counter are best taken at random, anew in each process.
+    Args:
+        clock: Returns Unix seconds.
+        origin: 5 bytes, best chosen at random in each process.
+        first_counter: Also best chosen at random.
     """
 
     def __init__(self, clock: Callable[[], float], *, origin: bytes, first_counter: int) -> None:
@@ -42,7 +54,7 @@ class XidSequence:
         self._counter = first_counter
 
     def next(self) -> str:
-        """A new id."""
+        """Return a new id."""
         self._counter = (self._counter + 1) % _COUNTER_END
         return format_xid(time_s=int(self._clock()), origin=self._origin, counter=self._counter)
 
@@ -52,5 +64,9 @@ def _no_xid(text: str) -> InvalidRequest:
 
 
 def new_xids(clock: Callable[[], float]) -> XidSequence:
-    """Return a sequence with a random origin and a random first counter. clock: Unix seconds."""
+    """Return a sequence with a random origin and a random first counter.
+
+    Args:
+        clock: Returns Unix seconds.
+    """
     return XidSequence(clock, origin=os.urandom(5), first_counter=int.from_bytes(os.urandom(3), "big"))
