@@ -175,9 +175,13 @@ def json_object(text: bytes) -> dict[str, object]:
 
 
 def _usable(entry: object) -> Iterator[tuple[tuple[str, str], AllowedPublicKeys]]:
-    if not isinstance(entry, dict) or not isinstance(key_id := entry.get("kid"), str):
+    if not isinstance(entry, dict):
+        return
+    key_id = entry.get("kid")
+    if not isinstance(key_id, str):
         return
     kind = (entry.get("kty"), entry.get("crv") if entry.get("kty") != "RSA" else None)
+    # The issuer may send any JSON here, and a list or an object cannot be looked up in a dict.
     methods = _METHODS_OF.get(kind, frozenset()) if all(isinstance(part, str | None) for part in kind) else frozenset()
     if "alg" in entry:
         methods = methods & {entry["alg"]} if isinstance(entry["alg"], str) else frozenset()

@@ -76,7 +76,10 @@ def parse_keys(content: bytes, *, name: str) -> Sequence[NamedKey]:
     keys: dict[bytes, NamedKey] = {}
     for entry in reader.items(Field("", root)):
         key = _read_entry(reader, entry)
-        if key is not None and (first := keys.setdefault(key.digest, key)) is not key:
+        if key is None:
+            continue
+        first = keys.setdefault(key.digest, key)
+        if first is not key:
             reader.complain(entry, f"the same key as {first.name!r} in line {first.line}")
     if reader.problems:
         raise Misconfigured("\n".join(reader.problems))

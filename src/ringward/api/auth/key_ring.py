@@ -90,9 +90,14 @@ class KeyRing:
         Raises Unavailable if there is none and the source did not answer when it was last asked, so that nobody knows,
         and LimitExceeded if too many calls wait to know.
         """
-        for _ in range(2):  # a fetch in progress may have begun before the key was published; the next one has not
-            if key_id in self.keys.ids or (self._fetched is None and not self._ask()):
+        # Twice: a fetch in progress may have begun before the key was published; the next one has not.
+        for _ in range(2):
+            if key_id in self.keys.ids:
                 break
+            if self._fetched is None:
+                is_allowed = self._ask()
+                if not is_allowed:
+                    break
             await self._next_fetch()
         if key_id in self.keys.ids:
             return True

@@ -74,7 +74,8 @@ class BackupService:
         times = [_creation_time(each.created_at).replace(microsecond=0) for each in request.versions]
         for text in dict.fromkeys(each.schema for each in request.versions):
             await self._invoker.resolver.catalog.compile_new(text)
-        if is_dated_now := Role.ADMIN not in current_caller().roles:
+        is_dated_now = Role.ADMIN not in current_caller().roles
+        if is_dated_now:
             times = [datetime.now(UTC)] * len(times)
         records = [
             SchemaRecord(each.version, each.schema, time) for each, time in zip(request.versions, times, strict=True)

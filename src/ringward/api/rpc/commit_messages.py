@@ -142,7 +142,9 @@ class CommitMessages:
         if place.rest is None:
             return self._first
         read = partial(self._read, place.rest)
-        stretch = self._stretches.get(place.stretch) or await self._reading.join(place.stretch, read)
+        stretch = self._stretches.get(place.stretch)
+        if stretch is None:
+            stretch = await self._reading.join(place.stretch, read)
         self._stretches[place.stretch] = stretch
         return stretch
 
@@ -181,7 +183,8 @@ async def _stretch_from(part: Commit, *, read_until_bytes: int) -> _Stretch:
     while True:
         for chunks, kind, changes in ((watch, WatchResponse, part.changes), (feed, FeedResponse, part.with_times)):
             async for some in in_turns(changes or (), _CHANGES_PER_CHUNK):
-                chunks.extend(encoded := _encoded(kind, some))
+                encoded = _encoded(kind, some)
+                chunks.extend(encoded)
                 size_bytes += sum(map(len, encoded))
         if part.rest is None or size_bytes >= read_until_bytes:
             return _Stretch(watch, None if part.with_times is None else feed, size_bytes, part.rest)
@@ -216,7 +219,8 @@ def _encoded(kind: type[Response], changes: Sequence[Change]) -> Sequence[bytes]
     message = _CHANGES_OF[kind]()
     for change in changes:
         _fill(message.data_changes.add(), change)
-    if len(chunk := message.SerializeToString()) <= _MAX_CHUNK_BYTES or len(changes) == 1:
+    chunk = message.SerializeToString()
+    if len(chunk) <= _MAX_CHUNK_BYTES or len(changes) == 1:
         return [chunk]
     return [_encoded(kind, [change])[0] for change in changes]
 

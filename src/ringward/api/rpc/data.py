@@ -204,7 +204,8 @@ class DataService:
         self._bound(len(request.relationships) + len(changes.attributes_written))
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
-            await _admit(request.tenant_id, schema, change := AtomicChange(writes=[changes]))
+            change = AtomicChange(writes=[changes])
+            await _admit(request.tenant_id, schema, change)
             return await self._apply(request.tenant_id, change, schema=required)
 
         return await self._under_schema(request.tenant_id, request.schema_version, commit)
@@ -223,9 +224,11 @@ class DataService:
         self, tenant: str, version: str, tuple_messages: Sequence[pb.Tuple], attribute_messages: Sequence[pb.Attribute]
     ) -> str:
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
+            # Convert only here, so that a missing schema is reported before any error in the data.
             tuples = await _converted(tuple_messages, tuple_from_proto)
-            changes = await self._changeset(tuples, attribute_messages)  # a missing schema is reported first
-            await _admit(tenant, schema, change := AtomicChange(writes=[changes]))
+            changes = await self._changeset(tuples, attribute_messages)
+            change = AtomicChange(writes=[changes])
+            await _admit(tenant, schema, change)
             return await self._apply(tenant, change, schema=required)
 
         return (await self._under_schema(tenant, version, commit)).snap_token

@@ -58,7 +58,8 @@ class FeedOptions:
 
     def admits(self, change: Any) -> bool:
         """Whether a ``FeedChange`` or ``DataChange`` passes the filter."""
-        item = change.tuple if (is_tuple := change.HasField("tuple")) else change.attribute
+        is_tuple = change.HasField("tuple")
+        item = change.tuple if is_tuple else change.attribute
         if self._relations and not (is_tuple and item.relation in self._relations):
             return False
         return not self._types or item.entity.type in self._types

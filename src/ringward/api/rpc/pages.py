@@ -85,7 +85,8 @@ class ResponseSpace:
         """Add a message for each item, in turns; False if only some fit. The first always does."""
         async for some in in_turns(items, _ITEMS_PER_TURN):
             for item in some:
-                fill(message := messages.add(), item)
+                message = messages.add()
+                fill(message, item)
                 self._left_bytes -= ITEM_BYTES + message.ByteSize()
                 if self._left_bytes < 0 and len(messages) > 1:
                     del messages[-1]

@@ -156,14 +156,14 @@ class _IncomingCall(BatchedCall):
         backlog_s = handler.batches.backlog_s(self)
         if backlog_s > MAX_BACKLOG_S:
             self._end(b"", pb.AnswerDetails(refusal="it is overloaded", cause=pb.AnswerDetails.CAUSE_OVERLOAD))
-        elif (
-            not (must_wait or backlog_s)
-            and (known := calls.known(tenant))
-            and has_reached(known, terms, request.snap_token)
-        ):
-            self._submit(None)
-        else:
-            self._batch = handler.batches.join(self, (tenant,), EXACT if terms.schema_version else terms.bound)
+            return
+        # Skip the batch if this node already knows the tenant at the wanted state, and no backlog would be overtaken.
+        if not (must_wait or backlog_s):
+            known = calls.known(tenant)
+            if known and has_reached(known, terms, request.snap_token):
+                self._submit(None)
+                return
+        self._batch = handler.batches.join(self, (tenant,), EXACT if terms.schema_version else terms.bound)
 
     def _apply(self, options: pb.AskOptions) -> None:
         """Make the options those of the current call."""

@@ -233,7 +233,10 @@ class PermissionService:
             for response in part.responses:
                 yield response
             size -= len(part.responses)
-            if not (size and part.responses and (token := part.responses[-1].continuous_token)):
+            if not (size and part.responses):
+                return
+            token = part.responses[-1].continuous_token
+            if not token:
                 return
             wanted = replace(wanted, **cursor_of(token, request.metadata)._asdict())
 
@@ -267,7 +270,8 @@ class PermissionService:
 
     async def _stream_part(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> dispatch.EntityStream:
         """The responses of a stream in one message."""
-        part, (wanted, size) = dispatch.EntityStream(), request
+        part = dispatch.EntityStream()
+        wanted, size = request
         if wanted.scope:
             _warn_of_scope(wanted, at)
         async for entity_id, token in tokens_of(self._invoker.lookups.entities(wanted, at, about=size + 1), size):
@@ -334,9 +338,12 @@ class LookupService:
         wanted = request.of
         size = min(request.size, MAX_ITEMS)
         found, lookup = await self._invoker.lookups.subject_list(wanted, at, about=size + 1)
-        if wanted.beyond and not at.state.is_at_token and found.is_everyone != await self._allowed_everyone(wanted):
-            message = "a start or an end has changed whether everyone is allowed; begin the list anew"
-            raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
+        if wanted.beyond and not at.state.is_at_token:
+            # This page is read at a later state than the first, so its ids could have the opposite meaning.
+            was_everyone = await self._allowed_everyone(wanted)
+            if found.is_everyone != was_everyone:
+                message = "a start or an end has changed whether everyone is allowed; begin the list anew"
+                raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
         page = await page_of(lookup, size)
         return LookupSubjectsResponse(
             everyone=found.is_everyone,

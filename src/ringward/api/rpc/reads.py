@@ -71,8 +71,11 @@ class ReadHandler(Generic[R, M]):
         return await self.invoker.resolver.answer(state_request(request, bound, terms), partial(self._work, request))
 
     async def _forward(self, forwarder: Forwarder, holder: str, request: R, bound: StalenessBound) -> tuple[M, State]:
-        resolver, wanted, arrived = self.invoker.resolver, state_request(request, bound), self.invoker.now()
-        asked, message = request.of if isinstance(request, PageOf) else request, partial(_message_of, request)
+        resolver = self.invoker.resolver
+        wanted = state_request(request, bound)
+        arrived = self.invoker.now()
+        asked = request.of if isinstance(request, PageOf) else request
+        message = partial(_message_of, request)
 
         def call(state: State | None) -> PeerCall[tuple[M, State]]:
             offer = resolver.offer(wanted, state)

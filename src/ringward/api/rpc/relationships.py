@@ -95,7 +95,8 @@ class RelationshipService:
         snap_token = encode_snap_token(snapshot, self._storage.mark)
         response = pb.ReadRelationshipsResponse(is_narrowed=selection.is_narrowed)
         room = ResponseSpace()
-        found, (_, state, position) = response.relationships, _cursor_of(request)
+        found = response.relationships
+        _, state, position = _cursor_of(request)
         if state == ACTIVE:
             page = await self._read_active(selection, snapshot, PageRequest(size, position))
             periods = await self._storage.schedule.read_periods(selection.tenant, snapshot, page.items)
@@ -110,7 +111,8 @@ class RelationshipService:
             if left or not pending.items:
                 if not await room.add(found, pending.items, _fill_pending):
                     return response
-                is_last = not (position := pending.next_token)
+                position = pending.next_token
+                is_last = not position
         response.snap_token = snap_token
         response.continuous_token = "" if is_last else token_of(f"{snap_token} {state} {position}")
         return response

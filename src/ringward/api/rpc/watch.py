@@ -82,13 +82,18 @@ class WatchService:
         interval_s = self._settings.heartbeat_interval_s
         ends_at_s = now_s() + self._settings.max_s * random.uniform(0.7, 0.9)  # noqa: S311 - lest all come back at once
         kind = FeedResponse if feed else WatchResponse
-        if feed and (start := await feed.start(token)):
-            yield start, token
+        if feed:
+            start = await feed.start(token)
+            if start:
+                yield start, token
         due_at_s = min(now_s() + interval_s, ends_at_s)
         while now_s() < ends_at_s:
             commit = await cursor.next(min(due_at_s - now_s(), feed.poll_s if feed else inf))
-            if feed and (version := await feed.new_version(cursor.at if commit else None)):
-                yield FeedResponse(changes={"snap_token": token}, schema_version=version), token
+            if feed:
+                # Report a new schema version before the commit, whose changes may depend on it.
+                version = await feed.new_version(cursor.at if commit else None)
+                if version:
+                    yield FeedResponse(changes={"snap_token": token}, schema_version=version), token
             is_sent = False
             if commit:
                 admits = feed.admits if feed and feed.has_filter else None
