@@ -1,9 +1,13 @@
 """Authenticates callers by bearer tokens, and assigns each RPC to a role.
 
-``authenticator.py`` has the interface. ``keys.py`` looks up preshared keys and the named keys of ``key_file.py``.
-``oidc.py`` checks an issuer's token: PyJWT verifies it with a key from ``key_ring.py``, which fetches keys through
-``issuer.py``; ``claims.py`` checks its claims, and ``token_rights.py`` gives it its rights.
-``roles.py`` has the table of roles.
+An RPC that the table of roles does not list is denied. No error, log line or repr quotes a key or a token.
 
-No error, log line or repr quotes a key or a token.
+    authenticator.py             the interface, and the parsing of a bearer token
+    keys.py, key_file.py         preshared keys, and the named keys of a file
+    oidc.py                      verifies an issuer's tokens with PyJWT, and caches the valid ones
+    key_ring.py, issuer.py       keep the issuer's keys current, and fetch them
+    claims.py, token_rights.py   check a token's claims, and derive its roles and tenants
+    roles.py                     the table of the role that each RPC requires
+
+Start at authenticator.py, then keys.py.
 """

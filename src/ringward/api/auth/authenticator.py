@@ -8,14 +8,17 @@ from typing import Protocol
 from ringward.model.caller import ANONYMOUS, Caller
 from ringward.model.errors import ErrorCode, Unauthenticated
 
-_MAX_TOKEN_LENGTH = 16 * 1024  # characters; gRPC and HTTP take no more of metadata or headers either
+_MAX_TOKEN_LENGTH = 16 * 1024  # characters; bounds the work of verifying a token on the event loop
 
 
 class Authenticator(Protocol):
     """Identifies callers by their ``authorization`` header."""
 
     def known(self, authorization: str | None) -> Caller | None:  # noqa: ARG002 - a default
-        """The caller, if ``authenticate`` would return it without waiting. None says nothing about the token."""
+        """Return the caller if ``authenticate`` would return it without waiting, else None.
+
+        None does not mean that the token is invalid.
+        """
         return None
 
     async def authenticate(self, authorization: str | None) -> Caller:
@@ -50,10 +53,10 @@ class NoAuthentication:
 
 
 def bearer_token(authorization: str | None) -> str:
-    """The token of ``Bearer <token>``: everything after the first space, a further space included.
+    """Return the token of ``Bearer <token>``: everything after the first space, further spaces included.
 
-    The scheme may be in any case. Raises Unauthenticated (MISSING_BEARER_TOKEN) for anything else, without quoting it:
-    what stands there may be a secret in a wrong form.
+    The scheme is case-insensitive. Raises Unauthenticated (MISSING_BEARER_TOKEN) for anything else, without quoting it:
+    it may be a secret in the wrong form.
     """
     scheme, _, token = (authorization or "").partition(" ")
     if not token or (scheme != "Bearer" and scheme.lower() != "bearer"):
@@ -66,5 +69,5 @@ def bearer_token(authorization: str | None) -> str:
 
 
 def digest_of(token: str) -> bytes:
-    """The SHA-256 digest of a key or token."""
+    """Return the SHA-256 digest of a key or token."""
     return sha256(token.encode("utf-8", "surrogatepass")).digest()

@@ -8,14 +8,16 @@ from dataclasses import dataclass
 
 from ringward.model.errors import ErrorCode, Unauthenticated
 
-_FARTHEST_S = 2**53  # what a float still counts by seconds; Python's JSON also knows NaN, which is within no bounds
+_FARTHEST_S = 2**53  # floats are exact up to here; the range test also rejects NaN, which Python's JSON accepts
 
 
 @dataclass(frozen=True, slots=True)
 class ClaimRules:
-    """For whom and by whom tokens must be issued, and by how much clocks may differ.
+    """The issuer and audience that tokens must have, and by how much clocks may differ.
 
-    audience: may be empty if there are client_ids: those of clients whose tokens need not name an audience.
+    Attributes:
+        audience: May be empty if there are ``client_ids``.
+        client_ids: The clients whose tokens need not name an audience.
     """
 
     issuer: str
@@ -24,10 +26,10 @@ class ClaimRules:
     client_ids: frozenset[str] = frozenset()
 
     def check(self, payload: bytes, now_s: float) -> float:
-        """Until when the token is good, in seconds since 1970; infinity if it does not expire.
+        """Check the claims, and return until when the token is valid, as a Unix time; infinity if it does not expire.
 
-        Times that are given must hold: ``exp`` lies ahead, ``nbf`` and ``iat`` do not; each give or take the skew.
-        Raises Unauthenticated with the contract's code for what does not hold. Source: RFC 7519 §4.1.
+        Times that are given must hold, allowing for the skew: ``exp`` is in the future, ``nbf`` and ``iat`` are not.
+        Raises Unauthenticated with the contract's code for the first claim that fails. Source: RFC 7519 §4.1.
         """
         claims = claims_of(payload)
         expires_s, not_before_s, issued_s = (_time(claims, name) for name in ("exp", "nbf", "iat"))
@@ -53,7 +55,10 @@ class ClaimRules:
 
 
 def claims_of(payload: bytes) -> dict[str, object]:
-    """The claims in a payload. Raises Unauthenticated (INVALID_CLAIMS) if it is not a JSON object."""
+    """Parse the claims of a payload.
+
+    Raises Unauthenticated (INVALID_CLAIMS) if it is not a JSON object.
+    """
     try:
         claims = json.loads(payload)
     except (ValueError, RecursionError):

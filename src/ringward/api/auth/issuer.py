@@ -55,7 +55,10 @@ class Issuer:
         return f"<Issuer with keys at {self._keys_url}>"
 
     async def fetch_keys(self) -> IssuerKeys:
-        """The keys now. Raises Unavailable, saying why, if they cannot be had."""
+        """Fetch the current keys.
+
+        Raises Unavailable, with the reason, if that fails.
+        """
         try:
             return IssuerKeys.parse(await _fetch(self._session, self._keys_url))
         except ValueError as error:
@@ -64,9 +67,9 @@ class Issuer:
 
 @asynccontextmanager
 async def found_issuer(settings: OidcSettings) -> AsyncIterator[tuple[Issuer, IssuerKeys]]:
-    """The issuer and its first keys, asked again with growing pauses while it cannot be reached.
+    """Discover the issuer, and yield it with its first keys; retry with backoff while it is unreachable.
 
-    Raises Unavailable if it cannot be reached in the end, and Misconfigured if what it says of itself does not fit.
+    Raises Unavailable if the last try fails, and Misconfigured if its discovery document does not match the settings.
     """
     timeout = aiohttp.ClientTimeout(total=settings.fetch_timeout_s)
     async with aiohttp.ClientSession(timeout=timeout, trust_env=False, cookie_jar=aiohttp.DummyCookieJar()) as session:
@@ -87,7 +90,10 @@ async def _found(session: aiohttp.ClientSession, settings: OidcSettings) -> tupl
 
 
 async def _discover(session: aiohttp.ClientSession, issuer: str) -> str:
-    """Where the issuer's keys are. Source: OpenID Connect Discovery 1.0 §4."""
+    """Return the URL of the issuer's keys.
+
+    Source: OpenID Connect Discovery 1.0 §4.
+    """
     url = f"{issuer.rstrip('/')}/.well-known/openid-configuration"
     try:
         document = json_object(await _fetch(session, url))
@@ -114,7 +120,10 @@ def _may_follow(issuer: str, url: str) -> bool:
 
 
 async def _fetch(session: aiohttp.ClientSession, url: str) -> bytes:
-    """The body of a 200 answer. Raises Unavailable if there is none, or a longer one than is accepted."""
+    """Return the body of a 200 response.
+
+    Raises Unavailable for any other outcome, and for a body that is too long.
+    """
     try:
         async with session.get(url, allow_redirects=False, headers={"Accept": "application/json"}) as response:
             if response.status != 200:
@@ -133,9 +142,11 @@ async def _fetch(session: aiohttp.ClientSession, url: str) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class IssuerKeys:
-    """Verifying keys by id and method.
+    """The keys that verify an issuer's tokens, by id and signature method.
 
-    ids: of the keys that can be used at all. fingerprint: of the document; equal documents hold equal keys.
+    Attributes:
+        ids: The ids of the usable keys.
+        fingerprint: A digest of the document; equal documents hold equal keys.
     """
 
     by_id_and_method: Mapping[tuple[str, str], AllowedPublicKeys]
@@ -144,10 +155,10 @@ class IssuerKeys:
 
     @classmethod
     def parse(cls, document: bytes) -> IssuerKeys:
-        """Read a JWK set. Keys that cannot be used are left out: without id, for encryption, of unknown type, or weak.
+        """Parse a JWK set, skipping the keys that have no id, are for encryption, are of unknown type, or are weak.
 
-        Shared secrets are left out too: what everybody can fetch proves nothing. Raises ValueError, saying why, if
-        nothing is left or the document is not a JWK set. Source: RFC 7517 §5.
+        Shared secrets are skipped too: a secret that anyone can fetch proves nothing. Raises ValueError, with the
+        reason, if no key is left or the document is not a JWK set. Source: RFC 7517 §5.
         """
         entries = json_object(document).get("keys")
         if not isinstance(entries, list):
@@ -164,7 +175,10 @@ class IssuerKeys:
 
 
 def json_object(text: bytes) -> dict[str, object]:
-    """The JSON object of a text. Raises ValueError if it is none."""
+    """Parse a JSON object.
+
+    Raises ValueError for any other text.
+    """
     try:
         value = json.loads(text)
     except (ValueError, RecursionError) as error:
@@ -175,6 +189,7 @@ def json_object(text: bytes) -> dict[str, object]:
 
 
 def _usable(entry: object) -> Iterator[tuple[tuple[str, str], AllowedPublicKeys]]:
+    """Yield ``((id, method), key)`` for each method that a JWK may verify; nothing if it is unusable."""
     if not isinstance(entry, dict):
         return
     key_id = entry.get("kid")
@@ -188,6 +203,7 @@ def _usable(entry: object) -> Iterator[tuple[tuple[str, str], AllowedPublicKeys]
     if not methods or not _is_for_signatures(entry):
         return
     try:
+        # Any of the methods will do: they all belong to one type of key.
         key = PyJWK(entry, min(methods)).key
     except (PyJWTError, ValueError, TypeError):
         return

@@ -38,7 +38,13 @@ _EMPTY_LIST = re.compile(r"^\[ *\] *\r?(\n|\Z)", re.MULTILINE)
 
 @dataclass(frozen=True, slots=True)
 class NamedKey:
-    """One entry. digest: SHA-256 of the key. tenants: ids and prefixes. line: where the entry begins."""
+    """One entry of the key file.
+
+    Attributes:
+        digest: The SHA-256 digest of the key.
+        tenants: Ids and prefixes of the tenants that the key may use.
+        line: The line on which the entry begins.
+    """
 
     name: str
     digest: bytes = field(repr=False)
@@ -48,7 +54,10 @@ class NamedKey:
 
 
 def read_key_file(path: Path) -> bytes:
-    """The content of the file. Raises Misconfigured, naming it."""
+    """Return the content of the key file.
+
+    Raises Misconfigured, naming the file, if it is unreadable or too large.
+    """
     try:
         with path.open("rb") as file:
             content = file.read(_MAX_BYTES + 1)
@@ -60,9 +69,10 @@ def read_key_file(path: Path) -> bytes:
 
 
 def parse_keys(content: bytes, *, name: str) -> Sequence[NamedKey]:
-    """The entries in order. Raises Misconfigured with the line of each problem; it never quotes a key.
+    """Return the entries of a key file, in order.
 
-    An empty file is an error, since a file that is being rewritten is empty for a moment.
+    Raises Misconfigured with the line of each problem; it never quotes a key. An empty file is an error, since a file
+    that is being rewritten is empty for a moment.
     """
     try:
         root = read_yaml(decode_text(content), name=name)
@@ -87,14 +97,17 @@ def parse_keys(content: bytes, *, name: str) -> Sequence[NamedKey]:
 
 
 def key_name(text: str) -> str:
-    """Return a valid name. Raises InvalidRequest for any other."""
+    """Validate the name of a key, and return it.
+
+    Raises InvalidRequest if it is invalid.
+    """
     if not _NAME.fullmatch(text):
         raise InvalidRequest(f"expected a name of up to 100 letters, digits and _.@:/-, got {text[:200]!r}")
     return text
 
 
 def entry_text(key: NamedKey) -> str:
-    """The lines of an entry."""
+    """Return the lines of an entry."""
     return (
         f"- name: {json.dumps(key.name)}\n  sha256: {key.digest.hex()}\n"
         f"  roles: [{', '.join(key.roles)}]\n  tenants: {json.dumps(key.tenants)}\n"
@@ -102,16 +115,22 @@ def entry_text(key: NamedKey) -> str:
 
 
 def edited(content: bytes, *, name: str, add: Sequence[NamedKey] = (), remove: Collection[NamedKey] = ()) -> bytes:
-    """The content with entries added at its end and others removed. Raises Misconfigured."""
+    """Return the content with some entries removed, and others added at its end.
+
+    Raises Misconfigured if the file is invalid, or has a layout that cannot be edited line by line.
+    """
     keys = parse_keys(content, name=name)
+    # Edit the lines instead of dumping the YAML again, which would lose comments.
     lines = decode_text(content).split("\n")
     ends = [*(key.line for key in keys[1:]), len(lines) + 1]
     dropped = {number for key, end in zip(keys, ends, strict=False) if key in remove for number in range(key.line, end)}
+    # An entry runs up to the next one, but unindented comments in that range stay.
     kept = (line for number, line in enumerate(lines, 1) if number not in dropped or line.startswith("#"))
     text = _EMPTY_LIST.sub("", "\n".join(kept))
     wanted = (*(key for key in keys if key not in remove), *add)
     text += "\n" if text and not text.endswith("\n") else ""
     text += "".join(map(entry_text, add)) if wanted else NO_KEYS
+    # Line edits assume the usual layout, so verify that the result has exactly the wanted keys.
     try:
         if parse_keys(text.encode(), name=name) == wanted:
             return text.encode()
@@ -125,7 +144,8 @@ def _read_entry(reader: FieldReader, entry: Field) -> NamedKey | None:
         reader.complain(entry, "expected name, sha256, roles and tenants")  # without the value, which may be a key
         return None
     fields = reader.entries(entry)
-    for unknown in fields.keys() - _FIELDS:  # ignoring one, such as an expiry, could grant more than was meant
+    # Reject unknown fields: ignoring one, such as an expiry, could grant more than was meant.
+    for unknown in fields.keys() - _FIELDS:
         reader.complain(fields[unknown], f"unknown field{suggestion(unknown, _FIELDS)}")
     name = reader.required(entry, fields.get("name"), "name", key_name)
     digest = _read_digest(reader, entry, fields)
@@ -155,7 +175,7 @@ def _read_digest(reader: FieldReader, entry: Field, fields: Mapping[str, Field])
 
 
 def _list(reader: FieldReader, entry: Field, fields: Mapping[str, Field], name: str) -> list[Field]:
-    """The items of a required list; a single value stands for a list of one."""
+    """Return the items of a required list; a single value counts as a list of one."""
     given = fields.get(name)
     if given is not None and isinstance(given.node, YamlScalar):
         return [given]

@@ -27,14 +27,18 @@ class KeySource(Protocol):
     """Where keys come from."""
 
     async def fetch_keys(self) -> IssuerKeys:
-        """The keys now. Raises Unavailable if they cannot be had."""
+        """Fetch the current keys.
+
+        Raises Unavailable if that fails.
+        """
         ...
 
 
 class FetchAllowance:
-    """How often unknown keys may cause a fetch: so many within a window that begins with the first, and not too close.
+    """Rate-limits the fetches that unknown keys cause.
 
-    Finding new keys begins anew, but for the pause.
+    It allows a number of fetches within a window that begins with the first, with a pause between them. Finding new
+    keys resets the count, but not the pause.
     """
 
     def __init__(self, settings: OidcSettings) -> None:
@@ -44,7 +48,7 @@ class FetchAllowance:
         self._spent = 0
 
     def spend(self, now_s: float) -> bool:
-        """True if a fetch is allowed now; it counts as made."""
+        """Return whether a fetch is allowed now, and count it if so."""
         if now_s < self._last_at_s + self._settings.unknown_key_pause_s:
             return False
         if now_s >= self._began_at_s + self._settings.unknown_key_window_s:
@@ -57,12 +61,15 @@ class FetchAllowance:
         return True
 
     def begin_anew(self) -> None:
-        """Forget what was spent, since it was worth it."""
+        """Reset the count, because a fetch has found new keys."""
         self._spent = 0
 
 
 class KeyRing:
-    """The keys, and the one who fetches them. ``keys`` is replaced as a whole, never changed."""
+    """Holds the issuer's keys, and refreshes them.
+
+    ``keys`` is replaced as a whole, never changed.
+    """
 
     def __init__(
         self,
@@ -85,10 +92,11 @@ class KeyRing:
         return f"<KeyRing of {len(self.keys.ids)}, {self._waiting} waiting>"
 
     async def find(self, key_id: str) -> bool:
-        """True if there is such a key, after fetching if there is not and a fetch is allowed.
+        """Return whether there is such a key, after a fetch if it is unknown and a fetch is allowed.
 
-        Raises Unavailable if there is none and the source did not answer when it was last asked, so that nobody knows,
-        and LimitExceeded if too many calls wait to know.
+        Raises:
+            Unavailable: If the key is unknown and the last fetch has failed, so that it may exist after all.
+            LimitExceeded: If too many calls are waiting for a fetch.
         """
         # Twice: a fetch in progress may have begun before the key was published; the next one has not.
         for _ in range(2):
@@ -113,6 +121,7 @@ class KeyRing:
                     await self._wanted.wait()
             except TimeoutError:
                 pass
+            # A periodic fetch gets a future too, so that calls wait for it instead of asking for another.
             self._fetched = self._fetched or asyncio.get_running_loop().create_future()
             await self._refresh()
             self._wanted.clear()
@@ -120,7 +129,7 @@ class KeyRing:
             self._fetched = None
 
     def _ask(self) -> bool:
-        """Have the keys fetched, if that is allowed now."""
+        """Request a fetch if one is allowed now, and return whether it was."""
         if not self._allowance.spend(self._clock()):
             return False
         self._fetched = asyncio.get_running_loop().create_future()
@@ -133,6 +142,7 @@ class KeyRing:
             raise LimitExceeded("too many calls wait for the keys of the token issuer", retry_after_s=1.0)
         self._waiting += 1
         try:
+            # All waiting calls share the future, so one that is cancelled must not cancel it.
             await asyncio.shield(self._fetched)
         finally:
             self._waiting -= 1
@@ -144,13 +154,15 @@ class KeyRing:
             self._is_source_silent = True
             log.warning("the keys of the token issuer cannot be fetched; the known ones stay", error=str(error))
             return
-        except Exception as error:  # the supervisor: a bug in reading keys must not end the node
+        except Exception as error:
+            # A bug in reading keys must not end the node.
             self._is_source_silent = True
             log.exception("fetching the keys of the token issuer failed", exc_info=error)
             return
         self._is_source_silent = False
         if not keys.ids <= self.keys.ids:
             self._allowance.begin_anew()
+        # Keep the old object if nothing has changed: a new one invalidates the cache of valid tokens.
         if keys.fingerprint != self.keys.fingerprint:
             log.info("the token issuer has other keys", keys=len(keys.ids))
             self.keys = keys

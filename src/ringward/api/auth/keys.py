@@ -28,8 +28,13 @@ class Keys:
     Valid headers are cached, which saves the digest. Neither lookup leaks a key by its timing: a dict compares texts
     only if their hashes are equal, and Python seeds these at random.
 
-    preshared: keys with every role but insight. insight: keys with every role. tokens: authenticates what is no key.
-    Raises Misconfigured for an empty key, for no keys at all, and for a file that can't be used.
+    Args:
+        preshared: Keys with every role but insight.
+        insight: Keys with every role.
+        tokens: Authenticates the bearer tokens that are not keys.
+
+    Raises:
+        Misconfigured: For an empty key, for no keys at all, and for a file that can't be used.
     """
 
     def __init__(
@@ -68,7 +73,7 @@ class Keys:
         return bool(self._problem)
 
     def has_key(self, name: str) -> bool:
-        """Whether the key file has a key of that name."""
+        """Return whether the key file has a key of that name."""
         return any(key.name == name for key in self._named)
 
     def known(self, authorization: str | None) -> Caller | None:
@@ -80,12 +85,16 @@ class Keys:
         except Unauthenticated:
             return None
         if caller := self._callers.get(digest_of(token)):
+            # Cache only the canonical spelling, so that there is at most one entry for each key.
             self._by_header[f"Bearer {token}"] = caller
             return caller
         return self._tokens.known(authorization) if self._tokens else None
 
     async def authenticate(self, authorization: str | None) -> Caller:
-        """See ``Authenticator``. Without ``tokens``, the code of a refusal is INVALID_KEY."""
+        """Return the caller of a key, or else delegate to ``tokens``; see ``Authenticator``.
+
+        Without ``tokens``, the code of a refusal is INVALID_KEY.
+        """
         caller = self._callers.get(digest_of(bearer_token(authorization)))
         if caller is not None:
             return caller
@@ -103,12 +112,16 @@ class Keys:
                 await self._reload(self._file)
 
     async def _reload(self, file: KeyFileSettings) -> None:
-        """Use the file's keys if they have changed. If it is invalid, keep the present ones and log why, once."""
+        """Load the file's keys if they have changed.
+
+        If the file is invalid, keep the current keys and log the reason once.
+        """
         try:
             content = await asyncio.to_thread(read_key_file, file.path)
             if content == self._rejected:
                 return
             if content != self._content:
+                # Mark the content as rejected first; the mark is cleared below unless parsing raises.
                 self._rejected = content
                 self._replace_named(await asyncio.to_thread(self._parse, file, content))
                 self._content = content
@@ -132,7 +145,10 @@ class Keys:
         return keys
 
     def _replace_named(self, keys: Sequence[NamedKey]) -> None:
-        """An unchanged key keeps its ``Caller``, and so its open streams."""
+        """Replace the named keys, and revoke the callers of those that were changed or removed.
+
+        An unchanged key keeps its ``Caller``, and so its open streams.
+        """
         previous = self._named
         self._named = {key: previous.pop(key) if key in previous else _caller_of(key) for key in keys}
         self._callers = self._unnamed | {key.digest: caller for key, caller in self._named.items()}
@@ -142,13 +158,13 @@ class Keys:
 
 
 def is_token_subject(authenticator: Authenticator, settings: AuthSettings | None, name: str) -> bool:
-    """Whether a caller of that name is the subject of a token, and not a key."""
+    """Return whether a caller of that name is the subject of a token, and not a key."""
     is_key = isinstance(authenticator, Keys) and authenticator.has_key(name)
     return isinstance(settings, OidcSettings) and not is_key
 
 
 def name_of_key(key: str) -> str:
-    """A stable name for a key that has none; it does not reveal the key."""
+    """Return a stable name for an unnamed key, which does not reveal the key."""
     return pbkdf2_hmac("sha256", key.encode("utf-8", "surrogatepass"), b"ringward", _NAME_ROUNDS).hex()[:_NAME_DIGITS]
 
 
@@ -156,9 +172,10 @@ def name_of_key(key: str) -> str:
 async def opened_authenticator(
     settings: AuthSettings | None, insight: InsightSettings | None = None
 ) -> AsyncIterator[Authenticator]:
-    """The authenticator of a node; the caller runs its ``keep_current``. Without settings the node is open.
+    """Yield the authenticator of a node; without settings, the node is open to all.
 
-    Raises Misconfigured or Unavailable, with the reason, if no caller could ever be authenticated.
+    The caller must run its ``keep_current``. Raises Misconfigured or Unavailable, with the reason, if no caller could
+    ever be authenticated.
     """
     insight = insight or InsightSettings()
     if settings is None:

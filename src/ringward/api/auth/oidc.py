@@ -23,13 +23,19 @@ from ringward.model.caller import Caller
 from ringward.model.errors import ErrorCode, Unauthenticated
 
 _MAX_REMEMBERED = 10_000  # tokens, about 1 kB each
-_TENANTS_PER_ENTRY = 8  # so many tenants of a token take as much memory as a token
+_TENANTS_PER_ENTRY = 8  # this many tenants of a token take as much memory as one more token
 _MAX_KEY_ID_LENGTH = 1_000  # characters
 _JWS = PyJWS()
 
 
 class OidcTokens:
-    """Checks tokens against the keys of a ring. insight_scope: see ``TokenRights``. Source: RFC 8725."""
+    """An ``Authenticator`` that verifies tokens with the keys of a ``KeyRing``.
+
+    Source: RFC 8725.
+
+    Args:
+        insight_scope: See ``TokenRights``.
+    """
 
     def __init__(
         self, settings: OidcSettings, ring: KeyRing, now_s: Callable[[], float] = time.time, *, insight_scope: str = ""
@@ -46,7 +52,7 @@ class OidcTokens:
         return f"<OidcTokens of {self._rules.issuer} {self._ring} {self._good}>"
 
     def known(self, authorization: str | None) -> Caller | None:
-        """See ``Authenticator``: the caller of a cached token that is still valid."""
+        """Return the caller of a cached token that is still valid; see ``Authenticator``."""
         try:
             digest = digest_of(bearer_token(authorization))
         except Unauthenticated:
@@ -80,7 +86,12 @@ class OidcTokens:
         await self._ring.refresh_forever()
 
     def _ensure_still_valid(self, keys: IssuerKeys, name: tuple[str, str], expires_s: float) -> None:
-        """Raise Unauthenticated if a stream must end. keys: those that verified its token. name: of the signing key."""
+        """Raise Unauthenticated if a stream must end, because its token is no longer valid.
+
+        Args:
+            keys: The keys that verified the token.
+            name: The id and the method of the signing key.
+        """
         present = self._ring.keys
         if present is not keys and present.by_id_and_method.get(name) != keys.by_id_and_method[name]:
             raise _invalid("the issuer has withdrawn the key that signed the token")
@@ -90,18 +101,25 @@ class OidcTokens:
 
 @asynccontextmanager
 async def opened_tokens(settings: OidcSettings, *, insight_scope: str) -> AsyncIterator[OidcTokens]:
-    """The authenticator of an issuer. Raises Misconfigured or Unavailable if its keys cannot be fetched."""
+    """Yield the authenticator of an issuer.
+
+    Raises Misconfigured or Unavailable if its keys cannot be fetched.
+    """
     async with found_issuer(settings) as (issuer, keys):
         yield OidcTokens(settings, KeyRing(issuer, keys, settings), insight_scope=insight_scope)
 
 
 def signer_of(token: str, methods: Collection[str]) -> tuple[str, str]:
-    """The key id and the signature method that a token names, unverified. Raises Unauthenticated."""
+    """Return the key id and the signature method that a token names, unverified.
+
+    Raises Unauthenticated if the token is malformed, or its method is not accepted.
+    """
     try:
         header = _JWS.get_unverified_header(token)
     except (PyJWTError, UnicodeError):
         header = None
-    if header is None or "crit" in header or "=" in token:  # PyJWT accepts an extension and padding that we don't
+    # PyJWT accepts a critical extension and padding, which we don't.
+    if header is None or "crit" in header or "=" in token:
         raise _invalid("the bearer token is not a signed JSON web token")
     key_id = header.get("kid")
     method = header.get("alg")
@@ -113,7 +131,10 @@ def signer_of(token: str, methods: Collection[str]) -> tuple[str, str]:
 
 
 def verified_payload(token: str, keys: IssuerKeys, key_id: str, method: str) -> bytes:
-    """The payload. Raises Unauthenticated if the key is not for that method, or the signature not of that key."""
+    """Verify a token's signature, and return its payload.
+
+    Raises Unauthenticated if the key is not for that method, or the signature is not of that key.
+    """
     key = keys.by_id_and_method.get((key_id, method))
     if key is None:
         raise _invalid("the key of the token is not for the signature method of the token")
@@ -136,7 +157,7 @@ class GoodTokens:
         return f"<GoodTokens {len(self._entries)} of {self._most}>"
 
     def get(self, digest: bytes, keys: IssuerKeys, now_s: float) -> Caller | None:
-        """The caller of a token that was valid under these keys and has not expired since."""
+        """Return the caller of a token that was valid under these keys and has not expired since, else None."""
         entry = self._entries.get(digest)
         return entry[1] if entry is not None and keys is self._keys and now_s < entry[0] else None
 

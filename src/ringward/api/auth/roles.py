@@ -1,4 +1,7 @@
-"""The table of what each RPC and HTTP route requires of its caller. Anything that it does not list is denied."""
+"""Lists what each RPC and HTTP route requires of its caller.
+
+Anything that is not listed is denied.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +13,12 @@ from ringward.model.errors import PermissionDenied
 
 
 class Requirement(NamedTuple):
-    """role: None if any authenticated caller may call. is_public: not even a token is needed.
+    """What an RPC or a route requires of its caller.
 
-    tenant_field: the field of the request that names its tenant; empty if there is none.
+    Attributes:
+        role: None if any authenticated caller may call.
+        tenant_field: The field of the request that names its tenant; empty if there is none.
+        is_public: Whether not even a token is needed.
     """
 
     role: Role | None
@@ -117,7 +123,7 @@ def authorize(caller: Caller, rpc: str) -> None:
 
 
 def is_public(name: str) -> bool:
-    """True if an RPC or a route may be served without authentication."""
+    """Return whether an RPC or a route may be served without authentication."""
     return name in REQUIREMENTS and REQUIREMENTS[name].is_public
 
 

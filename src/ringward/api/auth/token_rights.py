@@ -23,7 +23,11 @@ Claims = Mapping[str, object]
 
 @dataclass(frozen=True, slots=True)
 class TokenRights:
-    """Which claims limit a token; see ``OidcSettings``. insight_scope: grants the role insight; empty for none."""
+    """The claims that limit a token; see ``OidcSettings``.
+
+    Attributes:
+        insight_scope: The scope that grants the role insight; empty for none.
+    """
 
     roles_claim: str
     tenants_claim: str
@@ -31,7 +35,10 @@ class TokenRights:
     insight_scope: str
 
     def caller(self, claims: Claims) -> Caller:
-        """The caller of a token. A configured claim that is missing grants nothing."""
+        """Return the caller of a token.
+
+        A configured claim that is missing grants nothing.
+        """
         name = claims.get("sub") or claims.get("client_id")
         tenants = self._tenants(claims)
         caller = Caller(
@@ -47,6 +54,7 @@ class TokenRights:
 
     @property
     def _has_plain_tenants(self) -> bool:
+        """Whether the tenants have a claim of their own, with plain ids, instead of marked values in a shared one."""
         return self.tenants_claim not in ("", _SCOPE, self.roles_claim)
 
     def _listed_roles(self, claims: Claims) -> dict[Role, object]:
@@ -62,17 +70,21 @@ class TokenRights:
         return roles | {Role.INSIGHT} if has_insight else roles
 
     def _holds_in(self, tenants: TenantScope, where: object) -> bool:
-        """Zitadel lists under each role the organisations that granted it. It must not carry over to another one."""
+        """Return whether a role holds in all of the token's tenants.
+
+        Zitadel lists under each role the organisations that granted it. The role must not carry over to another one.
+        """
         if not (self._has_plain_tenants and where and isinstance(where, Mapping | list)):
             return True
         return all(tenant in where for tenant in tenants.patterns)
 
     def _tenants(self, claims: Claims) -> TenantScope:
-        """A claim of its own holds plain ids: a customer who names an organisation ``*`` must gain nothing."""
+        """Return the tenants that a token may use."""
         if not self.tenants_claim:
             return ALL_TENANTS
         values = _values(claims, self.tenants_claim)
         if self._has_plain_tenants:
+            # No patterns here: a customer who names an organisation * must gain nothing.
             patterns = [value for value in values if "*" not in value]
         else:
             marker = f"{self.prefix}tenant:"
@@ -81,7 +93,10 @@ class TokenRights:
 
 
 def _hint(claims: Claims, name: str, what: str) -> str:
-    """The end of a refusal, which names the claim and never quotes it; empty if no claim is configured."""
+    """Return the end of a refusal's text, which names the claim and never quotes it.
+
+    It is empty if no claim is configured.
+    """
     if not name:
         return ""
     hint = f"; its {what} come from the claim {name!r}"
@@ -91,7 +106,7 @@ def _hint(claims: Claims, name: str, what: str) -> str:
 
 
 def _claim(claims: Claims, name: str) -> object:
-    """A claim, found by its name or else by a path with dots; None if there is none."""
+    """Return a claim by its name, or else by a dotted path; None if there is none."""
     if name in claims:
         return claims[name]
     value: object = claims
@@ -101,7 +116,7 @@ def _claim(claims: Claims, name: str) -> object:
 
 
 def _values(claims: Claims, name: str) -> Mapping[str, object]:
-    """The texts that a claim lists. Those that are keys of an object map to what they have there, others to True.
+    """Return the texts that a claim lists, each mapped to its value if it is the key of an object, else to True.
 
     Scopes are separated by spaces, and some issuers call them ``scp``. Source: RFC 8693 §4.2.
     """
@@ -112,14 +127,14 @@ def _values(claims: Claims, name: str) -> Mapping[str, object]:
     claim = _claim(claims, name)
     values: dict[str, object] = dict.fromkeys(_texts(claim), True)
     for item in _items(claim):
-        # With a text or a number it is a record, such as {"id": 7, "name": "Acme"}, whose keys are names of fields.
+        # An object with a text or a number is a record, such as {"id": 7, "name": "Acme"}: its keys are field names.
         if isinstance(item, Mapping) and not any(type(value) in (str, int, float) for value in item.values()):
             values |= {key: value for key, value in item.items() if value not in (False, None, [])}
     return values
 
 
 def _texts(claim: object) -> Sequence[str]:
-    """Numbers count as their digits, since organisations often have numeric ids."""
+    """Return a claim's items as texts; integers count too, since organisations often have numeric ids."""
     return [str(item) for item in _items(claim) if type(item) in (str, int)]
 
 

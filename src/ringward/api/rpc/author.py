@@ -8,10 +8,14 @@ from ringward.model.history import CHANGE_REASON, UNKNOWN_AUTHOR, Author, decode
 
 
 def current_author() -> Author:
-    """Return the caller, the request id and the reason of the current call. Raises as ``decode_reason``."""
+    """Return the caller, the request id and the reason of the current call.
+
+    Raises as ``decode_reason``.
+    """
     call = current_call()
     if call is None or call.headers is None:
         return UNKNOWN_AUTHOR
-    caller = current_caller().name.replace("\0", "?").encode(errors="replace").decode()  # a token's claim is any text
+    # The name may come from a token's claim, which can hold NULs and lone surrogates.
+    caller = current_caller().name.replace("\0", "?").encode(errors="replace").decode()
     reason = call.headers.header(CHANGE_REASON)
     return Author(caller, call.request_id, decode_reason(reason) if reason else "")

@@ -35,13 +35,13 @@ class BackupService:
         self._invoker = invoker
 
     async def list_tenants(self, request: pb.BackupListTenantsRequest) -> pb.BackupListTenantsResponse:
-        """A page of the caller's tenants that are registered or have anything stored."""
+        """Return a page of the caller's tenants that are registered or have anything stored."""
         wanted = page_request(request.page_size, request.continuous_token)
         page = await permitted_tenants(self._storage.tenants.read_ids, wanted, id_of=str)
         return pb.BackupListTenantsResponse(tenant_ids=page.items, continuous_token=page.next_token)
 
     async def read_tenant(self, request: pb.BackupReadTenantRequest) -> pb.BackupReadTenantResponse:
-        """The registration and the head of a tenant."""
+        """Return the registration and the head of a tenant."""
         head = await self._storage.head(request.tenant_id)
         tenant = await self._storage.tenants.read(request.tenant_id)
         return pb.BackupReadTenantResponse(
@@ -58,7 +58,7 @@ class BackupService:
         return pb.BackupWriteTenantResponse()
 
     async def list_schemas(self, request: pb.BackupListSchemasRequest) -> pb.BackupListSchemasResponse:
-        """A page of versions, newest first; empty for a tenant without a schema."""
+        """Return a page of versions, newest first; it is empty for a tenant without a schema."""
         most = _MAX_READABLE_PER_PAGE if request.readable else _MAX_SCHEMAS_PER_PAGE
         wanted = page_request(min(request.page_size or most, most), request.continuous_token)
         response = pb.BackupListSchemasResponse()
@@ -67,9 +67,10 @@ class BackupService:
         return response
 
     async def write_schemas(self, request: pb.BackupWriteSchemasRequest) -> pb.BackupWriteSchemasResponse:
-        """Append versions with their texts unchanged. Raises InvalidSchema, and as ``SchemaStore.restore``.
+        """Append versions with their texts unchanged.
 
-        A version's time decides which schema explains the past, so the given times count only for an admin.
+        A version's time decides which schema explains the past, so the given times count only for an admin. Raises
+        InvalidSchema, and as ``SchemaStore.restore``.
         """
         times = [_creation_time(each.created_at).replace(microsecond=0) for each in request.versions]
         for text in dict.fromkeys(each.schema for each in request.versions):

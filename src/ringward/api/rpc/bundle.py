@@ -23,13 +23,13 @@ _MAX_LOGGED = 200  # characters
 
 
 class BundleService:
-    """Keeps bundles that can be run; whether their changes fit the schema shows when they are."""
+    """Stores, reads and deletes bundles; their changes are checked against the schema only when they run."""
 
     def __init__(self, bundles: BundleStore) -> None:
         self._bundles = bundles
 
     async def write(self, request: pb.BundleWriteRequest) -> pb.BundleWriteResponse:
-        """Store bundles, each replacing one of its name; all or none. The names, in order.
+        """Store bundles atomically, each replacing any of the same name, and return their names in order.
 
         Raises InvalidRequest as ``check_bundle`` does, and (ALREADY_EXIST) for a name that two of them have.
         """
@@ -45,12 +45,18 @@ class BundleService:
         return pb.BundleWriteResponse(names=names)
 
     async def read(self, request: pb.BundleReadRequest) -> pb.BundleReadResponse:
-        """A bundle as it was written. Raises NotFound (BUNDLE_NOT_FOUND)."""
+        """Return a bundle as it was written.
+
+        Raises NotFound (BUNDLE_NOT_FOUND).
+        """
         bundle = await find_bundle(self._bundles, request.tenant_id, request.name)
         return pb.BundleReadResponse(bundle=bundle_to_proto(bundle))
 
     async def delete(self, request: pb.BundleDeleteRequest) -> pb.BundleDeleteResponse:
-        """Remove a bundle. Raises NotFound (BUNDLE_NOT_FOUND) if there is none of that name."""
+        """Remove a bundle.
+
+        Raises NotFound (BUNDLE_NOT_FOUND) if there is none of that name.
+        """
         if not await self._bundles.delete(request.tenant_id, request.name, author=current_author()):
             raise _unknown(request.name)
         return pb.BundleDeleteResponse(name=request.name)
@@ -63,7 +69,7 @@ class BundleListService:
         self._bundles = bundles
 
     async def list(self, request: BundleListRequest) -> BundleListResponse:
-        """A page of bundles by name."""
+        """Return a page of bundles, in order of name."""
         page = page_request(request.page_size, request.continuous_token)
         response = BundleListResponse()
         read = partial(self._bundles.read_page, request.tenant_id)
@@ -72,7 +78,10 @@ class BundleListService:
 
 
 async def find_bundle(bundles: BundleStore, tenant: str, name: str) -> Bundle:
-    """The bundle of a name. Raises NotFound (BUNDLE_NOT_FOUND)."""
+    """Return the bundle with this name.
+
+    Raises NotFound (BUNDLE_NOT_FOUND).
+    """
     bundle = await bundles.read(tenant, name)
     if bundle is None:
         raise _unknown(name)

@@ -47,7 +47,11 @@ _INCOMPLETE = FeedCommit(incomplete=True).SerializeToString()
 
 
 class CommitEncoder:
-    """Encodes the commits of one node. mark: see ``Storage.mark``."""
+    """Encodes the commits of one node.
+
+    Args:
+        mark: See ``Storage.mark``.
+    """
 
     def __init__(self, mark: int) -> None:
         self._mark = mark
@@ -55,12 +59,13 @@ class CommitEncoder:
         self._recent_bytes = 0
 
     async def messages_of(self, commit: Commit) -> CommitMessages:
-        """The messages of a commit."""
+        """Encode the part of a commit that is in memory, and return its messages."""
         first = await _stretch_from(commit, read_until_bytes=0)
         return CommitMessages(encode_snap_token(commit.snapshot, self._mark), first, self._read)
 
     async def _read(self, rest: _Rest) -> _Stretch:
         stretch = await _stretch_from(await rest(), read_until_bytes=_STRETCH_BYTES)
+        # Commits refer to their stretches only weakly. This keeps the latest alive for the streams that follow.
         self._recent.append(stretch)
         self._recent_bytes += stretch.size_bytes
         while self._recent_bytes > _RECENT_BYTES:
@@ -69,7 +74,10 @@ class CommitEncoder:
 
 
 class CommitMessages:
-    """A commit for all streams that send it. Use ``CommitEncoder``."""
+    """The messages of one commit, shared by all streams that send it.
+
+    Create it with ``CommitEncoder``.
+    """
 
     def __init__(self, token: str, first: _Stretch, read: Callable[[_Rest], Awaitable[_Stretch]]) -> None:
         self._token = token
@@ -80,17 +88,21 @@ class CommitMessages:
         self._reading: SingleFlight[int, _Stretch] = SingleFlight()
 
     def size_bytes(self) -> int:
-        """The size of what is kept, on the wire."""
+        """Return the serialized size of the changes that this object keeps in memory."""
         return self._first.size_bytes
 
     async def responses(
         self, kind: type[Response], token_before: str, *, admits: Admits | None, room: StreamAllowance
     ) -> AsyncGenerator[tuple[Response | LargeResponse, str]]:
-        """The messages for one stream, each with its token; none if a filter admits no change.
+        """Yield the messages for one stream, each with its token; none if a filter admits no change.
 
-        token_before: that of the stream's previous message. Raises as ``Commit.rest``.
+        Raises as ``Commit.rest``.
+
+        Args:
+            token_before: The token of the stream's previous message.
         """
-        if admits is None and kind in self._shared:  # many streams send it, and it is serialized once
+        # All unfiltered streams get the same object, so that it is serialized only once.
+        if admits is None and kind in self._shared:
             yield self._shared[kind], self._token
             return
         place: _Place | None = _START
@@ -102,7 +114,8 @@ class CommitMessages:
                     return
                 token = self._token if place is None else token_before
                 response = _response(kind, chunks, token=token, is_last=place is None, room=room)
-                del chunks  # the client may take long
+                # Free the chunks before the yield, since the client may take long.
+                del chunks
                 if admits is None and is_first and place is None and not isinstance(response, LargeResponse):
                     response = self._shared.setdefault(kind, response)
                 yield response, token
@@ -117,6 +130,7 @@ class CommitMessages:
         gathered = list[bytes]()
         size_bytes = 0
         while True:
+            # Take room before reading a further stretch or building a large message. Small commits need none.
             if place.rest is not None or self._first.size_bytes > SMALL_RESPONSE_BYTES:
                 await room.take(MAX_RESPONSE_BYTES)
             stretch = await self._stretch_at(place)
@@ -127,6 +141,7 @@ class CommitMessages:
                 chunk = chunks[number] if admits is None else _filtered(kind, chunks[number], admits)
                 if not chunk:
                     continue
+                # The message is full. Its first chunk is always taken, so that the stream makes progress.
                 if gathered and size_bytes + len(chunk) > MAX_RESPONSE_BYTES:
                     return gathered, place._replace(chunk=number)
                 gathered.append(chunk)
@@ -134,8 +149,10 @@ class CommitMessages:
             if stretch.rest is None:
                 return gathered, None
             place = _Place(place.stretch + 1, stretch.rest, 0)
+            # A stream must not hold a stretch while it has no room.
             del stretch, chunks
-            if size_bytes <= SMALL_RESPONSE_BYTES:  # so streams with narrow filters keep pace, and share the reads
+            # Streams with narrow filters take turns here, so that they keep pace and share the reads.
+            if size_bytes <= SMALL_RESPONSE_BYTES:
                 room.release()
 
     async def _stretch_at(self, place: _Place) -> _Stretch:
@@ -153,7 +170,11 @@ _Rest = Callable[[], Awaitable[Commit]]
 
 
 class _Place(NamedTuple):
-    """A chunk of a stretch, both by number. rest: reads the first part of the stretch; None for the first stretch."""
+    """A position in a commit: the number of a stretch, and of a chunk in it.
+
+    Attributes:
+        rest: Reads the first part of the stretch; None for the first stretch.
+    """
 
     stretch: int
     rest: _Rest | None
@@ -165,9 +186,12 @@ _START = _Place(0, None, 0)
 
 @dataclass(frozen=True, slots=True, weakref_slot=True)
 class _Stretch:
-    """Consecutive changes of a commit in *chunks*: serialized lists of changes, which join into a longer one.
+    """Consecutive changes of a commit in *chunks*: serialized lists of changes, which concatenate to a longer one.
 
-    feed: None if no times changed; the chunks of the other service then have its wire form too.
+    Attributes:
+        watch: The chunks for the Watch service.
+        feed: The chunks for the Feed service. None if no times changed: those of ``watch`` then have its wire form too.
+        rest: Reads the next part of the commit; None at its end.
     """
 
     watch: Sequence[bytes]
@@ -194,7 +218,10 @@ async def _stretch_from(part: Commit, *, read_until_bytes: int) -> _Stretch:
 def _response(
     kind: type[Response], chunks: Sequence[bytes], *, token: str, is_last: bool, room: StreamAllowance
 ) -> Response | LargeResponse:
-    """Join chunks into the bytes that protobuf would write. Parsing them would take several times their size."""
+    """Join chunks into a response, with the bytes that protobuf would write.
+
+    A large one stays serialized, since parsing it would take several times its size.
+    """
     fields = [DataChanges(snap_token=token).SerializeToString(), *chunks]
     if kind is FeedResponse and not is_last:
         fields.append(_INCOMPLETE)
@@ -206,7 +233,7 @@ def _response(
 
 
 def _varint(number: int) -> bytes:
-    """Seven bits in each byte, the lowest first. The eighth bit says that more follow."""
+    """Encode a protobuf varint: seven bits in each byte, lowest first; the eighth bit says that more follow."""
     digits = bytearray()
     while higher := number >> 7:
         digits.append(number & 0x7F | 0x80)
@@ -215,7 +242,7 @@ def _varint(number: int) -> bytes:
 
 
 def _encoded(kind: type[Response], changes: Sequence[Change]) -> Sequence[bytes]:
-    """One chunk; or one for each change, if values are long."""
+    """Serialize changes as one chunk, or as one chunk each if their values are long."""
     message = _CHANGES_OF[kind]()
     for change in changes:
         _fill(message.data_changes.add(), change)

@@ -82,7 +82,11 @@ _MAX_REMEMBERED_VERSIONS = 10_000  # one for each tenant, about 300 bytes
 
 
 class DataService:
-    """Reads and writes one store. max_data_per_write bounds tuples and attributes of one write together."""
+    """Reads and writes the data of one store.
+
+    Args:
+        max_data_per_write: The limit on the tuples and attributes of one write together.
+    """
 
     def __init__(self, storage: Storage, invoker: Invoker, max_data_per_write: int) -> None:
         self._storage = storage
@@ -105,13 +109,13 @@ class DataService:
         return RelationshipWriteResponse(snap_token=token)
 
     async def read_relationships(self, request: RelationshipReadRequest) -> RelationshipReadResponse:
-        """A page of tuples, in order of writing."""
+        """Return a page of tuples, in order of writing."""
         read = partial(self._relationships, request)
         token = request.metadata.snap_token
         return await read_rows(self._invoker, request.tenant_id, read, snap_token=token, use=TokenUse.CURRENT_ROWS)
 
     async def read_attributes(self, request: AttributeReadRequest) -> AttributeReadResponse:
-        """A page of attributes, in order of writing."""
+        """Return a page of attributes, in order of writing."""
         read = partial(self._attributes, request)
         return await read_rows(self._invoker, request.tenant_id, read, snap_token=request.metadata.snap_token)
 
@@ -131,23 +135,23 @@ class DataService:
         return response
 
     async def delete(self, request: DataDeleteRequest) -> DataDeleteResponse:
-        """Delete what either filter matches; an empty one matches nothing here, and both may not be empty."""
+        """Delete what either filter matches; an empty filter matches nothing here, and at least one must be set."""
         tuples = tuple_filter_from_proto(request.tuple_filter)
         attributes = attribute_filter_from_proto(request.attribute_filter)
         applied = await self._apply(request.tenant_id, _deletion_by(tuples, attributes))
         return DataDeleteResponse(snap_token=applied.snap_token)
 
     async def delete_relationships(self, request: RelationshipDeleteRequest) -> RelationshipDeleteResponse:
-        """Delete the tuples the filter matches; it may not be empty."""
+        """Delete the tuples that the filter matches; it must not be empty."""
         applied = await self._apply(request.tenant_id, _deletion_by(tuple_filter_from_proto(request.filter)))
         return RelationshipDeleteResponse(snap_token=applied.snap_token)
 
     async def run_bundle(self, request: BundleRunRequest) -> BundleRunResponse:
-        """Make the changes of a bundle in one transaction, operation after operation, as a Changeset orders each.
+        """Apply the operations of a bundle in one transaction, one after another, each in the order of a Changeset.
 
-        What is written is held to the latest schema, as in ``write``; what is deleted is not. Of several values for an
+        Writes are checked against the latest schema, as in ``write``; deletes are not. Of several values for an
         attribute the last counts. Raises NotFound (BUNDLE_NOT_FOUND), otherwise as ``changes_of`` and ``write`` do;
-        max_data_per_write bounds the changes, deletions among them.
+        max_data_per_write bounds the changes, including deletes.
         """
         tenant = request.tenant_id
         bundle = await find_bundle(self._storage.bundles, tenant, request.name)
@@ -187,7 +191,8 @@ class DataService:
                 admit_filter(schema, where)
             await ensure_can_match(self._storage.schemas, tenant, schema, change.deletes)
             await _admit(tenant, schema, change)
-            limit.reschedule(None)  # only the store knows whether the commit has begun
+            # From here on the store enforces not_after, since only it knows whether the commit has begun.
+            limit.reschedule(None)
             return await self._apply(tenant, change, schema=required, not_after=not_after)
 
         try:
@@ -197,9 +202,13 @@ class DataService:
             raise DeadlineExceeded("not_after has passed; nothing was written") from error
 
     async def add(self, request: AddRequest) -> ApplyResponse:
-        """Write without shortening any relationship. Raises as ``write`` and ``schedule.with_additions``."""
+        """Write relationships without shortening the period of any.
+
+        Raises as ``write`` and ``schedule.with_additions``.
+        """
         changes, relationships = await self._timed_changeset(request)
-        if any(each.period != ALWAYS for each in relationships):  # a plain write shuts out no earlier release
+        # Without times a plain write does the same, and does not lock out nodes of earlier releases.
+        if any(each.period != ALWAYS for each in relationships):
             changes = replace(changes, additions=relationships)
         self._bound(len(request.relationships) + len(changes.attributes_written))
 
@@ -211,7 +220,10 @@ class DataService:
         return await self._under_schema(request.tenant_id, request.schema_version, commit)
 
     async def delete_matching(self, request: DeleteRequest) -> ApplyResponse:
-        """Delete by filters of any breadth, in one transaction. Raises NotFound for one that cannot match."""
+        """Delete by filters of any breadth, in one transaction.
+
+        Raises NotFound for a filter that cannot match.
+        """
         if not 0 < len(request.filters) <= _MAX_FILTERS:
             message = f"expected 1 to {_MAX_FILTERS} filters, got {len(request.filters)}"
             raise InvalidRequest(message, ErrorCode.VALIDATION)
@@ -242,7 +254,10 @@ class DataService:
         bundle: str = "",
         not_after: float = inf,
     ) -> ApplyResponse:
-        """Hand a change to the store. Every RPC that changes data ends here."""
+        """Apply a change to the store.
+
+        Every RPC that changes data ends here.
+        """
         author = current_author()._replace(bundle=bundle)
         async with self._invoker.writing(tenant):
             snapshot, deleted = await self._storage.apply(
@@ -271,12 +286,14 @@ class DataService:
         rejection may come from an outdated schema, so only that of the second attempt counts.
         """
         if assumed := version or self._latest_versions.get(tenant):
-            with suppress(InvalidRequest, NotFound):  # after these nothing is written
+            # Nothing was written after these errors, so the second attempt is safe.
+            with suppress(InvalidRequest, NotFound):
                 plan = await self._invoker.plan(tenant, assumed)
                 return await commit(plan.schema, RequiredSchema(assumed, must_be_latest=not version))
         if version:
             plan = await self._invoker.plan_for_write(tenant, version)
-        else:  # the latest after the call arrived; the write need not yield to one that comes still later
+        else:
+            # This version is the latest since the call arrived. The write need not yield to a still later one.
             version = await self._read_latest_version(tenant)
             plan = await self._invoker.plan(tenant, version)
         return await commit(plan.schema, RequiredSchema(version))
@@ -294,7 +311,10 @@ class DataService:
 
 
 def _not_after_of(request: ApplyRequest) -> float:
-    """Return it as a Unix time. Raises DeadlineExceeded if it has passed."""
+    """Return the request's ``not_after`` as a Unix time, or infinity without one.
+
+    Raises DeadlineExceeded if it has passed.
+    """
     if not request.HasField("not_after"):
         return inf
     not_after = time_from_proto(request.not_after)
@@ -305,7 +325,10 @@ def _not_after_of(request: ApplyRequest) -> float:
 
 
 def _deletion_by(*filters: TupleFilter | AttributeFilter) -> AtomicChange:
-    """Return the change that deletes by the filters that are not empty. Raises InvalidRequest if all are."""
+    """Return the change that deletes by the filters that are not empty.
+
+    Raises InvalidRequest if all are empty.
+    """
     if not (deletes := [where for where in filters if not where.is_empty]):
         raise InvalidRequest("a delete needs a filter that restricts something", ErrorCode.VALIDATION)
     return AtomicChange(deletes=deletes)

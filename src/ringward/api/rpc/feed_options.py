@@ -17,10 +17,14 @@ _SCHEMA_POLL_S = 1.0  # a schema is stored outside the change feed, so nothing a
 
 
 class FeedOptions:
-    """The options of one stream. poll_s: how often ``new_version`` should be called while there is no commit."""
+    """The options of one Feed stream.
+
+    Attributes:
+        poll_s: How often ``new_version`` should be called while there is no commit.
+    """
 
     def __init__(self, storage: Storage, invoker: Invoker, request: FeedRequest) -> None:
-        """Raises InvalidRequest for an empty name."""
+        """Read the options; raise InvalidRequest for an empty name."""
         self._storage = storage
         self._invoker = invoker
         self._request = request
@@ -49,7 +53,11 @@ class FeedOptions:
         return FeedResponse(changes={"snap_token": token}, start={"warnings": warnings}, schema_version=reported)
 
     async def new_version(self, commit: Snapshot | None) -> str:
-        """Return the latest schema version if it has to be reported. commit: of the one that is sent next, if any."""
+        """Return the latest schema version if it has changed and the client wants to know, else an empty string.
+
+        Args:
+            commit: The snapshot of the commit that is sent next, if any.
+        """
         last = self._head
         if not self._request.with_schemas or last is None or (commit and last.snapshot.covers(commit)):
             return ""
@@ -57,7 +65,7 @@ class FeedOptions:
         return self._head.schema_version if self._head.schema_version != last.schema_version else ""
 
     def admits(self, change: Any) -> bool:
-        """Whether a ``FeedChange`` or ``DataChange`` passes the filter."""
+        """Return whether a ``FeedChange`` or ``DataChange`` passes the filter."""
         is_tuple = change.HasField("tuple")
         item = change.tuple if is_tuple else change.attribute
         if self._relations and not (is_tuple and item.relation in self._relations):
@@ -65,7 +73,10 @@ class FeedOptions:
         return not self._types or item.entity.type in self._types
 
     def _unknown_names(self, schema: CompiledSchema) -> Iterator[str]:
-        """These are no errors: a stream must be able to resume after its schema has changed."""
+        """Yield a warning for each name in the filter that the schema lacks.
+
+        These are not errors: a stream must be able to resume after its schema has changed.
+        """
         for name in sorted(self._types - schema.entities.keys()):
             yield f"the schema has no entity type {name[:200]!r}, which the filter names"
         entities = (each for each in schema.entities.values() if not self._types or each.name in self._types)

@@ -33,9 +33,12 @@ _MAX_IDS_PER_PAGE = 100
 
 
 class InspectService:
-    """load: of this node, with the tenants that match some patterns and a search.
+    """The handlers of the Inspect service.
 
-    cluster: None for a node without one. decision_sink: None if the node logs no decisions.
+    Args:
+        load: Returns this node's load, with the tenants that match the given patterns and search text.
+        cluster: None for a single node.
+        decision_sink: None if the node logs no decisions.
     """
 
     def __init__(
@@ -54,7 +57,10 @@ class InspectService:
         self._decision_sink = decision_sink.value if decision_sink else ""
 
     async def describe_cluster(self, request: pb.DescribeClusterRequest) -> pb.DescribeClusterResponse:
-        """Every member with its load, and the nodes that are missing from the ring. Names only the caller's tenants."""
+        """Return every member with its load, and the nodes that are missing from the ring.
+
+        Only the caller's tenants are named.
+        """
         tenants = current_caller().tenants.patterns
         if self._cluster is None:
             alone = pb.ClusterNode(
@@ -87,7 +93,10 @@ class InspectService:
         return response
 
     async def find_owner(self, request: pb.FindOwnerRequest) -> pb.FindOwnerResponse:
-        """The owners of a check. Raises NotFound if the latest schema lacks its entity type or its permission."""
+        """Return the owners of a check.
+
+        Raises NotFound if the latest schema lacks its entity type or its permission.
+        """
         tenant = request.tenant_id
         entity = entity_from_proto(request.entity)
         permission = request.permission
@@ -102,7 +111,10 @@ class InspectService:
         return pb.FindOwnerResponse(owners=[pb.CheckOwner(address=one.address, zone=one.zone) for one in found.owners])
 
     async def validate_schema(self, request: pb.ValidateSchemaRequest) -> pb.ValidateSchemaResponse:
-        """The faults, or the warnings and orphans. Raises LimitExceeded for a text that is too long."""
+        """Return a draft's faults, or else its warnings and orphans.
+
+        Raises LimitExceeded for a text that is too long.
+        """
         try:
             draft = await self._invoker.resolver.catalog.compile_new(request.schema, all_errors=True)
         except InvalidSchema as error:
@@ -122,7 +134,10 @@ class InspectService:
         return await OrphanSearch(self._storage, tenant, snapshot).report(latest.schema, draft)
 
     async def list_ids(self, request: pb.ListIdsRequest) -> pb.ListIdsResponse:
-        """A page of ids. It reads ranges of the store's indexes, so its cost does not grow with the tenant."""
+        """Return a page of ids.
+
+        It reads ranges of the store's indexes, so its cost does not grow with the tenant.
+        """
         return await read_rows(self._invoker, request.tenant_id, partial(self._ids, request))
 
     async def _ids(self, request: pb.ListIdsRequest, snapshot: Snapshot) -> pb.ListIdsResponse:
@@ -142,17 +157,18 @@ class InspectService:
             (found,) = await self._storage.list_ids(tenant, snapshot, listings, beyond=beyond, about=size + 1)
             matching = [each for each in found.ids if each.startswith(prefix)]
             ids += matching
+            # Ids come in order, so the first one without the prefix ends the range.
             beyond = found.through if len(matching) == len(found.ids) else None
         return pb.ListIdsResponse(ids=ids[:size], continuous_token=token_of(ids[size - 1]) if len(ids) > size else "")
 
 
 def fault_to_proto(error: InvalidSchema) -> pb.SchemaFault:
-    """The fault, with its position apart from its message."""
+    """Convert a fault, with its position separate from its message."""
     return pb.SchemaFault(line=error.line, column=error.column, message=error.message, hint=error.hint)
 
 
 def faults_to_proto(error: InvalidSchema) -> list[pb.SchemaFault]:
-    """All faults, in plain words."""
+    """Convert all faults of an error, each with its plain summary and advice."""
     return [
         pb.SchemaFault(line=each.line, column=each.column, message=shorten(each.summary), hint=shorten(each.advice))
         for each in error.faults

@@ -23,7 +23,7 @@ from ringward.storage.reads import Page, PageRequest
 from ringward.storage.tokens import bad_token, lower_bound_of, token_of
 
 MAX_ITEMS = 10_000
-MAX_RESPONSE_BYTES = 4_000_000  # of the items; that leaves room for a token below 4 MiB
+MAX_RESPONSE_BYTES = 4_000_000  # of the items; with a token the response stays below 4 MiB
 ITEM_BYTES = 5  # the tag and the length before an item
 _DEFAULT_ITEMS = 50
 _ITEMS_PER_TURN = 100
@@ -34,16 +34,20 @@ Fill = Callable[[M, T], None]
 
 
 def page_request(asked: int, token: str) -> PageRequest:
-    """The page to read from a store, if so many items were asked for; 0 if that was left open."""
+    """Return the page to read from a store.
+
+    Args:
+        asked: The page size that the client asked for; 0 for the default.
+    """
     return PageRequest(min(asked or _DEFAULT_ITEMS, MAX_ITEMS), token)
 
 
 async def permitted_tenants(
     read: Callable[[PageRequest], Awaitable[Page[T]]], page: PageRequest, *, id_of: Callable[[T], str]
 ) -> Page[T]:
-    """A page of a list of tenants in order of id, with only those that the caller may use.
+    """Return a page of tenants in order of id, with only those that the caller may use.
 
-    Reading skips to the next permitted id, and the token names a permitted tenant too: a token is not secret.
+    Reading skips to the next permitted id. The token names a permitted tenant too, since a token is not secret.
     """
     scope = current_caller().tenants
     if scope.is_all:
@@ -60,29 +64,36 @@ async def permitted_tenants(
 async def fill_page(
     messages: Repeated[M], read: Callable[[PageRequest], Awaitable[Page[T]]], page: PageRequest, fill: Fill[M, T]
 ) -> str:
-    """Read a page into a response, or a shorter one if it is too large. Returns the token of the next page."""
+    """Read a page into a response, and return the token of the next page.
+
+    A page that is too large for a response is shortened.
+    """
     while True:
         found = await read(page)
         room = ResponseSpace()
         if await room.add(messages, found.items, fill):
             return found.next_token
+        # The store's token points behind the whole page, so read again with only as many items as fit.
         page = PageRequest(len(messages), page.token)
         del messages[:]
 
 
 def copying(message_of: Callable[[T], M]) -> Fill[M, T]:
-    """A ``Fill`` from a function that returns the message."""
+    """Return a ``Fill`` that copies the message which a function returns."""
     return lambda message, item: message.CopyFrom(message_of(item))
 
 
 class ResponseSpace:
-    """What is left of the size of one response."""
+    """The space that is left in one response."""
 
     def __init__(self) -> None:
         self._left_bytes = MAX_RESPONSE_BYTES
 
     async def add(self, messages: Repeated[M], items: Sequence[T], fill: Fill[M, T]) -> bool:
-        """Add a message for each item, in turns; False if only some fit. The first always does."""
+        """Add a message for each item that fits, in turns, and return whether all did.
+
+        The first item always fits.
+        """
         async for some in in_turns(items, _ITEMS_PER_TURN):
             for item in some:
                 message = messages.add()
@@ -95,7 +106,13 @@ class ResponseSpace:
 
 
 class PageCursor(NamedTuple):
-    """Where a list goes on. beyond: the last id that was given; empty for the start, as are the others for head."""
+    """The position at which a list continues.
+
+    Attributes:
+        snap_token: Empty for the head.
+        schema_version: Empty for the latest version.
+        beyond: The last id that was returned; empty for the start.
+    """
 
     snap_token: str
     schema_version: str
@@ -122,7 +139,7 @@ class IdPage(NamedTuple):
 
 
 def cursor_of(token: str, metadata: Metadata) -> PageCursor:
-    """Where to begin: at the token, which wins over the metadata, else at the start.
+    """Return the position in a continuous token, or without one the start, at the state that the metadata names.
 
     Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN), quoting a token that is not ours.
     """
@@ -135,7 +152,7 @@ def cursor_of(token: str, metadata: Metadata) -> PageCursor:
 
 
 async def page_of(lookup: Lookup, size: int) -> IdPage:
-    """The next ``size`` ids of a lookup, or as many as fit into a response. The lookup is closed."""
+    """Return the next ``size`` ids of a lookup, or as many as fit into a response, and close the lookup."""
     ids: list[str] = []
     room = MAX_RESPONSE_BYTES
     async with aclosing(lookup.ids) as found:
@@ -148,13 +165,17 @@ async def page_of(lookup: Lookup, size: int) -> IdPage:
 
 
 async def tokens_of(lookup: Lookup, size: int) -> AsyncGenerator[tuple[str, str]]:
-    """The next ``size`` ids of a lookup, each with the token that goes on behind it; empty if nothing follows."""
+    """Yield the next ``size`` ids of a lookup, each with the token that continues after it.
+
+    The token is empty if nothing follows.
+    """
     snap_token = lookup.snap_token
     version = lookup.schema_version
     given = 0
     last = ""
     async with aclosing(lookup.ids) as ids:
         async for following in ids:
+            # Stay one id behind: whether an id gets a token depends on whether another follows.
             if last:
                 yield last, PageCursor(snap_token, version, last).token
                 given += 1

@@ -1,7 +1,7 @@
 """Answers the calls that other nodes forward, through the batches and handlers that serve clients.
 
 The node that was called has admitted, validated and observed a call, and writes its decision log. This one never
-forwards it again. ``forwarding.py`` is the other end.
+forwards it again. ``cluster/peers/forwarding.py`` is the other end.
 
 Each call is answered on the terms of the called node, or refused; no setting of this node applies. A check waits for a
 head read only if this node does not know its tenant at the given snapshot yet.
@@ -53,9 +53,14 @@ MAX_BACKLOG_S = 0.25
 
 
 class PeerCalls:
-    """What the calls of peers share. invoker: answers on this node. me: its address.
+    """The handlers and caches that all forwarded calls share.
 
-    count_received: see ``Placement``. is_loading: see ``Indexes``. tracer: continues the traces of peers.
+    Args:
+        invoker: Answers on this node.
+        me: This node's address.
+        count_received: See ``Placement``.
+        is_loading: See ``Indexes``.
+        tracer: Continues the traces of peers.
     """
 
     def __init__(
@@ -89,7 +94,10 @@ class PeerCalls:
         self._parse_cached = lru_cache(REMEMBERED)(self._parse)
 
     def read(self, method: int, raw: bytes) -> Any:
-        """What the handler of a method takes. Small checks are cached, as in ``RequestReader``."""
+        """Parse a request into the argument of its method's handler.
+
+        Small checks are cached, as in ``RequestReader``.
+        """
         is_small_check = method == pb.METHOD_CHECK and len(raw) <= MAX_BYTES_REMEMBERED
         return self._parse_cached(method, raw) if is_small_check else self._parse(method, raw)
 
@@ -108,7 +116,7 @@ class PeerCalls:
 
 
 class _IncomingCall(BatchedCall):
-    """Fulfils ``ForwardedCall``."""
+    """A call that a peer has forwarded; implements ``ForwardedCall``."""
 
     __slots__ = ("_calls", "_id", "_send", "_span", "_tenant")
 
@@ -117,6 +125,7 @@ class _IncomingCall(BatchedCall):
         self._id = call_id
         self._send = send
         self._context = Context()
+        # The called node observes the call, so no wait is recorded here, and the call is never dropped.
         self._began_s = inf
         self._span: Span | None = None
         self._open(calls.check)
@@ -183,14 +192,18 @@ class _IncomingCall(BatchedCall):
 
     def _reply(self, results: CheckResults, _arrived: float | None) -> None:
         for answer in results.answers:
-            answer.verdict()  # a bulk response has no room for the error of an item
+            # Raise an item's error, which refuses the whole call: a bulk response has no field for it.
+            answer.verdict()
         if (details := self._details_of(results.state, has_reasons=bool(results.reasons))) is not None:
             for number, reason in enumerate(results.reasons):
                 details.reasons.add(facts=reason, is_cached=bool(results.cached and results.cached[number]))
         self._end(self._handler.encode(results), details)
 
     def _details_of(self, state: State, *, has_reasons: bool = False) -> pb.AnswerDetails | None:
-        """The state, if this node has chosen it or is loading the tenant, or the called node logs it."""
+        """Return the details of an answer's state, or None if the called node does not need them.
+
+        It needs them if this node has chosen the state, if this node is loading the tenant, or to log the reasons.
+        """
         is_loading = self._calls.is_loading(self._tenant)
         if self._terms and self._terms.schema_version and not (has_reasons or is_loading):
             return None

@@ -70,7 +70,7 @@ _VALUES_PER_TURN = 2_000
 
 
 def check_request_of(request: PermissionCheckRequest | ExplainRequest) -> CheckRequest:
-    """What a check asks, or a request that has the fields of one."""
+    """Convert the request of a Check, or another that has the same fields."""
     question = Question(
         entity_from_proto(request.entity),
         request.permission,
@@ -181,9 +181,12 @@ def _warn_of_scope(request: EntitiesRequest, at: ResolvedRequest) -> None:
 
 
 class PermissionService:
-    """Answers through the invoker. recorder: of the decision log. forwarder: for reads, in a cluster.
+    """The handlers of the Permission service, which answer through the invoker.
 
-    bulks: see ``CheckHandler``.
+    Args:
+        recorder: The decision log, if there is one.
+        forwarder: Forwards lookups and expansions, in a cluster.
+        bulks: See ``CheckHandler``.
     """
 
     def __init__(
@@ -215,7 +218,10 @@ class PermissionService:
 
     @takes(_permissions_request)
     async def subject_permission(self, request: PermissionsRequest) -> PermissionSubjectPermissionResponse:
-        """What the subject may do to the entity, by name; raises if a single name cannot be decided."""
+        """Return the subject's result for each permission on the entity.
+
+        The whole call fails if one of them cannot be decided.
+        """
         checks, answered = await self._recorded_permissions(request)
         results = {
             question.permission: RESULTS[answer.verdict()]
@@ -226,8 +232,12 @@ class PermissionService:
     async def lookup_entity_stream(
         self, request: PermissionLookupEntityRequest
     ) -> AsyncGenerator[PermissionLookupEntityStreamResponse]:
-        """The entities one by one, each as soon as it is known whether another follows: the last has no token."""
+        """Yield the entities one by one, each as soon as it is known whether another follows.
+
+        The last one has no token.
+        """
         wanted, size = await parsed_off_loop(request, _entities_request, request.ByteSize())
+        # While a peer holds the tenant, fetch the stream from it in parts. Otherwise continue on this node, below.
         while holder := self.entity_stream_part.holder_of(wanted):
             part = await self.entity_stream_part.ask(holder, PageOf(wanted, min(size, MAX_ITEMS)))
             for response in part.responses:
@@ -257,11 +267,11 @@ class PermissionService:
                 yield PermissionLookupEntityStreamResponse(entity_id=entity_id, continuous_token=token)
 
     async def _expand(self, request: ExpandRequest, at: ResolvedRequest) -> PermissionExpandResponse:
-        """How a permission comes about, as a tree."""
+        """Return the tree that shows how a permission is derived."""
         return PermissionExpandResponse(tree=expansion_to_proto(await self._invoker.lookups.expand(request, at)))
 
     async def _entities(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> PermissionLookupEntityResponse:
-        """A page of the entities the subject may act on."""
+        """Return a page of the entities that the subject may act on."""
         if request.of.scope:
             _warn_of_scope(request.of, at)
         size = min(request.size, MAX_ITEMS)
@@ -269,7 +279,7 @@ class PermissionService:
         return PermissionLookupEntityResponse(entity_ids=page.ids, continuous_token=page.next_token)
 
     async def _stream_part(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> dispatch.EntityStream:
-        """The responses of a stream in one message."""
+        """Return the responses of a stream in one message, for a peer."""
         part = dispatch.EntityStream()
         wanted, size = request
         if wanted.scope:
@@ -279,7 +289,7 @@ class PermissionService:
         return part
 
     async def _subjects(self, request: PageOf[SubjectsRequest], at: ResolvedRequest) -> PermissionLookupSubjectResponse:
-        """A page of the subjects who may act on the entity."""
+        """Return a page of the subjects who may act on the entity."""
         size = min(request.size, MAX_ITEMS)
         page = await page_of(self._invoker.lookups.subjects(request.of, at, about=size + 1), size)
         return PermissionLookupSubjectResponse(subject_ids=page.ids, continuous_token=page.next_token)
@@ -290,6 +300,7 @@ class PermissionService:
         async def decided(at: ResolvedRequest) -> AnsweredChecks:
             checks, results = await self._invoker.permissions(request, wanted, at)
             for answer in results.answers:
+                # Raises the error of a permission that could not be decided.
                 answer.verdict()
             note_state(results.state)
             return checks, results
@@ -298,7 +309,7 @@ class PermissionService:
             return await self._invoker.resolver.answer(wanted, decided)
 
     async def _recorded_permissions(self, request: PermissionsRequest) -> AnsweredChecks:
-        """``_permissions``, written to the decision log if there is one."""
+        """Run ``_permissions``, and write the outcome to the decision log if there is one."""
         if self._recorder is None:
             return await self._permissions(request)
         set_wants_reasons(True)
@@ -313,7 +324,7 @@ class PermissionService:
 
 
 class LookupService:
-    """Answers the lookups that have exceptions, and list filters."""
+    """The handlers of the Lookup service: list filters, and subject lookups that can say "everyone except"."""
 
     def __init__(self, invoker: Invoker, forwarder: Forwarder | None = None) -> None:
         self._invoker = invoker
@@ -322,7 +333,10 @@ class LookupService:
         self.subjects = read(dispatch.METHOD_SUBJECTS, _subjects_request, self._subjects, LookupSubjectsResponse)
 
     async def _filter(self, request: FilterRequest, at: ResolvedRequest) -> lookup_pb2.FilterResponse:
-        """The condition for the rows that the subject may act on. Raises LimitExceeded if no response can hold it."""
+        """Return the condition for the rows that the subject may act on.
+
+        Raises LimitExceeded if it is too large for a response.
+        """
         found = await self._invoker.lookups.filter(request, at)
         response = lookup_pb2.FilterResponse(snap_token=found.snap_token, schema_version=found.schema_version)
         await _fill(response.condition, found.condition)
@@ -331,7 +345,7 @@ class LookupService:
         return response
 
     async def _subjects(self, request: PageOf[SubjectsRequest], at: ResolvedRequest) -> LookupSubjectsResponse:
-        """A page of the subjects who may act on the entity, or of those who may not if all others may.
+        """Return a page of the subjects who may act on the entity, or of the exceptions if everyone else may.
 
         Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) if the page would differ from those before it in ``everyone``.
         """
@@ -354,7 +368,7 @@ class LookupService:
         )
 
     async def _allowed_everyone(self, request: SubjectsRequest) -> bool | None:
-        """``SubjectList.is_everyone`` as it was at the request's snap token; None if that state is gone."""
+        """Return ``SubjectList.is_everyone`` as it was at the request's snap token, or None if that has expired."""
         past = StateRequest(request.tenant, request.snap_token, request.schema_version, use=TokenUse.PAST)
         with suppress(SnapshotExpired):
             found, _ = await self._invoker.lookups.subject_list(
@@ -379,7 +393,7 @@ def _request_of(
 
 
 def _check_of_all(request: PermissionsRequest) -> CheckRequest:
-    """What stands in the decision log for a request that failed before its permissions were known."""
+    """Return the check that the decision log records for a request that failed before its permissions were known."""
     question = Question(request.entity, "", request.subject)
     return CheckRequest(
         request.tenant, (question,), request.depth, request.snap_token, request.schema_version, request.context

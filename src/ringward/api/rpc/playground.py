@@ -31,7 +31,7 @@ TIME_LIMIT_S = 10.0
 
 _START_S = 60.0
 _IDLE_S = 120.0
-_ABANDONED_S = 2.0  # for which a job may go on without its caller; about what a new process costs
+_ABANDONED_S = 2.0  # how long a job may go on without its caller; about what a new process costs
 _MAX_WAITING = 8
 _INHERITED = ("PYTHON", "LD_", "DYLD_", "HOME", "TZ")  # other variables may hold the node's secrets
 
@@ -54,7 +54,10 @@ class PlaygroundService:
         self._arrived = asyncio.Event()
 
     async def validate(self, request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
-        """Raises NotServed, LimitExceeded, and Unavailable if the process cannot start."""
+        """Run a validation file in the child process, and return the result.
+
+        Raises NotServed, LimitExceeded, and Unavailable if the process cannot start.
+        """
         if not self._is_enabled:
             raise NotServed("the playground is part of the console; set server.http.console to true")
         if (size := request.ByteSize()) > MAX_REQUEST_BYTES:
@@ -96,7 +99,7 @@ class PlaygroundService:
 
 
 def too_much(problem: str) -> LimitExceeded:
-    """The error for a file that exceeds a limit of the playground."""
+    """Return the error for a file that exceeds a limit of the playground."""
     return LimitExceeded(f"the file {problem}; run it with `ringward validate`")
 
 
@@ -106,7 +109,11 @@ class _PlaygroundWorker(NamedTuple):
     writer: asyncio.StreamWriter
 
     async def answer(self, job: _PlaygroundJob) -> bytes:
-        """Raises LimitExceeded if the process ends, as it does at its limits. Ends it for a long, abandoned job."""
+        """Send a job to the process, and return its response.
+
+        Raises LimitExceeded if the process ends, as it does at its limits. The process is killed if an abandoned job
+        runs on for long.
+        """
         limit = asyncio.timeout(_START_S + TIME_LIMIT_S)
 
         def hurry(_result: object) -> None:

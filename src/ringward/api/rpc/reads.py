@@ -1,4 +1,4 @@
-"""Answers the calls that read, other than checks, each at one state, and notes that state for the headers."""
+"""Answers reads other than checks, each at one state, and records that state for the response headers."""
 
 from __future__ import annotations
 
@@ -35,9 +35,11 @@ M = TypeVar("M", bound=Message)
 
 @dataclass(frozen=True)
 class ReadHandler(Generic[R, M]):
-    """The handler of a lookup or an expansion, which a node that holds the tenant answers.
+    """The handler of a lookup or an expansion, which is answered by a node that holds the tenant.
 
-    form: see ``services.takes``. work: answers on this node.
+    Attributes:
+        form: Converts the message to a request; see ``services.takes``.
+        work: Answers on this node.
     """
 
     invoker: Invoker
@@ -48,7 +50,10 @@ class ReadHandler(Generic[R, M]):
     response_type: type[M]
 
     async def __call__(self, request: R) -> M:
-        """Answer the call of a client. Raises AuthzError."""
+        """Answer the call of a client.
+
+        Raises AuthzError.
+        """
         return await self.ask(self.holder_of(request), request)
 
     def holder_of(self, request: R) -> str | None:
@@ -92,12 +97,13 @@ class ReadHandler(Generic[R, M]):
         )
 
     async def _work(self, request: R, at: ResolvedRequest) -> tuple[M, State]:
-        await give_way()  # lookups that have shared a head read would all begin in one turn
+        # Without this, all lookups that have shared a head read would begin in one turn of the event loop.
+        await give_way()
         return await self.work(request, at), at.state
 
 
 def state_request(request: Request | Read, bound: StalenessBound, terms: PeerTerms | None = None) -> StateRequest:
-    """What a request about permissions says about its state."""
+    """Return the state that a request about permissions asks for."""
     asked = request.of if isinstance(request, PageOf) else request
     use = TokenUse.QUESTION
     if isinstance(asked, FilterRequest):
@@ -116,9 +122,11 @@ async def read_rows(
     use: TokenUse = TokenUse.ROWS,
     before: Callable[[str], Awaitable[None]] | None = None,
 ) -> T:
-    """The result of a read of the store at the token's snapshot or the head. It may run twice.
+    """Run a read of the store at the token's snapshot or at the head, and return its result.
 
-    before: is called first, with the schema version of that state; empty if none is known.
+    Args:
+        read: The read; it may run twice.
+        before: Called first, with the schema version of that state; empty if none is known.
     """
 
     async def noted(state: State, _tenant: object) -> T:
@@ -132,7 +140,10 @@ async def read_rows(
 
 
 def _message_of(request: Read) -> Message:
-    """The public message of a request, for a peer. Raises ValueError."""
+    """Convert a request back to its public message, for a peer.
+
+    Raises ValueError.
+    """
     wanted = request.of if isinstance(request, PageOf) else request
     fields = common_fields(wanted)
     fields["permission"] = wanted.permission

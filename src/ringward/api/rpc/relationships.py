@@ -42,10 +42,12 @@ class _RequestFilter(NamedTuple):
 
 
 class RelationshipService:
-    """A continuous token holds the snap token, the list that is being read, and the store's token within it.
+    """The handlers of the Relationships service.
 
-    A read with a prefix or several relations goes by an index. Other reads keep the order of writing, whose tokens
-    nodes of earlier releases can continue.
+    A continuous token holds the snap token, the list that is being read, and the store's token within it.
+
+    A read with a prefix or several relations uses an index. Other reads keep the order of writing, whose tokens nodes
+    of earlier releases can continue.
     """
 
     def __init__(self, storage: Storage, invoker: Invoker) -> None:
@@ -53,7 +55,7 @@ class RelationshipService:
         self._invoker = invoker
 
     async def read(self, request: pb.ReadRelationshipsRequest) -> pb.ReadRelationshipsResponse:
-        """A page of the relationships that hold, followed by the pending ones."""
+        """Return a page of the active relationships, followed by the pending ones."""
         size = page_request(request.page_size, "").size
         selection = _selection_of(request)
         is_validated = selection.is_narrowed and not request.continuous_token
@@ -64,10 +66,11 @@ class RelationshipService:
             response = await read_rows(self._invoker, request.tenant_id, read, snap_token=token, before=before)
             if response.snap_token:
                 return response
+            # The page was too large for a response. Read it again with only as many as fit, to get the right token.
             size = len(response.relationships)
 
     async def count(self, request: pb.CountRelationshipsRequest) -> pb.CountRelationshipsResponse:
-        """The number of relationships that hold."""
+        """Return the number of active relationships."""
         selection = _selection_of(request)
         storage = self._storage
 
@@ -79,11 +82,12 @@ class RelationshipService:
         return await read_rows(self._invoker, request.tenant_id, count, snap_token=request.snap_token, before=before)
 
     async def _ensure_can_match(self, selection: _RequestFilter, version: str) -> None:
-        """A mistyped name would otherwise look like an empty result."""
+        """Raise NotFound if the filter cannot match, since a mistyped name would otherwise look like an empty result."""
         tenant = selection.tenant
         where = selection.where
         filters = [replace(where, relation=each) for each in selection.relations] or [where]
-        if len(filters) > 1:  # it is enough if one of the relations takes the subject
+        if len(filters) > 1:
+            # Check the relations apart from the subject: not each of them has to take it.
             filters = [where, *(TupleFilter(where.entity_type, relation=each) for each in selection.relations)]
         plan = await self._invoker.plan(tenant, version)
         await ensure_can_match(self._storage.schemas, tenant, plan.schema, filters)
@@ -91,7 +95,10 @@ class RelationshipService:
     async def _read(
         self, request: pb.ReadRelationshipsRequest, selection: _RequestFilter, size: int, snapshot: Snapshot
     ) -> pb.ReadRelationshipsResponse:
-        """A page; if it is too large, only the relationships that fit, without a snap token."""
+        """Read a page.
+
+        If it is too large, the response has only the relationships that fit, and no snap token.
+        """
         snap_token = encode_snap_token(snapshot, self._storage.mark)
         response = pb.ReadRelationshipsResponse(is_narrowed=selection.is_narrowed)
         room = ResponseSpace()
@@ -107,6 +114,7 @@ class RelationshipService:
         is_last = False
         if state == PENDING:
             left = size - len(found)
+            # Read one row even if the page is full, to learn whether another page follows.
             pending = await self._read_pending(selection, snapshot, PageRequest(left or 1, position))
             if left or not pending.items:
                 if not await room.add(found, pending.items, _fill_pending):
@@ -138,7 +146,10 @@ class RelationshipService:
 
 
 def _selection_of(request: pb.ReadRelationshipsRequest | pb.CountRelationshipsRequest) -> _RequestFilter:
-    """Raises InvalidRequest for parts that contradict each other."""
+    """Return the filter of a request.
+
+    Raises InvalidRequest for parts that contradict each other.
+    """
     where = tuple_filter_from_proto(request.filter)
     prefix = request.entity_id_prefix
     problem = ""
@@ -155,6 +166,7 @@ def _selection_of(request: pb.ReadRelationshipsRequest | pb.CountRelationshipsRe
 
 
 def _cursor_of(request: pb.ReadRelationshipsRequest) -> tuple[str, str, str]:
+    """Return the snap token, the list (ACTIVE or PENDING), and the store's token at which a read continues."""
     if not request.continuous_token:
         return request.snap_token, ACTIVE, ""
     parts = lower_bound_of(request.continuous_token).split(" ")

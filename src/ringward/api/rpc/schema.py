@@ -17,24 +17,31 @@ from ringward.storage.base import Storage
 
 
 class SchemaService:
-    """Compiles before it stores: a version that exists compiles. Compiling takes a thread, for it can take seconds."""
+    """The handlers of the Schema service.
+
+    A schema is compiled before it is stored, so every stored version compiles. Compiling runs on a thread, since it can
+    take seconds.
+    """
 
     def __init__(self, storage: Storage, invoker: Invoker) -> None:
         self._storage = storage
         self._invoker = invoker
 
     async def write(self, request: pb.SchemaWriteRequest) -> pb.SchemaWriteResponse:
-        """Store a schema, with its comments and layout, as the new latest version. Raises InvalidSchema."""
+        """Store a schema, with its comments and layout, as the new latest version.
+
+        Raises InvalidSchema.
+        """
         text = (await self._invoker.resolver.catalog.compile_new(request.schema)).text
         async with self._invoker.writing(request.tenant_id):
             version = await self._storage.schemas.write(request.tenant_id, text, author=current_author())
         return pb.SchemaWriteResponse(schema_version=version)
 
     async def partial_write(self, request: pb.SchemaPartialWriteRequest) -> pb.SchemaPartialWriteResponse:
-        """Change members of entities and store the whole as a new version; all or nothing.
+        """Change members of entities, and store the whole schema as a new version; all or nothing.
 
-        Based on the latest version unless one is given; then two changes made at once are applied one after the other,
-        never one over the other.
+        The changes apply to the latest version unless one is given. In that default case, two concurrent calls take
+        effect one after the other, and neither overwrites the other.
         """
         tenant = request.tenant_id
         base = request.metadata.schema_version
@@ -53,16 +60,17 @@ class SchemaService:
                         tenant, text, replacing=None if base else latest, author=current_author()
                     )
             except Conflict:
+                # Another write has replaced the latest version meanwhile, so merge again on top of it.
                 continue
             return pb.SchemaPartialWriteResponse(schema_version=version)
 
     async def read(self, request: pb.SchemaReadRequest) -> pb.SchemaReadResponse:
-        """The compiled form of a version, the latest if none is given."""
+        """Return the compiled form of a version, by default the latest."""
         plan = await self._invoker.plan(request.tenant_id, request.metadata.schema_version)
         return pb.SchemaReadResponse(schema=await asyncio.to_thread(schema_to_proto, plan.schema))
 
     async def list(self, request: pb.SchemaListRequest) -> pb.SchemaListResponse:
-        """A page of versions, newest first, and which one is the latest."""
+        """Return a page of versions, newest first, and which one is the latest."""
         latest = await self._latest(request.tenant_id)
         page = page_request(request.page_size, request.continuous_token)
         listed = await self._storage.schemas.read_page(request.tenant_id, page)
@@ -80,5 +88,5 @@ class SchemaService:
 
 
 def _time_text(moment: datetime) -> str:
-    """The contract's form of a version's time."""
+    """Format a version's time as the contract does."""
     return moment.strftime("%Y-%m-%d %H:%M:%S +0000 UTC")

@@ -28,7 +28,10 @@ _Read = Callable[[PageRequest], Awaitable[Page[RelationTuple] | Page[Relationshi
 
 
 class OrphanSearch:
-    """One search at one snapshot. It reads up to MAX_COUNTED rows of a kind, and stops when its budget is spent."""
+    """One search for orphans at one snapshot.
+
+    It reads up to MAX_COUNTED rows of each kind, and stops when its budget is spent.
+    """
 
     def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot) -> None:
         self._storage = storage
@@ -38,7 +41,7 @@ class OrphanSearch:
         self._rows_left = _MAX_ROWS
 
     async def report(self, before: CompiledSchema, after: CompiledSchema) -> pb.ValidateSchemaResponse:
-        """The orphans, the revived rows, and warnings about stored rows that become wildcards."""
+        """Return the orphans, the revived rows, and warnings about stored rows that become wildcards."""
         response = pb.ValidateSchemaResponse()
         for kinds, rows in (
             (orphaned_kinds(before, after), response.orphans),
@@ -74,7 +77,7 @@ class OrphanSearch:
         return found
 
     def _lists_of(self, kind: DataKind) -> list[_Read]:
-        """How to read the attributes of a kind, or its relationships that hold and those that start later."""
+        """Return the reads for a kind: that of its attributes, or those of its active and its pending relationships."""
         at = (self._tenant, self._snapshot)
         if kind.attribute:
             return [
@@ -85,7 +88,7 @@ class OrphanSearch:
         return [partial(read, *at, where) for read in (self._storage.read_tuples, self._storage.schedule.read_pending)]
 
     async def _rows(self, read: _Read, found: pb.OrphanedRows) -> AsyncIterator[_Row]:
-        """The rows of a list. Marks ``found`` as truncated if a limit ends it early."""
+        """Yield the rows of a read, and mark ``found`` as truncated if a limit ends it early."""
         token = ""
         for _ in range(MAX_COUNTED // _PAGE_SIZE):
             if self._is_spent:

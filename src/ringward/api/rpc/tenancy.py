@@ -18,14 +18,17 @@ _USABLE_ID = re.compile(r"[a-zA-Z0-9_\-@.:+]+", re.ASCII)
 
 
 class TenancyService:
-    """Keeps the register; data and schemas need no registered tenant."""
+    """The handlers of the Tenancy service; data and schemas need no registered tenant."""
 
     def __init__(self, tenants: TenantStore, invoker: Invoker) -> None:
         self._tenants = tenants
         self._invoker = invoker
 
     async def create(self, request: pb.TenantCreateRequest) -> pb.TenantCreateResponse:
-        """Register a tenant. Raises Conflict if the id is taken, InvalidRequest if no other call would accept it."""
+        """Register a tenant.
+
+        Raises Conflict if the id is taken, and InvalidRequest if no other call would accept it.
+        """
         if not _USABLE_ID.fullmatch(request.id):
             raise InvalidRequest(
                 f"tenant id {request.id!r} would be refused by all other calls; use letters, digits and _-@.:+",
@@ -35,16 +38,20 @@ class TenancyService:
         return pb.TenantCreateResponse(tenant=tenant_to_proto(tenant))
 
     async def delete(self, request: pb.TenantDeleteRequest) -> pb.TenantDeleteResponse:
-        """Remove a tenant and everything stored under it. Raises NotFound if it is unregistered and empty."""
+        """Remove a tenant and everything stored under it.
+
+        Raises NotFound if it is unregistered and empty.
+        """
         try:
             async with self._invoker.writing(request.id):
                 await self._tenants.delete(request.id, author=current_author())
-        finally:  # the outcome may be unknown
+        finally:
+            # Also after an error, since the delete may have been committed anyway.
             self._invoker.forget(request.id)
         return pb.TenantDeleteResponse(tenant_id=request.id)
 
     async def list(self, request: pb.TenantListRequest) -> pb.TenantListResponse:
-        """A page of the caller's tenants, by id."""
+        """Return a page of the caller's tenants, in order of id."""
         page = page_request(request.page_size, request.continuous_token)
         read = partial(permitted_tenants, self._tenants.read_page, id_of=lambda tenant: tenant.id)
         response = pb.TenantListResponse()
@@ -53,5 +60,5 @@ class TenancyService:
 
 
 def tenant_to_proto(tenant: Tenant) -> base_pb2.Tenant:
-    """The message of a tenant."""
+    """Convert a tenant to its message."""
     return base_pb2.Tenant(id=tenant.id, name=tenant.name, created_at=time_to_proto(tenant.created_at))

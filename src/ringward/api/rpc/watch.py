@@ -22,9 +22,11 @@ from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
 
 
 class WatchService:
-    """Serves every stream from the tails of this node. mark: see ``Storage.mark``.
+    """Serves every stream from the tails of this node.
 
-    feed_of: for the Feed service, which sends times too; it returns what a request asks for beyond that.
+    Args:
+        mark: See ``Storage.mark``.
+        feed_of: Given for the Feed service, which also sends times; returns the options of a request.
     """
 
     def __init__(
@@ -44,12 +46,14 @@ class WatchService:
     async def watch(
         self, request: WatchRequest | FeedRequest
     ) -> AsyncGenerator[Response | LargeResponse | StreamOpened]:
-        """What is committed after the token, or from now on; without end.
+        """Yield the changes that are committed after the token, or from now on, until an error ends the stream.
 
-        Raises NotServed where watching is switched off, InvalidRequest for a bad token, SnapshotExpired for one behind
-        the horizon. When the node stops or the stream has lasted long enough (Unavailable), the client stalls
-        (LimitExceeded) or its key no longer holds (Unauthenticated), the error names the token to go on from: that of
-        the last message the transport has taken.
+        Raises NotServed if watching is switched off, InvalidRequest for a bad token, and SnapshotExpired for one behind
+        the horizon.
+
+        Some errors name the token to resume from, which is that of the last message that the transport has accepted:
+        Unavailable when the node stops or the stream has reached its maximum age, LimitExceeded when the client stalls,
+        and Unauthenticated when its key is no longer valid.
         """
         settings = self._settings
         if not settings.enabled:
@@ -64,6 +68,8 @@ class WatchService:
                 async with aclosing(self._responses(cursor, token, feed, room)) as responses:
                     async for response, its_token in responses:
                         yield response
+                        # Only now is the message sent. An error that is thrown in at the yield must name the previous
+                        # token.
                         token = its_token
                 raise Unavailable("the stream has lasted as long as a connection may")
             except StreamStalled as error:
@@ -76,11 +82,12 @@ class WatchService:
     ) -> AsyncGenerator[tuple[Response | LargeResponse, str]]:
         """Yield each message with its token.
 
-        Heartbeats also go on while a filter leaves out all commits, so that the client's token stays young.
+        Heartbeats continue while a filter leaves out all commits, so that the client's token stays recent.
         """
         now_s = asyncio.get_running_loop().time
         interval_s = self._settings.heartbeat_interval_s
-        ends_at_s = now_s() + self._settings.max_s * random.uniform(0.7, 0.9)  # noqa: S311 - lest all come back at once
+        # The jitter keeps the clients from all reconnecting at once.
+        ends_at_s = now_s() + self._settings.max_s * random.uniform(0.7, 0.9)  # noqa: S311 - only jitter
         kind = FeedResponse if feed else WatchResponse
         if feed:
             start = await feed.start(token)
@@ -105,6 +112,7 @@ class WatchService:
                 token = encode_snap_token(cursor.at, self._mark)
                 due_at_s = min(now_s() + interval_s, ends_at_s)
                 if not is_sent:
+                    # A heartbeat: no changes, only the current token.
                     yield kind(changes={"snap_token": token}), token
 
     def _start_of(self, token: str) -> Snapshot:
