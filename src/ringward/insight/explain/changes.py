@@ -92,7 +92,8 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
     These are the smallest and nearest sets, then those that the fewest permissions of the schema depend on. Sets that
     name only the subject are preferred in both. read_all: whether to look for ways beyond the nearest.
     """
-    evaluation, reverse = members.evaluation, reverse_schema(members.evaluation.plan)
+    evaluation = members.evaluation
+    reverse = reverse_schema(evaluation.plan)
     reversal = Reversal(members)
 
     def nearest(facts: FactSet) -> tuple[object, ...]:
@@ -124,7 +125,10 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
             continue
         found = best(nearest)
         is_simple = bool(found) and len(found[0]) <= 1 and not breadth_of(found[0], evaluation)
-        if not frontier or is_simple or (len(seen) if found else len(members.read)) > MAX_MEMBERS:
+        # With a candidate in hand, members that are only queued count towards the limit too, which ends it sooner.
+        size = len(seen) if found else len(members.read)
+        if not frontier or is_simple or size > MAX_MEMBERS:
+            # A full list may have crowded out changes that grant less, so those get a search of their own.
             return found if len(found) < _MAX_ALTERNATIVES else [*dict.fromkeys(found + best(weakest))]
 
 

@@ -79,10 +79,14 @@ class ExplainEvaluation:
         ) as walk:
             nodes = [walk.node(*entity, name) for entity, name in members]
             await walk.run([node for node in nodes if node])
-        return [
-            cast(Outcome, node.outcome) if node else ALLOWED if self.subject == (*entity, name) else DENIED
-            for node, (entity, name) in zip(nodes, members, strict=True)
-        ]
+        outcomes: list[Outcome] = []
+        for node, (entity, name) in zip(nodes, members, strict=True):
+            if node:
+                outcomes.append(cast(Outcome, node.outcome))
+            else:
+                # The plan omits members that cannot allow the subject, but a userset always contains itself.
+                outcomes.append(ALLOWED if self.subject == (*entity, name) else DENIED)
+        return outcomes
 
     async def reachable(self, members: Sequence[tuple[EntityRef, str]]) -> Sequence[tuple[EntityRef, str]]:
         """The members without those that pruning denies. These stay denied whichever facts are left out."""

@@ -85,10 +85,15 @@ async def with_other_paths(evaluation: ExplainEvaluation, allowed: Explanation) 
             rest = await evaluation.reduced_to([one for one in stored if one != fact]).answer_about(place)
             found.append(None if rest.outcome is Verdict.ALLOWED else True)  # a rule may also hold without a value
     is_only_path = bool(stored) and found == [False] * len(allowed.witness)
+    has_other_paths = None
+    if any(found):
+        has_other_paths = True
+    elif is_only_path:
+        has_other_paths = False
     return replace(
         allowed,
         witness=[one._replace(is_redundant=one.fact in redundant) for one in allowed.witness],
-        has_other_paths=True if any(found) else False if is_only_path else None,
+        has_other_paths=has_other_paths,
     )
 
 

@@ -322,7 +322,8 @@ class Members:
             outcome = ALLOWED if overlay.rule_holds(call, entity, facts.attributes) else DENIED
             message = ""
         except AuthzError as error:
-            outcome, message = FAILED, str(error)
+            outcome = FAILED
+            message = str(error)
         return RuleResult(call, entity, outcome, message, attributes)
 
 

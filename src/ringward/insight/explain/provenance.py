@@ -67,7 +67,8 @@ async def entry_of_times(
 
 async def event_of(store: HistoryStore, tenant: str, deletion: HistoryEntry) -> Event:
     """Return whether a deleted relationship was revoked, was cancelled or expired, and who decided that."""
-    row, (starts_at, ends_at) = cast(RelationTuple, deletion.item), deletion.period
+    row = cast(RelationTuple, deletion.item)
+    starts_at, ends_at = deletion.period
     if deletion.author == SCHEDULE_AUTHOR and ends_at is not None:
         write = await entry_of_times(store, tenant, row, ends_at, deletion.time)
         return Event(EventKind.EXPIRED, row, time_at(ends_at), write.author if write else None)
@@ -144,7 +145,8 @@ async def revocations_of(
         needed = rows[:count]
         if await _allows(evaluation, denial, needed):
             for row in rows[: count - 1]:
-                if await _allows(evaluation, denial, fewer := [other for other in needed if other != row]):
+                fewer = [other for other in needed if other != row]
+                if await _allows(evaluation, denial, fewer):
                     needed = fewer
             return [deleted[row] for row in needed]
     return ()

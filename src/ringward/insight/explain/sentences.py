@@ -167,8 +167,9 @@ class Sentences:
                     formula = inner
                 case AnyOf(operands) if operands:
                     formula = self._steps.shortest(operands)
-                case AllOf(operands) if len(needed := [one for one in operands if not isinstance(one, Not)]) == 1:
-                    if _complemented(formula):
+                case AllOf(operands):
+                    needed = [one for one in operands if not isinstance(one, Not)]
+                    if len(needed) != 1 or _complemented(formula):
                         return formula
                     formula = needed[0]
                 case _:

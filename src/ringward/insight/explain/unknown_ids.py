@@ -54,7 +54,8 @@ def distance(given: str, stored: str) -> int | None:
     stored = stored.casefold()
     if given == stored:
         return 0
-    if (bare := _PUNCTUATION.sub("", given)) and bare == _PUNCTUATION.sub("", stored):
+    bare = _PUNCTUATION.sub("", given)
+    if bare and bare == _PUNCTUATION.sub("", stored):
         return 1
     if given.isdecimal() and stored.isdecimal():
         return None

@@ -205,7 +205,8 @@ def _find_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
     are_plain = True
     stack = [(member, 0)]
     while stack:
-        (kind, name), negations = one = stack.pop()
+        one = stack.pop()
+        (kind, name), negations = one
         definition = schema.entities.get(kind)
         if one in seen or definition is None:
             continue
