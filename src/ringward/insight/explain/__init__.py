@@ -1,1 +1,16 @@
-"""Explains checks: which facts decided one, and which changes would turn a denial into a permission."""
+"""Explains checks: which facts decided one, and which changes would allow a denied one.
+
+The witness of an allowed check is a set of facts that allows it by itself. A proposal is a set of changes that is
+confirmed to allow a denied check. Both are found in formulas: the schema's rewrites with the stored facts filled in.
+Every search is bounded, and nothing is written.
+
+    entry       explainer.py resolves the moment, explain.py explains at one snapshot, explanation.py has the types
+    formulas    evaluation.py runs checks on edited data, members.py builds formulas, search.py solves them
+    allowed     witness.py finds the fewest facts
+    denied      causes.py and barriers.py find what is missing or blocks; changes.py and rule_values.py propose
+                changes; dependents.py and effects.py rank them by what else they grant
+    context     provenance.py finds authors and revocations, forecast.py coming starts and ends, unknown_ids.py typos
+    output      sentences.py words the reason, steps.py builds the tree, text.py formats both
+
+Start at explain.py, then read members.py.
+"""

@@ -1,4 +1,4 @@
-"""Finds what keeps a subject from a permission that it nearly has: owner of a folder, but blocked on it."""
+"""Finds what blocks a permission that a subject nearly has, as when a folder's owner is banned from it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,12 @@ from ringward.insight.explain.members import AllOf, AnyOf, Formula, Leaf, Member
 
 
 class Barrier(NamedTuple):
-    """An intersection that holds in part. place: where it stands. way: the places that lead there, itself included."""
+    """A denied intersection of which some operands hold.
+
+    Attributes:
+        place: The member whose formula contains it.
+        way: The places on the path from the question to it, including ``place``.
+    """
 
     place: Place
     intersection: AllOf
@@ -19,7 +24,7 @@ class Barrier(NamedTuple):
 
 
 def nearest_barrier(members: Members, root: Place) -> Barrier | None:
-    """The barrier next to a place that is denied, among the members that have been read."""
+    """Return the barrier nearest to a denied place, searching breadth first among the members already read."""
     reached_from: dict[Place, Place | None] = {root: None}
     queue = deque([root])
     while queue:
@@ -43,14 +48,15 @@ def _way_to(place: Place | None, reached_from: dict[Place, Place | None]) -> Ite
 
 
 def _partly_true(members: Members, formula: Formula) -> AllOf | None:
-    """The first intersection with an operand that holds and one that does not.
+    """Return the first intersection in a formula with one operand that holds and one that does not.
 
-    If that is a permission of the same entity, the barrier is to be found there.
+    An intersection is skipped if a failing operand is a permission of the same entity: the barrier lies inside that.
     """
     if members.outcome(formula) == ALLOWED or not isinstance(formula, AllOf | AnyOf):
         return None
     if isinstance(formula, AllOf):
         against = [one for one in formula.operands if members.outcome(one) != ALLOWED]
+        # A ``not`` holds for anybody who is not excluded, so it does not show that the subject nearly has access.
         holds = any(members.outcome(one) == ALLOWED and not isinstance(one, Not) for one in formula.operands)
         if holds and not any(_is_permission(members, one) for one in against):
             return formula

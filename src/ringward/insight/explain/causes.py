@@ -24,11 +24,15 @@ from ringward.schema.compiled import Arrow, ComputedUserset, RelationTarget, Sub
 
 @dataclass(slots=True)
 class Causes:
-    """Why a formula is denied; each list has the nearest first.
+    """The reasons why a formula is denied, each list with the nearest first.
 
-    exclusions: operands of ``not`` that hold. relations: those that lack the subject. rules: calls that are false.
-    attributes: booleans that are not true. links: empty relations that an arrow follows. unread: denied permissions
-    beyond what was read.
+    Attributes:
+        exclusions: Operands of ``not`` that hold.
+        relations: Relations that lack the subject.
+        rules: Rule calls that are false.
+        attributes: Boolean attributes that are not true.
+        links: Empty relations that an arrow follows.
+        unread: Denied permissions whose formulas were not read.
     """
 
     exclusions: list[tuple[EntityRef, Formula]] = field(default_factory=list)
@@ -40,7 +44,11 @@ class Causes:
 
 
 def causes_of(members: Members, formula: Formula, entity: EntityRef) -> Causes:
-    """The causes among the members that have been read. entity: the one that the formula belongs to."""
+    """Return why a formula is denied, as far as the members already read show.
+
+    Args:
+        entity: The entity that the formula belongs to.
+    """
     causes = Causes()
     seen: set[Place] = set()
     queue = deque([(entity, formula)])
@@ -49,6 +57,8 @@ def causes_of(members: Members, formula: Formula, entity: EntityRef) -> Causes:
         # The facts of operands that the plan leaves out are not read, so nothing may be said about them.
         if members.outcome(formula) != DENIED or not _can_hold(members, formula, entity.type):
             continue
+        # Parts of the same formula go to the front of the queue and other members to its end, so that causes come in
+        # the schema's order, nearest first.
         match formula:
             case Not(operand):
                 causes.exclusions.append((entity, operand))
@@ -69,7 +79,10 @@ def causes_of(members: Members, formula: Formula, entity: EntityRef) -> Causes:
 
 
 def is_in_reach(members: Members, entity_type: str, name: str) -> bool:
-    """False if the schema gives a relation or permission to no subject of the type that is asked about."""
+    """Return whether a relation or permission can allow any subject of the question's type.
+
+    If the context has tuples that the schema does not admit, any member can.
+    """
     evaluation = members.evaluation
     reach = evaluation.plan.schema.reach.get((entity_type, name))
     target = RelationTarget(evaluation.subject.type, evaluation.subject.relation)
@@ -94,6 +107,7 @@ def _is_attribute(members: Members, place: Place) -> bool:
 
 
 def _can_hold(members: Members, formula: Formula, entity_type: str) -> bool:
+    """Return whether the schema lets a formula hold for the subject's type with any data."""
     match formula:
         case MemberOf((entity, name)):
             return is_in_reach(members, entity.type, name) or _is_attribute(members, formula.place)

@@ -32,20 +32,20 @@ from ringward.model.tuples import EntityRef, RelationTuple
 Changes = tuple[FactChange, ...]
 
 _MAX_ALTERNATIVES = 6  # for each of the two orders in which candidates are searched
-_MAX_ATTEMPTS = 4  # after which changes that need further changes are given up
-_ENOUGH_MEMBERS = 100  # read before the nearest changes are looked for
+_MAX_ATTEMPTS = 4  # rounds of follow-up changes, after which a candidate is given up
+_ENOUGH_MEMBERS = 100  # members to read before the first search for changes
 _PRIVILEGED_NAME = re.compile("admin|owner|manager|maintainer|super|root", re.IGNORECASE)
 
 
 class Reversal:
-    """The leaves of a formula that is to come out otherwise: each takes the change that makes it so."""
+    """Implements ``Leaves`` for a search for changes: each leaf needs the change that gives it the wanted outcome."""
 
     def __init__(self, members: Members) -> None:
         self._members = members
         self._values: dict[tuple[object, ...], Sequence[Attribute]] = {}
 
     def fact(self, fact: StoredFact, *, wanted: bool) -> Sets:
-        """Add or remove the fact, unless the request brought it."""
+        """Return the change that adds or removes a fact; a contextual fact cannot be removed."""
         if fact.holds == wanted:
             return NOTHING_NEEDED
         if wanted:
@@ -53,7 +53,7 @@ class Reversal:
         return IMPOSSIBLE if fact.is_contextual else (frozenset((FactChange(adds=False, fact=fact.fact),)),)
 
     def rule(self, rule: RuleResult, *, wanted: bool) -> Sets:
-        """Give attributes other values."""
+        """Return the attribute changes that give a rule the wanted outcome."""
         if rule.outcome == (ALLOWED if wanted else DENIED):
             return NOTHING_NEEDED
         key = (rule.entity, rule.call.rule.name, rule.call.arguments, wanted)
@@ -63,12 +63,15 @@ class Reversal:
         return (changes,) if changes else IMPOSSIBLE
 
     def unread(self, place: Place, *, wanted: bool) -> Sets:
-        """No change is known for what was not read."""
+        """Return no change for an unread member: it has the wanted outcome already, or counts as impossible."""
         return NOTHING_NEEDED if self._members.outcomes[place] == (ALLOWED if wanted else DENIED) else IMPOSSIBLE
 
 
 def breadth_of(changes: Iterable[FactChange], evaluation: ExplainEvaluation) -> int:
-    """Whom changes are about: 0 the subject, 1 a userset, 2 everybody, as with most attributes and parent links."""
+    """Return how many subjects the changes concern: 0 for the subject alone, 1 for a userset, 2 for everybody.
+
+    Most attributes and parent links concern everybody.
+    """
     facts = (one.fact for one in changes if not _is_personal(one, evaluation))
     return max((1 if isinstance(one, RelationTuple) and one.subject_relation else 2 for one in facts), default=0)
 
@@ -82,15 +85,21 @@ def _is_personal(change: FactChange, evaluation: ExplainEvaluation) -> bool:
 
 
 def privileged_names_in(changes: Iterable[FactChange]) -> int:
-    """How many added relations have a name like ``admin``. It breaks ties: applications also check roles directly."""
+    """Count the added relations with a name like ``admin``.
+
+    The count breaks ties between proposals, since applications also check such roles directly.
+    """
     return sum(one.adds and bool(_PRIVILEGED_NAME.search(one.fact[2])) for one in changes)
 
 
 async def candidate_changes(members: Members, place: Place, *, read_all: bool) -> Sequence[Changes]:
-    """Read what keeps a place from being allowed, and return unconfirmed sets of changes that may allow it.
+    """Read what denies a place, and return unconfirmed sets of changes that may allow it.
 
-    These are the smallest and nearest sets, then those that the fewest permissions of the schema depend on. Sets that
-    name only the subject are preferred in both. read_all: whether to look for ways beyond the nearest.
+    These are the smallest and nearest sets, then those that the fewest permissions of the schema depend on. Both orders
+    prefer sets that name only the subject.
+
+    Args:
+        read_all: Whether to look for paths beyond the nearest.
     """
     evaluation = members.evaluation
     reverse = reverse_schema(evaluation.plan)
@@ -112,13 +121,14 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
     def best(rank: Callable[[FactSet], tuple[object, ...]]) -> list[Changes]:
         return [*map(_sorted, Search(members.read, reversal, most=_MAX_ALTERNATIVES, rank=rank).solve(place))]
 
-    distances: dict[EntityRef, int] = {}  # how many entities are nearer
+    distances: dict[EntityRef, int] = {}  # each entity's rank in the order of reading
     seen = {place}
     frontier = waiting = [place]
     while True:
         for entity, _ in frontier:
             distances.setdefault(entity, len(distances))
         await members.explore(frontier)
+        # New members go first, so that a wide level does not use up the limit before any path is read to its end.
         waiting = _open(members, frontier, seen) + waiting[MAX_AT_ONCE:]
         frontier = waiting[:MAX_AT_ONCE]
         if frontier and len(seen) <= (MAX_MEMBERS if read_all else _ENOUGH_MEMBERS):
@@ -135,18 +145,23 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
 async def confirmed_changes(
     evaluation: ExplainEvaluation, place: Place, candidates: Sequence[Changes]
 ) -> Sequence[Changes]:
-    """The candidates that allow the place, in order, each reduced until none of its changes can be left out."""
+    """Return the candidates that really allow the place, in order, each without the changes that it does not need."""
     enough: list[Changes] = []
     for changes in candidates:
         if _only_add(evaluation, place, changes) or await _allows(evaluation, place, changes):
             enough.append(changes)
+        # A change can have side effects, such as bringing the subject under an exclusion. Repairing that takes further
+        # searches, so only the best candidate gets them.
         elif changes == candidates[0]:
             enough += await _completed(evaluation, place, changes)
     return [*dict.fromkeys([await _pruned(evaluation, place, changes) for changes in enough])]
 
 
 def _open(members: Members, places: Iterable[Place], seen: set[Place]) -> list[Place]:
-    """The unread members that would have to come out otherwise, or may, for these places to do; all become seen."""
+    """Return the unread members whose outcome may have to flip for these places to flip.
+
+    Every member that is visited is added to ``seen``.
+    """
     unread: list[Place] = []
     stack = [*places]
     while stack:
@@ -159,7 +174,7 @@ def _open(members: Members, places: Iterable[Place], seen: set[Place]) -> list[P
 
 
 def _undesired(members: Members, formula: Formula, *, wanted: bool) -> Iterator[Place]:
-    """The members that would have to come out otherwise, or may, for a formula to come out as wanted."""
+    """Yield the members whose outcome may have to flip for a formula to have the wanted outcome."""
     if members.outcome(formula) == (ALLOWED if wanted else DENIED):
         return
     match formula:
@@ -180,7 +195,10 @@ async def _allows(evaluation: ExplainEvaluation, place: Place, changes: Sequence
 
 
 def _only_add(evaluation: ExplainEvaluation, place: Place, changes: Sequence[FactChange]) -> bool:
-    """True for new relationships that cannot exclude anybody from a place. They need not be tried out."""
+    """Return whether the changes only add relationships that stand behind no ``not`` of the place.
+
+    Such changes cannot take access away, so no check is needed to confirm them.
+    """
     excluding = exclusions_of(evaluation.plan, (place[0].type, place[1])).members
     return evaluation.overlay.fits_schema and all(
         one.adds and isinstance(one.fact, RelationTuple) and (one.fact.entity_type, one.fact.relation) not in excluding
@@ -189,7 +207,7 @@ def _only_add(evaluation: ExplainEvaluation, place: Place, changes: Sequence[Fac
 
 
 async def _completed(evaluation: ExplainEvaluation, place: Place, changes: Changes) -> Sequence[Changes]:
-    """The changes with those that they make necessary in turn, if that comes to an end."""
+    """Add the follow-up changes that a candidate needs, and return it in a list; empty if that does not succeed."""
     for _ in range(_MAX_ATTEMPTS):
         further = await candidate_changes(Members(evaluation.changed(changes)), place, read_all=False)
         if not further or set(further[0]) <= set(changes):
@@ -201,7 +219,7 @@ async def _completed(evaluation: ExplainEvaluation, place: Place, changes: Chang
 
 
 async def _pruned(evaluation: ExplainEvaluation, place: Place, changes: Changes) -> Changes:
-    """The changes without those that are not needed."""
+    """Return the changes without those that the place does not need."""
     for change in changes if len(changes) > 1 else ():
         fewer = tuple(one for one in changes if one != change)
         if await _allows(evaluation, place, fewer):

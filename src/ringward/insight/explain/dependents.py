@@ -19,7 +19,7 @@ from ringward.schema.compiled import Arrow, RuleCall, SubjectArrow
 from ringward.storage.reads import EntitiesHolding, IdRange
 
 MAX_ENTITIES = 25
-"""Entities that are followed for each relation or permission of the schema."""
+"""How many entities are followed for each relation or permission of the schema."""
 
 _MAX_PLACES = 250  # beyond these, one entity is followed for each relation or permission
 _MAX_CACHED_MEMBERS = 64  # the dependents of all members would take quadratic memory
@@ -32,7 +32,12 @@ ListIds = Callable[[Sequence[EntitiesHolding]], Awaitable[Sequence[IdRange]]]
 
 
 class Influence(NamedTuple):
-    """A place that a change can affect. grants: False if it revokes. on_others: on more subjects than the one asked."""
+    """A place that a change can affect.
+
+    Attributes:
+        grants: True if the change can grant it, False if it can revoke it.
+        on_others: Whether it can affect subjects other than that of the question.
+    """
 
     place: Place
     grants: bool
@@ -40,9 +45,13 @@ class Influence(NamedTuple):
 
 
 class Edge(NamedTuple):
-    """Leads to a dependent member. via: relation and subject relation of linking tuples; None on the same entity.
+    """An edge from a member to one that depends on it.
 
-    is_everywhere: it leads to that member of every entity, as ``@user.name`` does.
+    Attributes:
+        kind: The dependent member.
+        negates: Whether granting the source can revoke the dependent member.
+        via: The relation and subject relation of the tuples that link the two entities; None within one entity.
+        is_everywhere: Whether it leads to that member of every entity, as ``@user.name`` does.
     """
 
     kind: MemberKind
@@ -52,7 +61,12 @@ class Edge(NamedTuple):
 
 
 class ReverseSchema:
-    """edges: what depends on each member. arrows: the permissions that follow each relation to other entities."""
+    """The dependency graph of a schema, with edges from each member to its dependents.
+
+    Attributes:
+        edges: For each member, the members that use its outcome.
+        arrows: For each relation, the permissions that follow it to other entities.
+    """
 
     def __init__(self, plan: Plan) -> None:
         self.edges: dict[MemberKind, list[Edge]] = defaultdict(list)
@@ -68,22 +82,25 @@ class ReverseSchema:
                 self._add_permission(entity.name, permission)
 
     def permissions_using(self, kind: MemberKind) -> frozenset[MemberKind]:
-        """The permissions of all entity types that can depend on a member, whatever is stored."""
+        """Return the permissions of all entity types that can depend on a member, whatever is stored."""
         if kind not in self._permissions:
             self._permissions[kind] = frozenset(filter(self.is_permission, self.dependents(kind)))
         return self._permissions[kind]
 
     def dependents(self, kind: MemberKind) -> set[MemberKind]:
-        """A member, and all relations and permissions that can depend on it."""
+        """Return a member, and all relations and permissions that can depend on it."""
         return reachable([kind], self.edges.__getitem__)
 
     def is_private(self, kind: MemberKind) -> bool:
-        """True if a member of a subject's entity reaches other entities, and only by arrows to that subject."""
+        """Return whether a member of a subject's entity affects other entities, and only by ``@type.name`` arrows.
+
+        Changing such a member changes only that subject's access to other entities.
+        """
         edges = [edge for one in (kind, *self.permissions_using(kind)) if one[0] == kind[0] for edge in self.edges[one]]
         return any(edge.is_everywhere for edge in edges) and not any(edge.via for edge in edges)
 
     def is_permission(self, kind: MemberKind) -> bool:
-        """False for a relation or an attribute."""
+        """Return whether a member is a permission, and not a relation or an attribute."""
         return kind[1] in self._schema.entities[kind[0]].permissions
 
     def _add_permission(self, entity_type: str, permission: str) -> None:
@@ -105,7 +122,7 @@ class ReverseSchema:
 
 
 def reachable(members: Iterable[MemberKind], edges_of: Callable[[MemberKind], Iterable[Edge]]) -> set[MemberKind]:
-    """Some members, and all that their edges lead to, directly or through others."""
+    """Return the members, and all that their edges lead to, directly or transitively."""
     seen = set(members)
     stack = list(seen)
     while stack:
@@ -116,33 +133,35 @@ def reachable(members: Iterable[MemberKind], edges_of: Callable[[MemberKind], It
 
 
 def reverse_schema(plan: Plan) -> ReverseSchema:
-    """The dependencies of a schema in reverse; cached."""
+    """Return the reverse dependency graph of a plan's schema, which the plan caches."""
     return plan.derived(ReverseSchema)
 
 
 def place_of(change: FactChange) -> Place:
-    """The relation or attribute that is changed."""
+    """Return the relation or attribute that a change edits."""
     return EntityRef(*change.fact[:2]), change.fact[2]
 
 
 def kind_of(place: Place) -> MemberKind:
-    """A place without the id of its entity."""
+    """Return the entity type and member name of a place."""
     return place[0].type, place[1]
 
 
 async def influences_of(
     changes: Iterable[FactChange], evaluation: ExplainEvaluation, list_ids: ListIds
 ) -> tuple[Sequence[Influence], bool]:
-    """What the changes can affect, nearest first, and whether that is all of it."""
+    """Return the places that the changes can affect, nearest first, and whether that list is complete."""
     reverse = reverse_schema(evaluation.plan)
     found: dict[Influence, None] = {}
     places: set[Place] = set()
     counts: Counter[MemberKind] = Counter()
+    # The graph has no edges for contextual tuples that the schema does not admit.
     is_complete = evaluation.overlay.fits_schema
     frontier = [one for change in changes for one in _direct_influences(change, evaluation)]
     while frontier:
+        # Edges to other entities need the store, so they are collected and followed in one batch for each level.
         remote: dict[tuple[Edge, str, bool, bool], list[str]] = defaultdict(list)
-        for one in frontier:  # grows by the dependents on the same entities
+        for one in frontier:  # dependents on the same entity are appended while this runs
             entity = one.place[0]
             kind = kind_of(one.place)
             if one in found:
@@ -157,6 +176,7 @@ async def influences_of(
             for edge in reverse.edges[kind]:
                 grants = one.grants != edge.negates
                 if edge.is_everywhere:
+                    # The entities of a whole type are not listed, so only that of the question is followed.
                     is_complete = False
                     frontier += _at_question(edge, entity, evaluation, grants=grants)
                 elif edge.via is None:
@@ -169,7 +189,7 @@ async def influences_of(
 
 
 def _at_question(edge: Edge, source: EntityRef, evaluation: ExplainEvaluation, *, grants: bool) -> Iterator[Influence]:
-    """Of all the entities that an arrow to the subject affects, the one that is asked about."""
+    """Yield the influence of an ``@type.name`` edge on the question's entity, if the source is its subject."""
     (question,) = evaluation.request.questions
     if question.subject == (*source, "") and question.entity.type == edge.kind[0]:
         yield Influence((question.entity, edge.kind[1]), grants, on_others=False)
@@ -181,6 +201,7 @@ def _direct_influences(change: FactChange, evaluation: ExplainEvaluation) -> Ite
         yield Influence(place, change.adds and bool(change.fact.value.value), on_others=True)
         return
     yield Influence(place, change.adds, on_others=not change.names(evaluation.subject))
+    # The relationship may also be a link, such as a parent. What arrows find over it changes for every subject.
     for edge in reverse_schema(evaluation.plan).arrows[kind_of(place)]:
         yield Influence((place[0], edge.kind[1]), change.adds != edge.negates, on_others=True)
 
@@ -188,7 +209,11 @@ def _direct_influences(change: FactChange, evaluation: ExplainEvaluation) -> Ite
 async def _follow(
     remote: Mapping[tuple[Edge, str, bool, bool], Sequence[str]], evaluation: ExplainEvaluation, list_ids: ListIds
 ) -> tuple[list[Influence], bool]:
-    """The influences at the other ends of stored and contextual tuples, and whether all of these were listed."""
+    """Follow edges over stored and contextual tuples, and return the influences found and whether that is all.
+
+    Args:
+        remote: The ids to start from, by edge, their entity type, ``grants`` and ``on_others``.
+    """
     listings = [
         EntitiesHolding(edge.kind[0], edge.via[0], subject_type, edge.via[1], tuple(sorted(ids)))
         for (edge, subject_type, _, _), ids in remote.items()

@@ -24,13 +24,17 @@ _FEW_PROPOSALS = 3  # in a short explanation
 async def ranked_proposals(
     evaluation: ExplainEvaluation, candidates: Sequence[Changes], list_ids: ListIds, *, shows_all: bool
 ) -> Sequence[Proposal]:
-    """The candidates that grant least, with their effects. Those of equal rank keep their order.
+    """Return the candidates that grant least, as proposals with their effects.
 
-    shows_all: whether to include broad changes even if there is one that names the subject alone.
+    Candidates of equal rank keep their order.
+
+    Args:
+        shows_all: Whether to include broad changes even if there is one that names only the subject.
     """
     if not shows_all:
         candidates = [one for one in candidates if not breadth_of(one, evaluation)] or candidates
     most = _MAX_PROPOSALS if shows_all else _FEW_PROPOSALS
+    # Tiers sort by breadth, then by whether the list of effects was cut off. Neither needs a check.
     tiers: dict[tuple[int, bool], dict[Changes, Sequence[Influence]]] = {}
     for changes in candidates:
         await give_way()  # a candidate can take milliseconds, and the embedded store does not yield

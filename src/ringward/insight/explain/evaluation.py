@@ -1,4 +1,4 @@
-"""Evaluates questions about one subject at one snapshot, with facts left out or added, and remembers what it read."""
+"""Evaluates questions about one subject at one snapshot, with facts left out or added, and caches its reads."""
 
 from __future__ import annotations
 
@@ -28,9 +28,14 @@ from ringward.storage.reads import EntityRead, Facts, GraphReader, IdRange, List
 
 
 class ExplainEvaluation:
-    """The questions of one explanation. request: its context counts for all of them, and its question is the first.
+    """Evaluates the questions of one explanation, which share their reads and decided outcomes.
 
-    tally: what the evaluation of the questions has cost so far. answer: that of the request's own question, once asked.
+    Args:
+        request: The check to explain. Its subject and context apply to all further questions.
+        without: Facts to treat as if they were not stored.
+
+    Attributes:
+        tally: What the evaluations have cost so far.
     """
 
     def __init__(
@@ -59,7 +64,10 @@ class ExplainEvaluation:
         return f"<Evaluation for {self.subject}, {self.tally}>"
 
     async def answer(self) -> CheckAnswer:
-        """The answer to the request's own question. Walks it, so that the members nearest to it are decided too."""
+        """Answer the request's own question.
+
+        This uses the walk, so that the outcomes of the members nearest to the question are recorded too.
+        """
         await self.plan.prepare([self._target], fits_schema=self.overlay.fits_schema)
         (question,) = self.request.questions
         return answer_of(
@@ -67,13 +75,13 @@ class ExplainEvaluation:
         )
 
     async def answer_about(self, member: tuple[EntityRef, str]) -> CheckAnswer:
-        """Whether the subject has a relation, permission or attribute."""
+        """Check whether the subject has a relation, permission or attribute."""
         request = self.request.with_questions(Question(*member, self.subject))
         (answer,) = await check(self._reader, self.plan, self._snapshot, request)
         return answer
 
     async def outcomes(self, members: Sequence[tuple[EntityRef, str]]) -> Sequence[Outcome]:
-        """Whether the subject has each of these relations, permissions and attributes, given as (entity, name)."""
+        """Return the subject's outcome for each relation, permission or attribute, given as (entity, name)."""
         with closing(
             Walk(self._facts, self.subject, self.request.depth, pruner=self._pruner, decided=self._decided)
         ) as walk:
@@ -89,21 +97,24 @@ class ExplainEvaluation:
         return outcomes
 
     async def reachable(self, members: Sequence[tuple[EntityRef, str]]) -> Sequence[tuple[EntityRef, str]]:
-        """The members without those that pruning denies. These stay denied whichever facts are left out."""
+        """Return the members that pruning does not deny.
+
+        The others stay denied whichever facts are left out.
+        """
         if not self.overlay.fits_schema:
             return members
         denied, _ = await self._pruner.prune(self.subject, [(*entity, name) for entity, name in members])
         return [member for member, is_denied in zip(members, denied, strict=True) if not is_denied]
 
     def known_outcome(self, member: tuple[EntityRef, str]) -> Outcome | None:
-        """What a member came to in an evaluation before; None if it was not needed."""
+        """Return a member's outcome in an earlier evaluation, or None if none has decided it."""
         (entity_type, entity_id), name = member
         return self._decided.get((entity_type, entity_id, name))
 
     async def facts(self, members: Sequence[tuple[EntityRef, str]]) -> Sequence[Facts]:
-        """What is stored of the entity of each member, as far as it may count for the member and the subject.
+        """Return the stored facts of each member's entity that can matter to that member and the subject.
 
-        That is what a check reads for the member, so after a check it is known.
+        These are the same reads that a check makes, so after a check they are cached.
         """
         await self.plan.prepare([self._target], fits_schema=self.overlay.fits_schema)
         plans = self.plan.predicates_for(self._target, fits_schema=self.overlay.fits_schema)
@@ -114,13 +125,16 @@ class ExplainEvaluation:
         return [next(facts) if plan else NO_FACTS for plan in found]
 
     def is_covered(self, name: str, member: tuple[EntityRef, str]) -> bool:
-        """Whether the ``facts`` of a member also tell another one of its entity. A plan leaves out useless operands."""
+        """Return whether the ``facts`` of a member also include those of the member ``name`` of the same entity.
+
+        They may not, since a plan leaves out operands that cannot allow the subject.
+        """
         plans = self.plan.predicates_for(self._target, fits_schema=self.overlay.fits_schema)
         plan = plans.get((member[0].type, member[1]))
         return (member[0].type, name) not in plans or (plan is not None and name in plan.covers)
 
     async def facts_for(self, entity: EntityRef, rule: RuleLeaf) -> Facts:
-        """What is stored of an entity, as far as a rule call sees it."""
+        """Return the stored facts of an entity that a rule call reads."""
         (facts,) = await self._read([(entity, rule.wanted)])
         return facts
 
@@ -130,7 +144,7 @@ class ExplainEvaluation:
         return await wildcard_reader(read, self.plan.schema)(wanted)
 
     def changed(self, changes: Collection[FactChange]) -> ExplainEvaluation:
-        """The same question as if the stored data had been changed."""
+        """Return an evaluation of the same question as if the changes were stored."""
         added = [change.fact for change in changes if change.adds]
         removed = {_key_of(change.fact) for change in changes if not change.adds}
         context = self.request.context
@@ -142,7 +156,7 @@ class ExplainEvaluation:
         return self._other(laid_over, self._reader.without(removed))
 
     def reduced_to(self, facts: Collection[Fact]) -> ExplainEvaluation:
-        """The same question as if nothing but these facts were stored."""
+        """Return an evaluation of the same question as if only these facts were stored."""
         context = self.request.context
         laid_over = Context(
             tuples=(*context.tuples, *(fact for fact in facts if isinstance(fact, RelationTuple))),
@@ -164,7 +178,7 @@ def _key_of(fact: Fact) -> _FactKey:
 
 
 class _EditedReader:
-    """Reads each entity once, and leaves out what is to be left out."""
+    """A reader that caches each read, and hides some facts from the results."""
 
     def __init__(
         self, reader: GraphReader, left_out: Collection[_FactKey], remembered: dict[EntityRead, Facts]
@@ -173,10 +187,11 @@ class _EditedReader:
         self._left_out = frozenset(left_out)
         self._entities = {(key[0], key[1]) for key in self._left_out}
         self._remembered = remembered
-        self.list_ids = reader.list_ids  # only for pruning, which may list too much
+        # Listings are not filtered: only pruning uses them, and extra ids merely make it prune less.
+        self.list_ids = reader.list_ids
 
     def without(self, facts: Collection[_FactKey]) -> _EditedReader:
-        """A reader that leaves out these as well, and shares what was read."""
+        """Return a reader that also hides these facts, and shares this one's cache."""
         return _EditedReader(self._reader, self._left_out.union(facts), self._remembered)
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:

@@ -54,26 +54,31 @@ _MAX_REMOVALS = 16  # facts of a witness that are left out in turn; each costs t
 
 
 async def explain(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: ExplainRequest) -> Explanation:
-    """The explanation of a check at a snapshot.
+    """Explain a check at a snapshot.
 
-    Raises the error that keeps the question from being decided, LimitExceeded if it takes too much to explain, and what
-    ``check`` raises.
+    If the question cannot be decided, its error is raised, as are the errors of ``check``.
+
+    Raises:
+        LimitExceeded: The explanation would take too much work.
     """
     list_ids = partial(reader.list_ids, request.check.tenant, snapshot, beyond="", about=4 * MAX_ENTITIES)
     return await _explain(ExplainEvaluation(reader, plan, snapshot, request.check, request.without), request, list_ids)
 
 
 async def sentence_of(reader: GraphReader, plan: Plan, snapshot: Snapshot, request: CheckRequest) -> str:
-    """The sentence of a check's explanation, without the cost of its proposals. Raises as ``explain``."""
+    """Return only the sentence of a check's explanation, which spares the cost of proposals.
+
+    It raises the same errors as ``explain``.
+    """
     return (await _explain(ExplainEvaluation(reader, plan, snapshot, request), ExplainRequest(request), None)).sentence
 
 
 async def with_other_paths(evaluation: ExplainEvaluation, allowed: Explanation) -> Explanation:
-    """Mark the stored facts without which a check is still allowed, and tell whether it has another path."""
+    """Mark the redundant facts of an allowed check's witness, and find out whether the check has another path."""
     place = (allowed.question.entity, allowed.question.permission)
     stored = [one.fact for one in allowed.witness if not one.is_contextual]
     redundant: set[Fact] = set()
-    found: list[bool | None] = []  # for each fact: whether another path leads around it
+    found: list[bool | None] = []  # for each fact, whether another path leads around it; None if unknown
     with suppress(LimitExceeded):
         for fact in stored[:_MAX_REMOVALS]:
             await give_way()
@@ -82,8 +87,12 @@ async def with_other_paths(evaluation: ExplainEvaluation, allowed: Explanation) 
                 found.append(False if outcome is Verdict.DENIED else None)
                 continue
             redundant.add(fact)
+            # Still being allowed does not prove another path: a rule may also hold without the value that was left
+            # out. There is one only if the rest of the witness does not allow the check by itself.
             rest = await evaluation.reduced_to([one for one in stored if one != fact]).answer_about(place)
-            found.append(None if rest.outcome is Verdict.ALLOWED else True)  # a rule may also hold without a value
+            found.append(None if rest.outcome is Verdict.ALLOWED else True)
+    # Comparing with the whole witness leaves this unknown if a fact was not tried: one from the context, or one
+    # beyond a limit.
     is_only_path = bool(stored) and found == [False] * len(allowed.witness)
     has_other_paths = None
     if any(found):
@@ -98,7 +107,7 @@ async def with_other_paths(evaluation: ExplainEvaluation, allowed: Explanation) 
 
 
 async def _explain(evaluation: ExplainEvaluation, request: ExplainRequest, list_ids: ListIds | None) -> Explanation:
-    """The explanation; without ``list_ids`` it has no proposals."""
+    """Explain a request, with proposals only if ``list_ids`` is given."""
     began_s = perf_counter()
     answer = await evaluation.answer()
     verdict = answer.verdict()
@@ -118,6 +127,7 @@ async def _explain(evaluation: ExplainEvaluation, request: ExplainRequest, list_
 
 
 async def _allowed(evaluation: ExplainEvaluation, place: Place, question: Question, *, shows_all: bool) -> Explanation:
+    # First try the cheap way, with only the outcomes that the check has already decided.
     members = Members(evaluation, evaluates=False)
     found = None if shows_all else await known_witness_of(members, place)
     if found is None:
@@ -142,7 +152,7 @@ async def _denied(
     barrier = nearest_barrier(members, place)
     against = _evidence(members, await _read_what_holds(members, place, barrier))
     proofs = Search(members.read, Proof(members), most=1, rank=rank_of_proof)
-    if ALLOWED in members.outcomes.values():  # only what holds is proved
+    if ALLOWED in members.outcomes.values():  # otherwise there is nothing to prove
         proofs.solve(place)
     steps = Steps(members, proofs, shows_all=shows_all, way=barrier.way if barrier else ())
     explanation = Explanation(
@@ -164,7 +174,7 @@ async def _denied(
 
 
 def _only_broad(members: Members, place: Place) -> str:
-    """The obstacle if all proposals are broad; names the data of the request that the false rules read."""
+    """Return the obstacle text for when all proposals are broad, naming the context data that false rules read."""
     rules = causes_of(members, MemberOf(place), place[0]).rules
     keys = sorted({f"context.data.{key}" for one in rules for key in one.call.rule.context_keys or ()})
     text = f"no change found for {members.evaluation.subject} alone"
@@ -172,12 +182,13 @@ def _only_broad(members: Members, place: Place) -> str:
 
 
 async def _read_what_holds(members: Members, place: Place, barrier: Barrier | None) -> Sequence[Fact]:
-    """Read the reasons of what holds beside what is denied; returns the facts that stand against the permission.
+    """Read the proofs of the parts of a denied permission that hold, and return the facts that count against it.
 
-    These are the facts behind what is excluded, and the attributes of rules that do not hold.
+    These are the facts that prove an exclusion, and the attributes of rules that do not hold.
     """
     facts: list[Fact] = []
     holding = list(_holding(members, members.read[place].formula, {place}))
+    # ``_holding`` follows no link, so a barrier on another entity needs a call of its own.
     if barrier is not None and barrier.place[0] != place[0]:
         holding += _holding(members, barrier.intersection, {barrier.place})
     for operand, is_excluded in holding:
@@ -195,7 +206,10 @@ async def _read_what_holds(members: Members, place: Place, barrier: Barrier | No
 
 
 def _holding(members: Members, formula: Formula, seen: set[Place]) -> Iterator[tuple[Formula, bool]]:
-    """The operands of intersections that hold, and what stands against the others; True for the latter."""
+    """Yield the operands of intersections that need a proof, each with whether it counts against the permission.
+
+    Operands that hold come with False. Exclusions that apply and rules that do not hold come with True.
+    """
     match formula:
         case AllOf(operands):
             for operand in operands:
@@ -212,13 +226,14 @@ def _holding(members: Members, formula: Formula, seen: set[Place]) -> Iterator[t
                 yield from _holding(members, operand, seen)
         case Leaf(formula=inner):
             yield from _holding(members, inner, seen)
+        # Follow only members without a link. ``seen`` ends cycles among them.
         case MemberOf(place, None) if place in members.read and place not in seen:
             seen.add(place)
             yield from _holding(members, members.read[place].formula, seen)
 
 
 async def _explained_rule(evaluation: ExplainEvaluation, question: Question, verdict: Verdict) -> Explanation:
-    """The explanation of a question that names a rule."""
+    """Explain a question that names a rule instead of a permission."""
     members = Members(evaluation)
     rule = await members.rule(question.entity, question.permission, tuple(question.arguments))
     steps = Steps(members, Search({}, Proof(members), most=1, rank=rank_of_proof), shows_all=False)
@@ -246,7 +261,7 @@ def _evidence(members: Members, facts: Iterable[Fact]) -> Sequence[Evidence]:
 
 
 def _obstacle(members: Members, place: Place, against: Iterable[Evidence]) -> str:
-    """What no change of relationships or attributes overcomes."""
+    """Return what it would take to allow a place for which no change of the stored data was found."""
     overlay = members.evaluation.overlay
     brought = [str(one.fact) for one in against if one.is_contextual]
     if (value := overlay.attributes.get(EntityAttribute(*place[0], place[1]))) is not None:

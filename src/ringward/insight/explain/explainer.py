@@ -1,4 +1,4 @@
-"""Explains checks: resolves the moment and the schema version, and adds what the history and the schedule tell."""
+"""Explains checks over a store: resolves the moment and schema version, and adds authors, times and events."""
 
 from __future__ import annotations
 
@@ -28,14 +28,18 @@ from ringward.schema.admission import admit_tuple
 from ringward.storage.base import Storage
 from ringward.storage.reads import EntityRead, Wanted
 
-_CLOCK_SKEW = timedelta(seconds=5)  # by which the clock of a caller may be ahead
-_MAX_AUTHORS = 100  # of one explanation; each is a search of the history
+_CLOCK_SKEW = timedelta(seconds=5)  # how far a caller's clock may be ahead
+_MAX_AUTHORS = 100  # authors looked up for one explanation; each takes a search of the history
 
 
 class _Moment(NamedTuple):
-    """What a check is explained at. latest_version: set if the moment selected an older schema version.
+    """The state at which a check is explained.
 
-    past: the time, unless it is the present; the node's clock is not that of the history.
+    Attributes:
+        time: None if the time of a snap token is unknown.
+        latest_version: The latest schema version, if the moment selected an older one.
+        past: The upper bound for searches of the history. None for the present, since the node's clock may differ from
+            the one that dates the history.
     """
 
     snapshot: Snapshot
@@ -60,11 +64,15 @@ class Explainer:
         return f"<Explainer over {self._store!r}>"
 
     async def explain(self, request: ExplainRequest) -> Explanation:
-        """The explanation at the request's time or snap token, else at the newest state.
+        """Explain a check at the request's time or snap token, or else at the newest state.
 
-        Raises SnapshotExpired for a moment that has been collected, InvalidRequest for one in the future, a token of
-        another database or a relationship in ``without`` that is not stored, NotFound if there is no schema, and as
-        ``engine.explain``.
+        It also raises the errors of the function ``explain``.
+
+        Raises:
+            SnapshotExpired: The moment has been garbage collected.
+            InvalidRequest: The moment is in the future, the token is of another database, or a relationship in
+                ``without`` is not stored.
+            NotFound: There is no schema.
         """
         check = request.check
         now = self._now()
@@ -110,20 +118,22 @@ class Explainer:
         moment = moment._replace(past=moment.time)
         if check.schema_version or moment.time is None:
             return moment
+        # The request names no version, so a past moment is explained under the schema that was in force then.
         version = await self._store.schemas.version_at(check.tenant, moment.time)
         if not version and request.at is not None:
             message = f"tenant {check.tenant!r} had no schema at {request.at.isoformat()}"
             raise NotFound(message, ErrorCode.SCHEMA_NOT_FOUND)
-        if version in (
-            "",
-            resolved.state.schema_version,
-        ):  # a token of a tenant without data can be older than its schemas
+        # No version for a token is not an error: the token of a tenant without data can be older than its schemas.
+        if version in ("", resolved.state.schema_version):
             return moment
         plan = await self._invoker.plan(check.tenant, version)
         return moment._replace(schema_version=version, plan=plan, latest_version=resolved.state.schema_version)
 
     async def _ensure_stored(self, request: ExplainRequest, moment: _Moment) -> None:
-        """Raise InvalidRequest for a relationship in ``without`` that is not stored: it would seem not to matter."""
+        """Raise InvalidRequest for a relationship in ``without`` that is not stored.
+
+        Leaving it out would change nothing, so a typo would look like a relationship that does not matter.
+        """
         if not request.without:
             return
         wanted = {row.relation: Wanted(memberships=(row.relation,)) for row in request.without}
@@ -132,6 +142,7 @@ class Explainer:
         for row, facts in zip(request.without, found, strict=True):
             if row.relation in facts.memberships:
                 continue
+            # If the schema does not admit the relationship, its error says more than "not stored".
             try:
                 admit_tuple(moment.plan.schema, row)
             except (NotFound, InvalidRequest) as error:
@@ -166,6 +177,7 @@ class Explainer:
             row = event.relationship
             write = await entry_of_times(self._store.history, tenant, row, periods[row].ends_at, moment.past)
             events.append(event._replace(author=write.author if write else None))
+        # ``(True, row)`` equals the FactChange that adds the row.
         proposals = [
             replace(one, periods={row: times for row, times in periods.items() if (True, row) in one.changes})
             for one in explanation.proposals
@@ -181,7 +193,8 @@ class Explainer:
         dated: dict[Fact, Evidence] = {}
         for fact, since in zip(facts, times, strict=True):
             period = periods.get(fact, ALWAYS) if isinstance(fact, RelationTuple) else ALWAYS
-            if since is None and period.starts_at is not None:  # it is due, and its start has not been applied
+            # The relationship is due, but its start has not been applied yet, so it has no stored row to date it by.
+            if since is None and period.starts_at is not None:
                 write = await entry_of_times(self._store.history, tenant, fact, period.ends_at, moment.past)
                 found = Evidence(fact, since=time_at(period.starts_at), author=write.author if write else None)
             elif since is None:

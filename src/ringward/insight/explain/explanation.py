@@ -1,4 +1,4 @@
-"""Explanations of checks: what decided, and what would have to change for another answer."""
+"""Defines explanations of checks: what decided one, and what would have to change for another answer."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def entities_in(fact: Fact) -> Sequence[EntityRef]:
 
 
 class Paths(Enum):
-    """How much an explanation tells: the shortest way to the answer, or every way."""
+    """How much an explanation shows: the shortest path to the answer, or every path."""
 
     SHORTEST = "shortest"
     ALL = "all"
@@ -34,8 +34,9 @@ class Paths(Enum):
 class ExplainRequest:
     """A check with one question, to be explained.
 
-    at: the moment to explain it at; None for the snapshot that the check names, or the newest. without: relationships
-    to leave out, as if they were not stored.
+    Attributes:
+        at: The moment to explain it at; None for the snapshot that the check names, or else the newest.
+        without: Relationships to treat as if they were not stored.
     """
 
     check: CheckRequest
@@ -57,18 +58,20 @@ class FactChange(NamedTuple):
     fact: Fact
 
     def __str__(self) -> str:
-        """The text form, ``add doc:1#owner@user:ann``."""
+        """Return the text form, such as ``add doc:1#owner@user:ann``."""
         return f"{'add' if self.adds else 'remove'} {self.fact}"
 
     def names(self, subject: SubjectRef) -> bool:
-        """True if the fact is a relationship of exactly this subject, and cannot be a wildcard."""
+        """Return whether the fact is a relationship of exactly this subject, whose id is not the wildcard."""
         return isinstance(self.fact, RelationTuple) and self.fact.subject == subject and subject.id != WILDCARD
 
 
 class Effect(NamedTuple):
     """A permission or relation that a proposal grants or removes, besides the one asked for.
 
-    on_others: it concerns other subjects. is_certain: checks before and after the change confirm it.
+    Attributes:
+        on_others: Whether it concerns subjects other than that of the question.
+        is_certain: Whether checks before and after the change confirm it.
     """
 
     entity: EntityRef
@@ -82,9 +85,11 @@ class Effect(NamedTuple):
 class Proposal:
     """Changes that together allow a denied check.
 
-    is_complete: False if there may be more effects than those listed. is_broad: it changes an attribute, or a
-    relationship that does not name the subject. periods: of the added relationships that are stored with times. A write
-    without their end would make them permanent.
+    Attributes:
+        is_complete: False if there may be more effects than those listed.
+        is_broad: Whether it concerns more than the subject, as a shared attribute or a userset's relationship does.
+        periods: The times of the added relationships that are already stored with some. A write without their end would
+            make them permanent.
     """
 
     changes: Sequence[FactChange]
@@ -95,11 +100,16 @@ class Proposal:
 
 
 class Evidence(NamedTuple):
-    """A fact that counted. is_contextual: the request brought it. since: when it was stored, if that is known.
+    """A fact that counted for the answer, with its provenance.
 
-    since_at_latest: True if it may have been stored earlier than ``since``. author: who wrote it, if the history tells.
-    until: when it ends, if it does. rescheduled: the last later write that changed its times. is_redundant: the check
-    is allowed without it too.
+    Attributes:
+        is_contextual: Whether it came with the request.
+        since: When it was stored, if that is known.
+        since_at_latest: Whether it may have been stored earlier than ``since``.
+        author: Who wrote it, if the history has that.
+        until: When it ends, if it does.
+        rescheduled: The last later write that changed its times.
+        is_redundant: Whether the check is allowed without it too.
     """
 
     fact: Fact
@@ -113,7 +123,10 @@ class Evidence(NamedTuple):
 
 
 class EventKind(Enum):
-    """What happened to a relationship, or will happen. CANCELLED: it was deleted before its start."""
+    """What happened to a relationship, or will happen.
+
+    CANCELLED means that it was deleted before its start.
+    """
 
     REVOKED = "Revoked"
     CANCELLED = "Cancelled"
@@ -123,7 +136,12 @@ class EventKind(Enum):
 
 
 class Event(NamedTuple):
-    """The removal, start or end of a relationship. author: who removed it, or set that time. until: a start's end."""
+    """The removal, start or end of a relationship.
+
+    Attributes:
+        author: Who removed it, or set that time.
+        until: For a start, when the relationship will end.
+    """
 
     kind: EventKind
     relationship: RelationTuple
@@ -133,9 +151,11 @@ class Event(NamedTuple):
 
 
 class Forecast(NamedTuple):
-    """How long an answer holds if nothing is written. until: None if no start or end changes it.
+    """How long an answer holds if nothing is written.
 
-    is_complete: False if it is only known to hold that long, or without ``until`` only now.
+    Attributes:
+        until: None if no start or end changes the answer.
+        is_complete: False if the answer is only known to hold up to ``until``, or only now if that is None.
     """
 
     until: datetime | None = None
@@ -143,7 +163,11 @@ class Forecast(NamedTuple):
 
 
 class UnknownId(NamedTuple):
-    """A subject or entity that occurs nowhere. similar: stored ids of its type that may have been meant."""
+    """A subject or entity that occurs nowhere in the tenant.
+
+    Attributes:
+        similar: Stored ids of its type that may have been meant.
+    """
 
     entity: EntityRef
     similar: Sequence[str]
@@ -151,12 +175,18 @@ class UnknownId(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One relation, permission, attribute or rule that was looked at, and what it led to.
+    """One relation, permission, attribute or rule call in the tree of an explanation.
 
-    entity, name: as ``document:plan`` and ``view``, or a rule call. outcome: a verdict, or the message of an error.
-    is_excluded: it stands behind a ``not``. definition: the right side of a permission, or a rule's body. line: where
-    that stands in the schema. evidence: the facts of this step. values: what a rule saw, as text. steps: what it rests
-    on. left_out: how many more there are.
+    Attributes:
+        name: The member as the schema refers to it, such as ``view``, or the rule call.
+        outcome: A verdict, or the message of an error.
+        is_excluded: Whether it stands behind a ``not``.
+        definition: The right side of a permission, or a rule's body.
+        line: The line of that definition in the schema.
+        evidence: The facts of this step.
+        values: The names and values that a rule read, as text.
+        steps: The steps that it depends on.
+        left_out: How many more such steps there are.
     """
 
     entity: EntityRef
@@ -171,7 +201,7 @@ class Step:
     left_out: int = 0
 
     def walk(self) -> Iterator[Step]:
-        """Give the step and all below it, each before its own steps."""
+        """Yield this step and all below it, in pre-order."""
         stack = [self]
         while stack:
             step = stack.pop()
@@ -181,7 +211,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class ExplanationCost:
-    """What the explained check cost. duration_s: without the explanation itself."""
+    """What the explained check cost, without the work of explaining it."""
 
     duration_s: float = 0.0
     rounds: int = 0
@@ -193,12 +223,16 @@ class ExplanationCost:
 class Explanation:
     """Why a question was answered as it was.
 
-    sentence: the reason in one sentence. witness: the facts that decided; for ALLOWED they alone allow it. proposals:
-    each would turn DENIED into ALLOWED, the least privilege first. obstacle: what is needed instead, if there are none
-    or only broad ones. tree: what was looked at. latest_schema_version: set if a past moment selected an older one.
-    revoked: deletions of relationships that together would allow a denied check. events: the same, then the starts and
-    ends that will change the verdict. has_other_paths: whether an allowed check has a path besides the witness; None if
-    that is unknown.
+    Attributes:
+        sentence: The reason in one sentence.
+        witness: The facts that decided. For ALLOWED, they allow the check by themselves.
+        tree: The members that were examined.
+        proposals: Sets of changes that would each turn DENIED into ALLOWED, least privilege first.
+        obstacle: What is needed instead, if there are no proposals or only broad ones.
+        latest_schema_version: Set if a past moment selected an older version.
+        revoked: Deletions of relationships that together would allow a denied check.
+        events: Those deletions, then the starts and ends that will change the verdict.
+        has_other_paths: Whether an allowed check has a path besides the witness; None if that is unknown.
     """
 
     question: Question

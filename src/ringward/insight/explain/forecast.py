@@ -40,10 +40,10 @@ from ringward.storage.reads import (
 )
 
 MAX_TIMES = 200
-"""Times at which a check is evaluated."""
+"""The limit on the points in time at which a check is evaluated."""
 
 MAX_PENDING = 5_000
-"""Pending relationships of the entities that are read."""
+"""The limit on the pending relationships of all entities that are read."""
 
 _MAX_WORK = 100_000  # entities and relationships, summed over all evaluations
 _MAX_EVENTS = 24  # each costs an evaluation
@@ -79,9 +79,14 @@ async def forecast_of(
 
 
 async def _next_times(timeline: _Timeline, time: int, verdict: Verdict, rows: Set[RelationTuple]) -> Sequence[int]:
-    """Return the later starts and ends that may change a verdict. rows: the timed relationships that it read."""
+    """Return the later starts and ends that may change a verdict.
+
+    Args:
+        rows: The timed relationships that the evaluation at ``time`` read.
+    """
     periods = timeline.periods
     ending = {row for row in rows if timeline.only_grants(row) and periods[row].ends_at and periods[row].holds_at(time)}
+    # Try without all grants that will end. If the check is still allowed, none of their ends needs an evaluation.
     if verdict is Verdict.ALLOWED and ending:
         outcome, others = await timeline.evaluate(time, inverted=ending)
         if outcome is verdict:
@@ -89,12 +94,17 @@ async def _next_times(timeline: _Timeline, time: int, verdict: Verdict, rows: Se
     bounds: list[int | None] = []
     for row in rows:
         start, end = periods[row]
+        # A relationship that only grants can end an access by its end, and a denial by its start. Others can do either
+        # at both.
         bounds += [end if verdict is Verdict.ALLOWED else start] if timeline.only_grants(row) else [start, end]
     return [bound for bound in bounds if bound is not None and bound > time]
 
 
 async def _deciding_events(timeline: _Timeline, time: int, verdict: Verdict) -> Sequence[Event]:
-    """Return the starts and ends up to a time that its verdict needs, earliest first. The others are undone."""
+    """Return the starts and ends up to a time that are needed for the verdict at that time, earliest first.
+
+    Each is undone in turn, and stays undone if the verdict is the same without it.
+    """
     passed = sorted(
         (max(bounds), row)
         for row, period in timeline.periods.items()
@@ -117,9 +127,10 @@ async def _deciding_events(timeline: _Timeline, time: int, verdict: Verdict) -> 
 
 
 class _Timeline:
-    """Evaluates one check at later times. Reads each entity from the store once.
+    """Evaluates one check at later times, and caches its reads of the store across them.
 
-    periods: the times of the relationships read so far, without the starts that the snapshot shows.
+    Attributes:
+        periods: The times of the relationships read so far, without starts that have passed at the snapshot.
     """
 
     def __init__(self, store: ScheduledData, plan: Plan, snapshot: Snapshot, request: ExplainRequest) -> None:
@@ -139,15 +150,19 @@ class _Timeline:
         self._fits_schema = overlay_of(request.check.context, plan.schema).fits_schema
 
     def only_grants(self, row: RelationTuple) -> bool:
-        """Whether the schema shows that a relationship cannot count against the check."""
+        """Return whether the schema shows that a relationship cannot count against the check."""
         return self._fits_schema and (row.entity_type, row.relation) not in self._excluding
 
     async def evaluate(
         self, time: int, inverted: Collection[RelationTuple] = ()
     ) -> tuple[Verdict | None, Set[RelationTuple]]:
-        """Return the verdict at a Unix time, None if it fails, and the timed relationships that it read.
+        """Return the verdict at a Unix time, or None if the check fails, and the timed relationships that it read.
 
-        inverted: timed relationships that count as absent if they hold, and the reverse. Raises LimitExceeded.
+        Args:
+            inverted: Timed relationships that count as absent if they hold, and as present if they don't.
+
+        Raises:
+            LimitExceeded: The forecast has used up its work.
         """
         await give_way()
         reader = _ReaderAtTime(self, time, inverted)
@@ -179,6 +194,7 @@ class _Timeline:
             ids = sorted({*stored.ids, *(row.entity_id for row, _ in page.items)})
             self._spend(len(ids))
             if stored.through is not None or page.next_token:
+                # There are more holders than were listed. An unfinished range makes pruning give up on this listing.
                 return IdRange((), "")
             self._holders[where] = IdRange(ids, None)
         return self._holders[where]
@@ -205,6 +221,7 @@ class _Timeline:
         self._facts.update(facts)
 
     async def _read_pending(self, where: TupleFilter) -> Sequence[Relationship]:
+        # Ask for one more than the limit leaves, so that a full page means that it is exceeded.
         size = MAX_PENDING - self._pending_count + 1
         page = await self._store.schedule.read_pending(self._tenant, self._snapshot, where, PageRequest(size))
         if len(page.items) == size:
@@ -220,7 +237,12 @@ class _Timeline:
 
 @dataclass(frozen=True, slots=True)
 class _ReaderAtTime:
-    """Shows the relationships that hold at a time. timed: the timed ones that its reads selected."""
+    """A reader that shows the relationships that hold at one time.
+
+    Attributes:
+        inverted: As in ``_Timeline.evaluate``.
+        timed: Collects the timed relationships that its reads selected.
+    """
 
     timeline: _Timeline
     time: int

@@ -1,8 +1,8 @@
-"""Reads relations, permissions and attributes around a question, as formulas over stored facts and other members.
+"""Reads the members around a question as formulas over stored facts and other members.
 
-A formula has the shape of the schema's rewrite, with what is stored put in: a relation of an entity is a union of the
-tuples that name the subject or its wildcard and of the usersets it holds, an arrow a union over the entities it leads
-to.
+A formula has the shape of the schema's rewrite, with the stored data filled in. A relation becomes a union of the
+tuples that name the subject or its wildcard, and of the usersets that it holds. An arrow becomes a union over the
+entities that it leads to.
 """
 
 from __future__ import annotations
@@ -39,7 +39,12 @@ Place = tuple[EntityRef, str]
 
 @dataclass(frozen=True, slots=True)
 class StoredFact:
-    """A relationship or boolean attribute that decides by being there. can_be_added: whether the schema admits it."""
+    """A relationship or boolean attribute as a leaf of a formula.
+
+    Attributes:
+        holds: Whether it is present, in the store or in the context.
+        can_be_added: Whether a proposal may add it: the schema admits it, and no contextual value overrides it.
+    """
 
     fact: Fact
     holds: bool
@@ -49,9 +54,11 @@ class StoredFact:
 
 @dataclass(frozen=True, slots=True)
 class MemberOf:
-    """Another relation, permission or attribute, and the relationship that leads to it, if it is another entity's.
+    """A reference to another relation, permission or attribute.
 
-    is_of_subject: a member of the subject's own entity, which needs no link.
+    Attributes:
+        link: The relationship that leads there, for a userset or an arrow.
+        is_of_subject: Whether it is a member of the subject's own entity, which needs no link.
     """
 
     place: Place
@@ -61,7 +68,12 @@ class MemberOf:
 
 @dataclass(frozen=True, slots=True)
 class RuleResult:
-    """What a rule came to for the values it saw. attributes: those that are set."""
+    """The outcome of a rule call for an entity.
+
+    Attributes:
+        message: The error, if the rule failed.
+        attributes: Those of its arguments that have a value.
+    """
 
     call: RuleLeaf
     entity: EntityRef
@@ -93,7 +105,11 @@ class Not:
 
 @dataclass(frozen=True, slots=True)
 class Leaf:
-    """A leaf of a rewrite with what it stands for. name: as in the schema, ``parent.view``."""
+    """A leaf of a rewrite, with the formula that it expands to.
+
+    Attributes:
+        name: The leaf as the schema writes it, such as ``parent.view``.
+    """
 
     name: str
     rewrite: RewriteLeaf
@@ -108,7 +124,7 @@ NEVER = AnyOf(())
 
 @dataclass(frozen=True, slots=True)
 class ReadMember:
-    """What a place comes to, and why."""
+    """A member that has been read: its outcome and its formula."""
 
     place: Place
     outcome: Outcome
@@ -116,9 +132,10 @@ class ReadMember:
 
 
 class Members:
-    """The members that have been read so far, and the outcome of each member they refer to.
+    """The members that have been read so far, and the outcome of each member that they refer to.
 
-    evaluates: False to leave what no check has needed undecided, which is FAILED, instead of evaluating it.
+    Args:
+        evaluates: Whether to evaluate members that no check has decided. If False, their outcome is FAILED.
     """
 
     def __init__(self, evaluation: ExplainEvaluation, *, evaluates: bool = True) -> None:
@@ -146,7 +163,7 @@ class Members:
         )
 
     def _formulas_of(self, facts_of: Iterable[tuple[Place, Facts]]) -> dict[Place, Formula]:
-        """The formulas of places, and of all that they refer to by name, as far as the same facts tell these."""
+        """Return the formulas of the places, and of the members of the same entity that the same facts cover."""
         formulas: dict[Place, Formula] = {}
         stack = [(place, facts, place) for place, facts in facts_of]
         while stack:
@@ -158,11 +175,13 @@ class Members:
         return formulas
 
     def _settle(self, formulas: dict[Place, Formula]) -> list[Place]:
-        """Find the outcomes of formulas from what they refer to; returns those that refer to each other."""
-        if not self.evaluates:  # what was left undecided from afar may be told by the facts of its own entity
+        """Compute the outcomes of formulas from their operands, and return the places that a cycle leaves open."""
+        # Here FAILED only means "not evaluated". Now that the member has a formula, its facts may decide it.
+        if not self.evaluates:
             for place in formulas:
                 if self.outcomes.get(place) == FAILED:
                     del self.outcomes[place]
+        # Operands were mostly added after the formulas that use them, so in reverse few passes are needed.
         waiting = [place for place in reversed(formulas) if place not in self.outcomes]
         while waiting:
             left = []
@@ -174,6 +193,7 @@ class Members:
                     left.append(place)
                 else:
                     self.outcomes[place] = known
+            # No progress: the rest depend on each other, and the caller has to get their outcomes from the engine.
             if len(left) == len(waiting):
                 break
             waiting = left
@@ -189,15 +209,18 @@ class Members:
             self.outcomes.update(zip(asked, await self.evaluation.outcomes(asked), strict=True))
 
     async def rule(self, entity: EntityRef, name: str, arguments: tuple[str, ...]) -> RuleResult:
-        """What a rule comes to for an entity."""
+        """Evaluate a rule for an entity."""
         call = RuleLeaf.of(self.evaluation.plan.schema.rules[name], arguments)
         return self._rule(name, arguments, entity, await self.evaluation.facts_for(entity, call))
 
     def outcome(self, formula: Formula) -> Outcome:
-        """What a formula comes to, once the outcomes of all it refers to are known."""
+        """Return the outcome of a formula, given those of all members that it refers to.
+
+        Outcomes are ordered DENIED < FAILED < ALLOWED, so a union is a maximum and an intersection a minimum.
+        """
         while isinstance(formula, Leaf):
             formula = formula.formula
-        match formula:  # the most frequent first
+        match formula:  # the most frequent cases first
             case MemberOf():
                 return self.outcomes[formula.place]
             case AnyOf():
@@ -218,6 +241,7 @@ class Members:
 
     def _formula(self, place: Place, facts: Facts) -> Formula:
         entity, name = place
+        # A userset as the subject always contains itself.
         if (*entity, name) == self.evaluation.subject:
             return ALWAYS
         if not self._exists(place):
@@ -266,7 +290,8 @@ class Members:
         held = [subject] if subject in contextual or name in facts.memberships else []
         if definition.is_wildcard(name, wildcard) and wildcard in (*contextual, *facts.usersets.get(name, ())):
             held.append(wildcard)
-        direct = [  # a wildcard that is not stored is left out, so that no proposal makes an entity public
+        # A wildcard that is not stored is left out, so that no proposal makes an entity public.
+        direct = [
             StoredFact(
                 RelationTuple(*entity, name, *one),
                 holds=one in held,
@@ -289,7 +314,7 @@ class Members:
         definition: EntityDefinition,
         stored: Mapping[str, Sequence[SubjectRef]],
     ) -> Iterator[tuple[SubjectRef, StoredFact]]:
-        """The subjects of a relation that count, each with its relationship."""
+        """Yield the contextual subjects of a relation and the stored ones that the schema admits, with their tuples."""
         targets = definition.relations[relation]
         contextual = self.evaluation.overlay.subjects.get(EntityRelation(*entity, relation), ())
         admitted = [one for one in stored.get(relation, ()) if RelationTarget(one.type, one.relation) in targets]
@@ -301,7 +326,8 @@ class Members:
         overlay = self.evaluation.overlay
         value = overlay.attributes.get(key) or facts.attributes.get(name)
         if value is not None and value.kind is not AttributeKind.BOOLEAN:
-            return MemberOf((entity, name))  # fails, as its outcome tells
+            # A value of another type makes the member fail. A StoredFact cannot, so refer to the member's outcome.
+            return MemberOf((entity, name))
         set_true = Attribute(*key, AttributeValue(AttributeKind.BOOLEAN, True))
         return StoredFact(
             set_true,
@@ -328,10 +354,10 @@ class Members:
 
 
 def members_in(formula: Formula) -> Iterator[MemberOf]:
-    """The members that a formula refers to, in order."""
+    """Yield the members that a formula refers to, in order."""
     stack = [formula]
     while stack:
-        match one := stack.pop():  # the most frequent first
+        match one := stack.pop():  # the most frequent cases first
             case MemberOf():
                 yield one
             case Leaf():

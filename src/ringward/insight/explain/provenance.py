@@ -1,4 +1,4 @@
-"""Searches the history for who wrote the facts of an explanation, and for revoked relationships that would allow it."""
+"""Searches the history for the authors of an explanation's facts, and for revocations behind a denial."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from ringward.storage.base import HistoryStore, StoredSince
 from ringward.storage.reads import PageRequest
 
 _PAGE = PageRequest(50, "")
-_MAX_ENTITIES = 16  # whose revocations are read
+_MAX_ENTITIES = 16  # entities whose deletions are read
 _MAX_CANDIDATES = 24  # each costs up to three checks
 
 
@@ -38,7 +38,9 @@ async def evidence_of(
 ) -> Evidence:
     """Return a stored fact with who wrote it and who last changed its times, as far as the history has that.
 
-    period: its times at the explained moment. until: that moment; None for the present.
+    Args:
+        period: Its times at the explained moment.
+        until: That moment; None for the present.
     """
     earliest = None if since.is_at_latest else since.time
     writes = await _last_writes(store, tenant, fact, since=earliest, until=since.time)
@@ -47,11 +49,13 @@ async def evidence_of(
     elif writes[0].author != SCHEDULE_AUTHOR:
         evidence = Evidence(fact, since=writes[0].time, author=writes[0].author)
     else:
+        # The schedule stored the row when its start came. Its real author is the caller who wrote it as pending.
         start = writes[0].period.starts_at
-        began = writes[0].time if start is None else time_at(start)  # the entry has the time when it was applied
+        began = writes[0].time if start is None else time_at(start)  # the entry only has when the start was applied
         writes = _while_pending(_of_callers(await _last_writes(store, tenant, fact, until=writes[0].time, whole=True)))
         evidence = Evidence(fact, since=began, author=writes[-1].author if writes else None)
         evidence = evidence._replace(rescheduled=writes[0] if len(writes) > 1 else None)
+    # The end differs from the one that was written, so a later write changed it.
     if writes and writes[0].period.ends_at != period.ends_at:
         evidence = evidence._replace(rescheduled=await entry_of_times(store, tenant, fact, period.ends_at, until))
     return evidence
@@ -60,7 +64,7 @@ async def evidence_of(
 async def entry_of_times(
     store: HistoryStore, tenant: str, fact: Fact, ends_at: int | None, until: datetime | None
 ) -> HistoryEntry | None:
-    """Return the last write of a caller, up to a time, that gave a relationship its times. ends_at: the end it gave."""
+    """Return the last write by a caller, up to ``until``, that gave a relationship the end ``ends_at``."""
     writes = _of_callers(await _last_writes(store, tenant, fact, until=until))
     return next((entry for entry in writes if entry.period.ends_at == ends_at), None)
 
@@ -87,11 +91,13 @@ async def _last_writes(
 ) -> Sequence[HistoryEntry]:
     """Return the writes of a fact from the newest one back to the deletion before it, or to the end of a page.
 
-    whole: whether the older ones are worth a second search.
+    Args:
+        whole: Whether to search a second time for older writes, even if a caller's write was found.
     """
     where = HistoryFilter(fact[0], fact[1], fact[2], since=since, until=until)
     searches = [where]
-    if isinstance(fact, RelationTuple):  # the second is by subject, for an entity with too many changes to scan
+    # The second search goes by subject, for an entity with more changes than one page scans.
+    if isinstance(fact, RelationTuple):
         where = replace(where, subject_type=fact.subject_type, subject_id=fact.subject_id)
         searches = [where, replace(where, entity_id="")]
     writes: list[HistoryEntry] = []
@@ -99,6 +105,7 @@ async def _last_writes(
         page = await store.read(tenant, search, _PAGE)
         entries = list(dropwhile(lambda entry: entry.is_deletion, (one for one in page.items if one.item == fact)))
         writes = max(writes, list(takewhile(lambda entry: not entry.is_deletion, entries)), key=len)
+        # Stop if the search was exhaustive, reached the deletion before the writes, or found the write that is needed.
         if not page.next_token or len(writes) < len(entries) or (_of_callers(writes) and not whole):
             break
     return writes
@@ -136,7 +143,8 @@ async def revocations_of(
     rows = [row for row in deleted if row not in request.without and _is_admitted(evaluation, row)]
     subject = request.question.subject
     own = (subject, subject._replace(id=WILDCARD))
-    rows.sort(key=lambda row: row.subject not in own and row.subject_type == subject.type)  # those of others last
+    # Relationships of other subjects of the same type go last, so that the limit cuts them first.
+    rows.sort(key=lambda row: row.subject not in own and row.subject_type == subject.type)
     del rows[_MAX_CANDIDATES:]
     for row in rows:
         if await _allows(evaluation, denial, [row]):
@@ -144,6 +152,7 @@ async def revocations_of(
     for count in range(2, len(rows) + 1):
         needed = rows[:count]
         if await _allows(evaluation, denial, needed):
+            # The last row is certainly needed: the check was denied before it was added.
             for row in rows[: count - 1]:
                 fewer = [other for other in needed if other != row]
                 if await _allows(evaluation, denial, fewer):

@@ -23,15 +23,15 @@ from ringward.schema.rules.cel_tree import (
     tree_of,
 )
 
-_MAX_VALUES = 300  # tried for the attributes of a rule, some microseconds each
+_MAX_VALUES = 300  # attempts for one rule; each takes some microseconds
 _CONNECTIVES = frozenset({"_&&_", "_||_", "!_", "_?_:_"})
 
 
 def values_for(result: RuleResult, evaluation: ExplainEvaluation, *, wanted: bool) -> Sequence[Attribute]:
-    """New values for stored attributes that make a rule come out as wanted; empty if none are found.
+    """Return new values of stored attributes that give a rule the wanted outcome; empty if none are found.
 
-    An attribute is tried only with values that the rule compares it to, and their neighbours, the nearest to its
-    present value first.
+    An attribute is tried only with the values that the rule compares it to, and with their neighbours, the nearest to
+    its current value first.
     """
     overlay = evaluation.overlay
     rule = result.call.rule
@@ -40,11 +40,14 @@ def values_for(result: RuleResult, evaluation: ExplainEvaluation, *, wanted: boo
     conditions = list(_conditions(tree_of(rule.checked_expr)))
     choices: dict[str, list[PlainValue]] = {}
     for name in result.call.arguments:
+        # A contextual value overrides the stored one, so writing that attribute would change nothing.
         if (*result.entity, name) not in overlay.attributes:
+            # Without its own value, the attribute's conditions yield only what it is compared to.
             variables = {**current, name: None, "context": {"data": evaluation.request.context.data}}
             operands = (_operands(one, variables) for one in conditions if Ident(name) in nodes_of(one))
             compared = list(islice(chain.from_iterable(operands), _MAX_VALUES))
             choices[name] = _values(rule.parameters[name], current[name], compared)
+    # Try one attribute at a time before any combination, so that the proposal is as small as possible.
     single = ({name: value} for name, values in choices.items() for value in values)
     combinations = product(*([current[name], *values] for name, values in choices.items()))
     several = (dict(zip(choices, values, strict=True)) for values in combinations) if len(choices) > 1 else ()
@@ -63,7 +66,7 @@ def values_for(result: RuleResult, evaluation: ExplainEvaluation, *, wanted: boo
 
 
 def _conditions(node: Node) -> Iterator[Node]:
-    """The parts of an expression between its logical operators."""
+    """Yield the parts of an expression between its logical operators."""
     if isinstance(node, FunctionCall) and node.function in _CONNECTIVES:
         for argument in node.arguments:
             yield from _conditions(argument)
@@ -72,7 +75,7 @@ def _conditions(node: Node) -> Iterator[Node]:
 
 
 def _operands(node: Node, variables: Mapping[str, object]) -> Iterator[Scalar]:
-    """The constants of a condition, and the values of the variables and fields that it reads."""
+    """Yield the constants of a condition, and the values of the variables and fields that it reads."""
     match node:
         case Constant(text, number):
             yield from _scalars([text, number])
@@ -103,7 +106,7 @@ def _scalars(value: object) -> Iterator[Scalar]:
 
 
 def _values(kind: AttributeKind, current: PlainValue, compared: Sequence[Scalar]) -> list[PlainValue]:
-    """Values of a kind to try; for a list, the current one with one element more or less."""
+    """Return the values to try for an attribute; for a list, the current one with one element added or removed."""
     if isinstance(current, tuple):
         elements = _values(kind.element, kind.element.zero, compared)
         shorter = [tuple(one for one in current if one != gone) for gone in compared if gone in current]
@@ -113,6 +116,7 @@ def _values(kind: AttributeKind, current: PlainValue, compared: Sequence[Scalar]
     if isinstance(current, str):
         return [*dict.fromkeys(one for one in compared if isinstance(one, str))]
     numbers = [float(one) for one in compared if not isinstance(one, str | bool) and isfinite(one)]
+    # A strict comparison such as ``> 5`` only turns at a neighbour of its operand.
     near = sorted({one + step for one in numbers for step in (-1, 0, 1)}, key=lambda one: (abs(one - current), one))
     if kind is AttributeKind.DOUBLE:
         return [*near]

@@ -1,8 +1,8 @@
 """Finds the smallest sets of facts that prove a formula, or of changes that would make it true or false.
 
-Each member gets its best few sets, made of those of the members it refers to, again and again until nothing changes.
-What it takes to be true starts as impossible and what it takes to be false as nothing. So members that refer to each
-other add nothing to each other, as in the semantics of checks.
+This is a fixed-point iteration: each member's best few sets are combined from those of the members that it refers to,
+until nothing changes. Being true starts as impossible, and being false as needing nothing. So members on a cycle do not
+prove each other, as in the semantics of checks.
 """
 
 from __future__ import annotations
@@ -28,33 +28,41 @@ from ringward.insight.explain.members import (
 
 FactSet = frozenset[Fact | FactChange]
 Sets = Sequence[FactSet]
-"""Sets any of which will do, the best first; none if nothing will."""
+"""Alternative sets, each of which is enough, the best first; empty if none is."""
 
 NOTHING_NEEDED: Sets = (frozenset(),)
 IMPOSSIBLE: Sets = ()
 
 _MAX_ROUNDS = 50
-_MAX_TURNS = 8  # each passes one more exclusion within an exclusion
+_MAX_TURNS = 8  # each resolves one more level of nested exclusions
 
 
 _Side = tuple[Place, bool]  # a member, and whether it is to be true or false
 
 
 class Leaves(Protocol):
-    """What the leaves of formulas take. wanted: whether the leaf is to be true or to be false."""
+    """Says which sets the leaves of formulas need.
+
+    In each method, ``wanted`` is whether the leaf is to be true or false.
+    """
 
     def fact(self, fact: StoredFact, *, wanted: bool) -> Sets:
-        """The sets for a stored fact."""
+        """Return the sets for a stored fact."""
 
     def rule(self, rule: RuleResult, *, wanted: bool) -> Sets:
-        """The sets for a rule."""
+        """Return the sets for a rule call."""
 
     def unread(self, place: Place, *, wanted: bool) -> Sets:
-        """The sets for a member that has not been read."""
+        """Return the sets for a member that has not been read."""
 
 
 class Search:
-    """The best sets for each member. most: how many sets to keep for each. rank: orders sets; lower is better."""
+    """Finds the best sets for each member.
+
+    Args:
+        most: How many sets to keep for each member.
+        rank: The sort key of sets; lower is better.
+    """
 
     def __init__(
         self,
@@ -74,8 +82,9 @@ class Search:
         return f"<Search among {len(self._members)} members>"
 
     def solve(self, place: Place, *, wanted: bool = True) -> Sets:
-        """The best sets for a member."""
+        """Return the best sets for a member."""
         lowest_first, refer_to_each_other = self._needed((place, wanted))
+        # Without a cycle, one pass in dependency order reaches the fixed point.
         if refer_to_each_other:
             self._alternate(lowest_first)
         else:
@@ -83,9 +92,9 @@ class Search:
         return self._of_member(place, wanted=wanted)
 
     def _alternate(self, sides: Sequence[_Side]) -> None:
-        """Settle what is to be false, then what is to be true, in turns.
+        """Iterate the sides that are to be false and those that are to be true in turns, each to its fixed point.
 
-        Sets for being false are too hopeful until they have settled, and a cycle of true members would keep such a set.
+        Sets for being false are too small until they have converged, and a cycle of true members would keep such a set.
         """
         false, true = ([one for one in sides if one[1] is wanted] for wanted in (False, True))
         for _ in range(_MAX_TURNS if false else 1):
@@ -96,7 +105,7 @@ class Search:
                 return
 
     def _settle(self, sides: Sequence[_Side]) -> bool:
-        """Update until nothing changes; True if anything did."""
+        """Update until nothing changes, and return whether anything did."""
         rounds = 0
         while rounds < _MAX_ROUNDS and self._update(sides):
             rounds += 1
@@ -112,8 +121,8 @@ class Search:
         return changed
 
     def _needed(self, root: _Side) -> tuple[Sequence[_Side], bool]:
-        """What the sets of a member are made of, those referred to first; and whether any refer to each other."""
-        done: dict[_Side, bool] = {}  # False while what it refers to is being visited
+        """Return the sides that a root depends on, in post-order, and whether they have a cycle."""
+        done: dict[_Side, bool] = {}  # False while its operands are being visited
         in_cycle = False
         stack = [root]
         order: list[_Side] = []
@@ -133,18 +142,20 @@ class Search:
         return order, in_cycle
 
     def sets(self, formula: Formula, *, wanted: bool) -> Sets:
-        """The best sets for a formula, by those found for members so far."""
+        """Return the best sets for a formula, given those found for members so far."""
         while isinstance(formula, Leaf):
             formula = formula.formula
-        match formula:  # the most frequent first
+        match formula:  # the most frequent cases first
             case MemberOf(place, link):
                 found = self._of_member(place, wanted=wanted)
                 if link is None:
                     return found
                 pair = (self._leaves.fact(link, wanted=wanted), found)
+                # To be true, both the link and the member must be. To be false, either is enough.
                 return self._all(pair) if wanted else self._any(pair)
             case AnyOf(operands) | AllOf(operands):
                 parts = [self.sets(operand, wanted=wanted) for operand in operands]
+                # A true union and a false intersection need one operand; the other two cases need all.
                 return self._any(parts) if isinstance(formula, AnyOf) == wanted else self._all(parts)
             case StoredFact():
                 return self._leaves.fact(formula, wanted=wanted)
@@ -178,11 +189,11 @@ class Search:
 
 
 def _sides(formula: Formula, *, wanted: bool) -> Iterator[_Side]:
-    """The members a formula refers to, each as it is to come out."""
+    """Yield the members that a formula refers to, each with the outcome that is wanted of it."""
     stack = [(formula, wanted)]
     while stack:
         one, side = stack.pop()
-        match one:  # the most frequent first
+        match one:  # the most frequent cases first
             case MemberOf():
                 yield one.place, side
             case Leaf():

@@ -1,7 +1,7 @@
-"""Says in one sentence why something is allowed or denied.
+"""Says in one sentence why a check is allowed or denied.
 
-While a sentence is put together, entities stand in it between NULs, which no name and no id has. So it is known which
-were named last, and "it" can stand for them.
+While a sentence is being built, its entities are enclosed in NULs, which no name or id contains. That shows which
+entity a clause named last, so that the next clause can say "it".
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from ringward.insight.explain.steps import Steps
 from ringward.model.attributes import Attribute
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
-_MAX_LINKS = 5  # told in a sentence; the steps tell all
+_MAX_LINKS = 5  # in a sentence; the tree of steps has all
 _MAX_NESTED = 5
 _MAX_CAUSES = 3  # of each kind
 _MAX_RELATIONS = 6
@@ -46,13 +46,13 @@ class Sentences:
         return f"<Sentences about {self._subject}>"
 
     def allowed(self, place: Place) -> str:
-        """Why a place is allowed: ``ann is owner of folder plans, which is parent of document budget``."""
+        """Say why a place is allowed: ``ann is owner of folder plans, which is parent of document budget``."""
         entity, name = place
         reasons = self._why(MemberOf(place)) or [f"{self._subject} has {name} on {_marked(entity)}"]
         return _unmarked(self._joined(reasons))
 
     def denied(self, place: Place, barrier: Barrier | None) -> str:
-        """Why a place is denied: what is missing, or what stands against it."""
+        """Say why a place is denied: what is missing, or what blocks it."""
         schema = self._members.evaluation.plan.schema
         entity, name = place
         definition = schema.entities.get(entity.type)
@@ -63,12 +63,14 @@ class Sentences:
             return f"{lacks}, and the schema has no entity type {self._members.evaluation.subject.type!r}"
         if barrier is None:
             return lacks
+        # With a barrier, the sentence is "what holds, but what does not".
         operands = barrier.intersection.operands
         holding = (one for one in operands if self._members.outcome(one) == ALLOWED and not isinstance(one, Not))
         given = [reason for one in holding for reason in self._why(one, (barrier.place,))]
         obstacle = self._causes(barrier.intersection, barrier.place[0])
         if not given or not obstacle:
             return lacks
+        # If what holds is not about the subject, as with a rule or an attribute, only the missing relation is news.
         if obstacle.startswith(f"{self._subject} is not ") and not any(map(self._is_about_subject, given)):
             return _unmarked(obstacle)
         return _unmarked(f"{self._joined(given)}, but {self._after(given[-1], obstacle)}")
@@ -84,7 +86,7 @@ class Sentences:
         return f"no {kind} can have {name} on {_marked(entity)}"
 
     def _causes(self, formula: Formula, entity: EntityRef) -> str:
-        """The blocking and missing parts of a denied formula of an entity; empty if none are known."""
+        """Describe the blocking and missing parts of an entity's denied formula; empty if none are known."""
         causes = causes_of(self._members, formula, entity)
         # Every hierarchy ends somewhere: a missing link is worth naming at the start, or where nothing else is missing.
         named = {place[0] for place in causes.relations} - {entity}
@@ -106,7 +108,7 @@ class Sentences:
         return self._joined(self._why(operand)) or f"{self._subject} is excluded from {_marked(entity)}{by}"
 
     def _missing_relations(self, places: Iterable[Place]) -> str:
-        """As ``ann is not owner or viewer of document plan, nor member of group staff``."""
+        """Return a clause such as ``ann is not owner or viewer of document plan, nor member of group staff``."""
         roles: dict[tuple[EntityRef, str], list[str]] = {}
         for entity, name in places:
             role, _, preposition = _role(name).rpartition(" ")
@@ -115,9 +117,10 @@ class Sentences:
         return f"{self._subject} is not {', nor '.join(parts)}"
 
     def _why(self, formula: Formula, seen: Collection[Place] = (), nesting: int = 0) -> Sequence[str]:
-        """Why a formula holds: the fact at the end of the way to the subject, then the way back; empty if unknown.
+        """Return clauses that say why a formula holds; empty if that is unknown.
 
-        It is one clause, or one for each operand of an intersection.
+        A clause names the fact at the subject's end of the path, then the links back to the formula. There is one
+        clause, or one for each operand of an intersection.
         """
         way: list[str] = []
         first: Place | None = None
@@ -128,22 +131,25 @@ class Sentences:
                 break
             first = first or formula.place
             member = self._members.read.get(formula.place)
+            # The path leaves what was read, or runs in a cycle, so it proves nothing.
             if member is None or formula.place in seen:
                 return ()
             if formula.link is not None and isinstance(formula.link.fact, RelationTuple):
                 link = formula.link.fact
+                # A link in the relation that is being expanded is a userset. Any other is followed by an arrow.
                 is_userset = place == (EntityRef(link.entity_type, link.entity_id), link.relation)
                 way.append(self._link(link, is_userset=is_userset))
             seen = {*seen, formula.place}
             place = formula.place
             formula = member.formula
-        if formula == AllOf(()) and first and place:  # the subject is a userset, and this is it
+        # The empty intersection marks the member that is itself the subject, a userset.
+        if formula == AllOf(()) and first and place:
             return [self._from_userset(place, way, first[1])]
         reasons = self._reasons(formula, seen, nesting)
         return [", ".join((self._joined(reasons), *_shortened(way)))] if reasons and way else reasons
 
     def _link(self, link: RelationTuple, *, is_userset: bool) -> str:
-        """How the entity named before leads on to another one; by all of it, or by those who hold a relation of it."""
+        """Return the clause that leads from the entity just named to the next one, over a relationship."""
         entity = _marked(EntityRef(link.entity_type, link.entity_id))
         userset = link.subject_relation
         if not is_userset or userset == "member":
@@ -153,14 +159,17 @@ class Sentences:
         return f"and whoever has {userset} on it is {_role(link.relation)} {entity}"
 
     def _from_userset(self, place: Place, way: Sequence[str], wanted: str) -> str:
-        """Why a userset has what is wanted, if a way leads to the userset itself."""
+        """Say why a userset has the permission ``wanted``, when the path ends at the userset itself."""
         entity, name = place
         if way:
             return ", ".join((f"{_marked(entity)} {way[-1].removeprefix('which ')}", *_shortened(way[:-1])))
         return f"whoever has {name} on {_marked(entity)} has {f'{wanted} on it' if wanted != name else 'it'}"
 
     def _chosen(self, formula: Formula) -> Formula:
-        """What a formula comes down to where it leaves a choice, or has one operand beside those it excludes."""
+        """Descend to the part of a formula that explains it.
+
+        That is the operand with the shortest proof in a union, and the only one without ``not`` in an intersection.
+        """
         while True:
             match formula:
                 case Leaf(formula=inner):
@@ -176,7 +185,7 @@ class Sentences:
                     return formula
 
     def _reasons(self, formula: Formula, seen: Collection[Place], nesting: int) -> Sequence[str]:
-        """Why something holds that leaves no choice."""
+        """Return clauses that say why a fact, a rule call or an intersection holds."""
         match formula:
             case StoredFact(Attribute() as attribute):
                 return [f"{attribute.name} is set for {_marked(EntityRef(*attribute.key[:2]))}"]
@@ -189,13 +198,14 @@ class Sentences:
             case AllOf((Leaf(formula=RuleResult(entity=entity)), *_)) if names := _complemented(formula):
                 return [f"{self._subject} lacks {name} on {_marked(entity)}" for name in names]
             case AllOf(operands) if nesting < _MAX_NESTED:
+                # That an exclusion does not apply is not worth a clause.
                 needed = (one for one in operands if not isinstance(one, Not))
                 return [reason for one in needed for reason in self._why(one, seen, nesting + 1)]
             case _:
                 return ()
 
     def _joined(self, clauses: Iterable[str]) -> str:
-        """The clauses as a list, each once."""
+        """Join clauses with commas and "and", without duplicates."""
         different = list(dict.fromkeys(clauses))
         if not different:
             return ""
@@ -208,7 +218,7 @@ class Sentences:
         return said
 
     def _after(self, before: str, clause: str) -> str:
-        """A clause without what the one before it has just named, where that is clear."""
+        """Shorten a clause by the subject and the entity that the previous one has just named, if that stays clear."""
         entities = _ENTITY.findall(clause)
         if entities == _ENTITY.findall(before)[-1:]:
             clause = _ENTITY.sub("it", clause)
@@ -231,7 +241,7 @@ _ENTITY = re.compile("\0(.*?)\0", re.DOTALL)
 
 
 def _marked(entity: EntityRef) -> str:
-    """An entity as it stands in a sentence that is not finished."""
+    """Return an entity's name between NULs, for a sentence that is being built."""
     return f"\0{entity.type} {entity.id}\0"
 
 
@@ -240,7 +250,10 @@ def _unmarked(text: str) -> str:
 
 
 def _complemented(formula: Formula) -> Sequence[str]:
-    """The names after ``not`` in ``always() not allows``, whose rule is constant and so explains nothing."""
+    """Return the excluded names of a formula like ``always() not allows``; empty for any other.
+
+    Its rule is constant, and so explains nothing.
+    """
     match formula:
         case AllOf((Leaf(formula=RuleResult(call)), *others)) if call.rule.body == "true":
             names = [one.operand.name for one in others if isinstance(one, Not) and isinstance(one.operand, Leaf)]
@@ -254,7 +267,7 @@ def _false_rule(rule: RuleResult, entity: EntityRef) -> str:
 
 
 def _shortened(way: Sequence[str]) -> Sequence[str]:
-    """The links of a way, the nearest to the subject first; without some in the middle if there are many."""
+    """Return the links of a path, nearest to the subject first, with an ellipsis for the middle of a long one."""
     links = [*reversed(way)]
     if len(links) > _MAX_LINKS:
         links[_MAX_LINKS - 2 : -1] = [f"… {links[-1]}"]
@@ -263,7 +276,7 @@ def _shortened(way: Sequence[str]) -> Sequence[str]:
 
 
 def _role(relation: str, *, is_plural: bool = False) -> str:
-    """A relation before the entity it belongs to: ``owner of``, ``blocked on``, ``among the viewers of``."""
+    """Word a relation to precede its entity: ``owner of``, ``blocked on``, ``among the viewers of``."""
     if relation.endswith(("ed", "away", "absent", "active")):
         return f"{relation} on"
     if relation.endswith(("_to", "_with", "_by", "_for", "_in")):
@@ -278,7 +291,7 @@ def _is_plural(word: str) -> bool:
 
 
 def plural(word: str) -> str:
-    """The English plural of a name in a schema."""
+    """Return the English plural of a name in a schema."""
     if _is_plural(word) or word.endswith("ed"):
         return word
     if word.endswith("y") and word[-2:-1] not in tuple("aeiou"):

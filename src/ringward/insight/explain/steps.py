@@ -1,4 +1,4 @@
-"""Arranges what an explanation has read as steps, in the order of the schema."""
+"""Arranges the members that an explanation has read as a tree of steps, in the order of the schema."""
 
 from __future__ import annotations
 
@@ -25,24 +25,31 @@ from ringward.insight.explain.witness import rank_of_proof
 from ringward.model.check import Verdict
 from ringward.schema.compiled import MemberSource
 
-_MAX_STEPS = 8  # beside each other in a short explanation
-_MAX_STEPS_IN_ALL = 100
-_MAX_UNFOLDED = 1_000  # steps after which what is denied is shown as in a short explanation
-_MAX_LEVELS = 80  # clients read messages in messages up to a hundred levels deep
+_MAX_STEPS = 8  # below one step, in a short explanation
+_MAX_STEPS_IN_ALL = 100  # below one step, if all paths are shown
+_MAX_UNFOLDED = 1_000  # after so many steps, denied members are shown as in a short explanation
+_MAX_LEVELS = 80  # clients parse messages that are nested up to a hundred levels deep
 _NO_LINE = MemberSource(0, "")
 
 
 class _ShownOperand(NamedTuple):
-    """A leaf to show, or a way to another entity. is_excluded: it stands behind a ``not``."""
+    """An operand to show: a leaf, a reference to another entity, or a fact.
+
+    Attributes:
+        is_excluded: Whether it stands behind a ``not``.
+    """
 
     formula: Leaf | MemberOf | StoredFact
     is_excluded: bool
 
 
 class Steps:
-    """Makes the steps of one explanation. proofs: tells the shortest way to what is allowed. shows_all: every way.
+    """Builds the steps of one explanation.
 
-    way: what is denied at other entities and worth showing all the same.
+    Args:
+        proofs: Provides the shortest proofs of allowed members.
+        shows_all: Whether to show every path, and not only the shortest.
+        way: Denied members of other entities to expand even in a short explanation.
     """
 
     def __init__(self, members: Members, proofs: Search, *, shows_all: bool, way: Collection[Place] = ()) -> None:
@@ -61,7 +68,12 @@ class Steps:
     def of(
         self, place: Place, *, name: str = "", links: Sequence[Evidence] = (), is_excluded: bool = False, level: int = 0
     ) -> Step:
-        """The step of a member, with what it rests on. name: as the schema refers to it. links: what leads to it."""
+        """Return the step of a member, with the steps below it.
+
+        Args:
+            name: How the schema refers to it, if not by its own name.
+            links: The relationships that lead to it.
+        """
         self._count += 1
         entity, member_name = place
         line = self._lines.get((entity.type, member_name), _NO_LINE)
@@ -85,7 +97,11 @@ class Steps:
         )
 
     def _is_unfolded(self, place: Place, *, is_excluded: bool) -> bool:
-        """Whether to show what a place rests on: once, and if it is denied, only what tells something."""
+        """Return whether to expand a place.
+
+        Each is expanded only once. In a short explanation, a denied one is expanded only if it is not excluded, and is
+        on the question's entity, on its subject or on ``way``.
+        """
         if place in self._shown:
             return False
         if (self._shows_all and self._count < _MAX_UNFOLDED) or self._members.outcomes[place] == ALLOWED:
@@ -108,7 +124,10 @@ class Steps:
         raise AssertionError(f"{formula} is evidence, not a step")
 
     def _leaf(self, name: str, formula: Formula, *, is_excluded: bool, level: int) -> Step:
-        """A boolean attribute, or an arrow. An arrow to one entity takes one step, that of the member there."""
+        """Return the step of a boolean attribute or an arrow.
+
+        An arrow to a single entity is merged with the step of the member there.
+        """
         shown = list(self._relevant(formula, is_excluded=False))
         ends = [one for one in shown if isinstance(one.formula, MemberOf)]
         if len(ends) == 1 and isinstance(ends[0].formula, MemberOf):
@@ -126,7 +145,7 @@ class Steps:
         )
 
     def of_rule(self, name: str, rule: RuleResult, *, is_excluded: bool = False) -> Step:
-        """The step of a rule call, with the values it saw."""
+        """Return the step of a rule call, with the values that it read."""
         found = rule.call.rule
         line = self._lines["", found.name]
         values = {one: kind.zero for one, kind in found.parameters.items()}
@@ -147,7 +166,10 @@ class Steps:
         )
 
     def _relevant(self, formula: Formula, *, is_excluded: bool) -> Iterator[_ShownOperand]:
-        """What decided a formula: of a union that holds the operand with the shortest proof, else all operands."""
+        """Yield the operands that decided a formula.
+
+        For a union that holds, a short explanation has only the operand with the shortest proof.
+        """
         match formula:
             case AnyOf(operands) if not self._shows_all and self._members.outcome(formula) == ALLOWED:
                 yield from self._relevant(self.shortest(operands), is_excluded=is_excluded)
@@ -163,11 +185,11 @@ class Steps:
                 yield _ShownOperand(formula, is_excluded)
 
     def _may_have_decided(self, operand: Formula, formula: Formula) -> bool:
-        """False for an operand that has no outcome, perhaps since none was needed, of a formula that has one."""
+        """Return False for an undecided operand of a decided formula, which may never have been evaluated."""
         return self._members.outcome(operand) != FAILED or self._members.outcome(formula) == FAILED
 
     def shortest(self, operands: Sequence[Formula]) -> Formula:
-        """The operand that holds with the fewest facts. If none is known to hold, it is one of all."""
+        """Return the operand that holds with the fewest facts; if none is known to hold, choose among all."""
         holding = [operand for operand in operands if self._members.outcome(operand) == ALLOWED] or operands
         proofs = [self._proofs.sets(operand, wanted=True) for operand in holding]
         proven = [(rank_of_proof(found[0]), number) for number, found in enumerate(proofs) if found]

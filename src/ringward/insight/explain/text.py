@@ -1,4 +1,4 @@
-"""Prints an explanation for people: the sentence, the steps as a tree, and what would change the answer."""
+"""Formats an explanation as text: the sentence, the tree of steps, and what would change the answer."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from ringward.model.tuples import EntityRef, SubjectRef
 _WIDEST_COLUMN = 60
 _MAX_NAMED = 3  # entities in a list of effects
 _INDENT = " " * len("To allow: ")
-_RECENT = timedelta(days=2)  # before the moment that is explained; what is older is told to the day
+_RECENT = timedelta(days=2)  # facts older than this at the explained moment get a date without a time
 
 
 class _TreeLine(NamedTuple):
-    """A line of the tree: what was looked at, what was found, and where or since when."""
+    """A line of the tree in three columns: the step, its fact or values, and a note on their origin."""
 
     what: str
     found: str = ""
@@ -40,16 +40,20 @@ class _TreeLine(NamedTuple):
 
 
 def text_of(explanation: Explanation) -> str:
-    """The explanation as lines of text. Control characters in ids are escaped, so a terminal shows them as they are."""
+    """Format an explanation as lines of text.
+
+    Control characters in ids are escaped, so that a terminal does not interpret them.
+    """
     tree = explanation.tree
     at = explanation.at
     rows = [_TreeLine(_definition(tree, "  "), note=f"schema:{tree.line}" if tree.line else "")]
+    # A relation or an attribute has no definition to head the tree, so its own outcome and fact do.
     if not tree.definition:
         rows = [_TreeLine(f"  {_symbol(tree)} {tree.name}", *_evidence(tree.evidence[:1], at))]
     rows += chain.from_iterable(_rows(tree, "  ", at))
     lines = [f"{explanation.verdict.name}  {explanation.sentence}", *_aligned(rows)]
     lines += map(_unknown_line, explanation.unknown_ids)
-    shown = {one.fact for one in explanation.witness}  # the tree has their ends
+    shown = {one.fact for one in explanation.witness}  # the tree already shows when these end
     lines += (_event_line(event) for event in explanation.events if event.relationship not in shown)
     lines += _forecast_lines(explanation)
     if explanation.obstacle:
@@ -72,7 +76,7 @@ def text_of(explanation: Explanation) -> str:
 
 
 def effect_lines(proposal: Proposal, subject: SubjectRef) -> list[str]:
-    """What else a proposal grants or removes, and for whom."""
+    """Return lines that say what else a proposal grants or removes, and for whom."""
     lines = [_scope(change) for change in proposal.changes if proposal.is_broad and not change.names(subject)]
     groups: dict[str, list[Effect]] = {}
     for effect in proposal.effects:
@@ -96,7 +100,7 @@ def _replaced_times(fact: Fact, period: Period, *, is_named: bool) -> str:
 
 
 def _change_text(change: FactChange, proposal: Proposal) -> str:
-    """The change in the form that ``ringward data write`` takes, with the end that the relationship has."""
+    """Format a change as ``ringward data write`` takes it, with the relationship's stored end."""
     return f"{change} {Period(None, proposal.periods.get(change.fact, ALWAYS).ends_at)}".rstrip()
 
 
@@ -116,7 +120,7 @@ def _event_line(event: Event) -> str:
 
 
 def _forecast_lines(explanation: Explanation) -> Iterator[str]:
-    """When the verdict changes, unless it never does and no fact suggests otherwise; and if there are other paths."""
+    """Yield the line that says when the verdict changes and whether there are other paths, if there is one."""
     until, is_complete = explanation.forecast
     is_allowed = explanation.verdict is Verdict.ALLOWED
     parts = []
@@ -125,6 +129,7 @@ def _forecast_lines(explanation: Explanation) -> Iterator[str]:
         parts.append(f"{'its end is unknown' if is_allowed else 'it is unknown whether it begins later'}{since}")
     elif until is not None:
         parts.append(f"{'ends' if is_allowed else 'begins'} on {_minute(until)} UTC")
+    # The witness shows a fact that ends, which would suggest that the access ends with it.
     elif is_allowed and any(one.until for one in explanation.witness):
         parts.append("has no end")
     if explanation.has_other_paths:
@@ -143,7 +148,7 @@ def _scope(change: FactChange) -> str:
 
 
 def _effects_text(effects: Sequence[Effect]) -> str:
-    """As ``edit, delete on doc:1; view on doc:2, doc:3, doc:4 and 7 more``."""
+    """Format effects like ``edit, delete on doc:1; view on doc:2, doc:3, doc:4 and 7 more``."""
     names: dict[EntityRef, list[str]] = {}
     for effect in effects:
         names.setdefault(effect.entity, []).append(effect.name)
@@ -158,12 +163,15 @@ def _effects_text(effects: Sequence[Effect]) -> str:
 
 
 def _rows(step: Step, indent: str, at: datetime | None) -> Iterator[Sequence[_TreeLine]]:
+    """Yield the lines of the steps below a step, recursively."""
     for number, below in enumerate(step.steps, 1):
         is_last = number == len(step.steps) and not step.left_out
         name = f"{indent}{'└─' if is_last else '├─'} {_symbol(below)} {_name(below)}"
         inner = f"{indent}{'   ' if is_last else '│  '}"
         values = ", ".join(f"{name} = {value}" for name, value in below.values)
         first, *others = below.evidence or (None,)
+        # The first fact shares the step's line. A rule shows its values instead of facts, since they include its
+        # attributes.
         yield [_TreeLine(name, *(_evidence([first], at) if first and not values else (values, "")))]
         yield [_TreeLine(inner, *_evidence([one], at)) for one in others if one and not values]
         if not isinstance(below.outcome, Verdict):
@@ -182,13 +190,14 @@ def _name(step: Step) -> str:
 
 
 def _symbol(step: Step) -> str:
-    """Whether a step speaks for the permission: what is excluded does if it does not hold."""
+    """Return the symbol for whether a step supports the permission; an excluded one does if it is denied."""
     if not isinstance(step.outcome, Verdict):
         return "?"
     return "✓" if (step.outcome is Verdict.ALLOWED) != step.is_excluded else "✗"
 
 
 def _evidence(evidence: Sequence[Evidence], at: datetime | None) -> tuple[str, str]:
+    """Return the text and the note of the first piece of evidence; both are empty if there is none."""
     for one in evidence:
         if one.is_contextual:
             return str(one.fact), "from the request"

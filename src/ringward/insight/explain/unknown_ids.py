@@ -15,7 +15,7 @@ from ringward.model.turns import give_way
 from ringward.storage.base import Storage
 from ringward.storage.reads import IdRange, KnownEntities, PageRequest, just_before
 
-_FIRST_IDS = 1000  # a type with no more is compared as a whole
+_FIRST_IDS = 1000  # if a type has no more ids, all are compared
 _IDS_PER_PROBE = 100
 _MAX_SIMILAR = 3
 _MIN_PREFIX = 6  # characters of a truncated id
@@ -28,7 +28,8 @@ async def unknown_ids(
 ) -> Sequence[UnknownId]:
     """Return the subject and the entity if they are not in the data, the context or the history up to a time.
 
-    known: entities that need no search.
+    Args:
+        known: Entities that are known to exist, and so need no search.
     """
     tenant = request.check.tenant
     context = request.check.context
@@ -45,10 +46,9 @@ async def unknown_ids(
 
 
 def distance(given: str, stored: str) -> int | None:
-    """Return how far a stored id is from the given one, from 0 on; None if it is not similar.
+    """Return how far a stored id is from the given one, or None if it is not similar.
 
-    The nearest differs in case, then in punctuation; then come truncated ids and ids with one typo. Numbers that
-    differ in a digit are not similar: most of them are.
+    The distance is 0 if they differ in case, 1 in punctuation, 2 if one is truncated, and 3 for a single typo.
     """
     given = given.casefold()
     stored = stored.casefold()
@@ -57,11 +57,14 @@ def distance(given: str, stored: str) -> int | None:
     bare = _PUNCTUATION.sub("", given)
     if bare and bare == _PUNCTUATION.sub("", stored):
         return 1
+    # Most numbers are one digit away from another stored number, so that is no sign of a typo.
     if given.isdecimal() and stored.isdecimal():
         return None
     shorter, longer = sorted((given, stored), key=len)
+    # The first case is a user name and the e-mail address that begins with it.
     if longer.startswith(f"{shorter}@") or (len(given) >= _MIN_PREFIX and stored.startswith(given)):
         return 2
+    # Strip the common prefix and suffix. A typo leaves one character, or two that are swapped.
     start = len(commonprefix([given, stored]))  # noqa: RUF071 - these are not paths
     end = len(commonprefix([given[start:][::-1], stored[start:][::-1]]))  # noqa: RUF071
     typed = given[start : len(given) - end]
@@ -78,6 +81,7 @@ async def _similar_ids(store: Storage, tenant: str, snapshot: Snapshot, ref: Ent
     prefixes = [lower, ref.id.upper(), ref.id.title(), ref.id.capitalize()]
     for size in (len(lower) - 2, len(lower) * 3 // 4, len(lower) // 2, 8, 6, 4, 3, 2, 1):
         prefixes += (ref.id[:size], lower[:size])
+    # The type has more ids than were listed, so probe where similar ones would sort.
     for prefix in dict.fromkeys(prefixes) if first.through is not None else ():
         await give_way()
         found = await _ids_from(store, tenant, snapshot, ref._replace(id=prefix), _IDS_PER_PROBE)

@@ -1,4 +1,4 @@
-"""Finds the fewest stored facts that allow something by themselves, whatever else is stored."""
+"""Finds the witness of an allowed check: the fewest facts that allow it by themselves."""
 
 from __future__ import annotations
 
@@ -38,37 +38,37 @@ from ringward.schema.compiled import (
 )
 
 MAX_MEMBERS = 5_000
-"""Relations and permissions that one explanation reads, some 10 microseconds each."""
+"""The limit on the relations and permissions that one explanation reads; each takes about 10 µs."""
 
 MAX_AT_ONCE = 250
-"""Of a wider frontier so many are followed first, so that some way is read to its end within the limit."""
+"""How many members of a wide frontier are read at a time, so that some path is read to its end within the limit."""
 
 
 class Proof:
-    """The leaves of a proof."""
+    """Implements ``Leaves`` for a search for proofs: each leaf needs the facts that give it its present outcome."""
 
     def __init__(self, members: Members) -> None:
         self._members = members
 
     def fact(self, fact: StoredFact, *, wanted: bool) -> Sets:
-        """The fact itself, if it is to hold."""
+        """Return the fact itself if it is to be true; an absent fact is false without proof."""
         if fact.holds != wanted:
             return IMPOSSIBLE
         return (frozenset((fact.fact,)),) if wanted else NOTHING_NEEDED
 
     def rule(self, rule: RuleResult, *, wanted: bool) -> Sets:
-        """The attributes that the rule saw."""
+        """Return the attributes that a rule read, if it has the wanted outcome."""
         return (frozenset(rule.attributes),) if rule.outcome == _outcome(wanted) else IMPOSSIBLE
 
     def unread(self, place: Place, *, wanted: bool) -> Sets:
-        """Only what does not hold needs no proof."""
+        """Accept an unread member only as false, which needs no proof."""
         return NOTHING_NEEDED if not wanted and self._members.outcomes[place] == DENIED else IMPOSSIBLE
 
 
 async def known_witness_of(members: Members, place: Place) -> tuple[Search, Sequence[Fact]] | None:
-    """As ``witness_of``, from what the check of the place has evaluated; None if that does not tell it.
+    """Return a witness like ``witness_of`` from what the check has already evaluated, or None if that is too little.
 
-    A check goes the shortest ways first, so it ends before it has evaluated the longer ones.
+    A check tries the shortest paths first, so it ends before it has evaluated the longer ones.
     """
     search = await read_proofs(members, place)
     (best, *_) = search.solve(place) or (None,)
@@ -76,30 +76,36 @@ async def known_witness_of(members: Members, place: Place) -> tuple[Search, Sequ
 
 
 async def witness_of(members: Members, place: Place, *, read_all: bool = False) -> tuple[Search, Sequence[Fact]]:
-    """The fewest facts that allow a place, which is allowed; and the search, for what allows other members.
+    """Return a search that has proofs of other members too, and the fewest facts that allow an allowed place.
 
-    read_all: whether to read all ways to it, not only as far as a shorter one may be found. Raises LimitExceeded.
+    Args:
+        read_all: Whether to read all paths, and not stop once no shorter one can be found.
+
+    Raises:
+        LimitExceeded: It would read more than ``MAX_MEMBERS``.
     """
     search = await read_proofs(members, place, read_all=read_all)
     (best, *_) = search.solve(place) or (None,)
     if best is not None and await _is_enough(members, place, best):
         return search, _facts(best)
-    # What is excluded may be kept from holding by facts, too. So all that counts is read, and proved either way.
+    # An exclusion may itself be kept from holding by facts, which the witness then needs too. So read everything
+    # that counts, and prove the false members as well.
     await _read_everything(members, place)
     (best, *_) = Search(members.read, Proof(members), most=1, rank=rank_of_proof).solve(place) or (None,)
     if best is None or not await _is_enough(members, place, best):
+        # As a last resort, all facts that were read: not minimal, but they are what the check was allowed with.
         best = frozenset(_all_facts(members))
     return search, _facts(best)
 
 
 def rank_of_proof(facts: FactSet) -> tuple[object, ...]:
-    """The fewest facts first, then by text, so that the result is the same each time."""
+    """Return the sort key of a proof: its size, then its text, so that the result is deterministic."""
     return len(facts), sorted(map(str, facts))
 
 
 async def read_proofs(members: Members, place: Place, *, read_all: bool = False) -> Search:
     """Read what allows the place, nearest first, until nothing unread can give a shorter proof."""
-    links = {place: 0}
+    links = {place: 0}  # how many relationships lead to each member
     frontier = [place]
     waiting: list[Place] = []
     reaches_subject = False
@@ -110,10 +116,12 @@ async def read_proofs(members: Members, place: Place, *, read_all: bool = False)
         frontier = waiting[:MAX_AT_ONCE]
         new = islice(members.read.values(), known, None)
         reaches_subject = reaches_subject or any(_is_proved_here(member.formula) for member in new)
+        # No proof can exist before some path has reached a leaf that holds, so don't search yet.
         if frontier and not reaches_subject and len(members.read) + len(frontier) <= MAX_MEMBERS:
             continue
         search = Search(members.read, Proof(members), most=1, rank=rank_of_proof)
         proofs = search.solve(place)
+        # A proof through an unread member has at least the links that lead there, so it cannot be shorter.
         if not frontier or (proofs and not read_all and len(proofs[0]) <= min(links[one] for one in waiting)):
             return search
         if len(members.read) + len(frontier) > MAX_MEMBERS:
@@ -123,7 +131,7 @@ async def read_proofs(members: Members, place: Place, *, read_all: bool = False)
 
 
 def _is_proved_here(formula: Formula) -> bool:
-    """False if a formula, or a part of it, can only be proved by other members."""
+    """Return whether a formula has a leaf that can end a proof without another member."""
     stack = [formula]
     while stack:
         match one := stack.pop():
@@ -137,7 +145,11 @@ def _is_proved_here(formula: Formula) -> bool:
 
 
 def _following(members: Members, frontier: Iterable[Place], links: dict[Place, int]) -> list[Place]:
-    """The unread members that may allow those just read; links: how many relationships lead to each."""
+    """Return the unread members that may prove those just read.
+
+    Args:
+        links: How many relationships lead to each member. New members are added.
+    """
     following: list[Place] = []
     queue = deque(frontier)
     while queue:
@@ -150,7 +162,7 @@ def _following(members: Members, frontier: Iterable[Place], links: dict[Place, i
 
 
 def _holding(members: Members, formula: Formula) -> Iterable[MemberOf]:
-    """The members that a formula needs to hold, and that do."""
+    """Yield the allowed members that count in favour of a formula."""
     match formula:
         case MemberOf(place) if members.outcomes[place] == ALLOWED:
             yield formula
@@ -176,18 +188,21 @@ async def _read_everything(members: Members, place: Place) -> None:
 
 
 async def _is_enough(members: Members, place: Place, facts: FactSet) -> bool:
+    """Return whether the facts allow the place when nothing else is stored."""
     evaluation = members.evaluation
     if evaluation.overlay.fits_schema and exclusions_of(evaluation.plan, (place[0].type, place[1])).are_plain:
-        return True  # what was denied behind a ``not`` is denied as well if less is stored
+        # No check is needed: what was denied behind a plain ``not`` stays denied when less is stored.
+        return True
     answer = await evaluation.reduced_to(_facts(facts)).answer_about(place)
     return answer.outcome is Verdict.ALLOWED
 
 
 class Exclusions(NamedTuple):
-    """What a relation or permission depends on behind a ``not``.
+    """The members that a relation or permission depends on behind a ``not``.
 
-    members: relations and permissions, by (entity type, name). are_plain: True if there is no rule and no further
-    ``not`` among it.
+    Attributes:
+        members: Relations and permissions, as (entity type, name).
+        are_plain: Whether there is no rule and no further ``not`` among them.
     """
 
     members: frozenset[tuple[str, str]]
@@ -195,7 +210,7 @@ class Exclusions(NamedTuple):
 
 
 def exclusions_of(plan: Plan, member: tuple[str, str]) -> Exclusions:
-    """What excludes a member of an entity type, given as (entity type, name); cached."""
+    """Return the exclusions of a member, given as (entity type, name); the plan caches them."""
     return plan.derived(_find_exclusions, member)
 
 
@@ -214,11 +229,13 @@ def _find_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
         usersets = (target for target in definition.relations.get(name, ()) if target.relation)
         stack += [((target.type, target.relation), negations) for target in usersets]
         for leaf, further in negated_leaves(definition.permissions[name]) if name in definition.permissions else ():
+            # Only none, one and more matter. Without the cap, a cycle through a ``not`` would never repeat a state.
             negated = min(2, negations + further)
             are_plain = are_plain and not (negated > 1 or (negated and isinstance(leaf, RuleCall)))
             match leaf:
                 case Arrow(relation, below):
                     ends = definition.relations[relation]
+                    # The relation that an arrow follows counts too: a new link can bring in an exclusion.
                     stack += [((kind, relation), negated), *(((end.type, below), negated) for end in ends)]
                 case SubjectArrow(subject_type, below):
                     stack.append(((subject_type, below), negated))
@@ -228,7 +245,7 @@ def _find_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
 
 
 def negated_leaves(rewrite: Rewrite, negations: int = 0) -> Iterator[tuple[RewriteLeaf, int]]:
-    """The leaves of a rewrite, each with how many ``not`` stand before it."""
+    """Yield the leaves of a rewrite, each with the number of ``not`` that it stands behind."""
     if not isinstance(rewrite, SetOperation):
         yield rewrite, negations
         return
