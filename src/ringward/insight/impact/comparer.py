@@ -80,7 +80,10 @@ class SchemaComparer:
             yield response(progress=1, result=impact)
 
     def _is_busy(self, tenant: str) -> bool:
-        return self._running.locked() or ((lock := self._tenants.get(tenant)) is not None and lock.locked())
+        if self._running.locked():
+            return True
+        lock = self._tenants.get(tenant)
+        return lock is not None and lock.locked()
 
     async def _run(self, tenant: str, comparison: SchemaComparison) -> None:
         async with self._tenants.setdefault(tenant, asyncio.Lock()), self._running:

@@ -71,14 +71,21 @@ class BatchLookup:
                 own_entities.add(place)
                 return True
             key = self._key(plan, place)
-            if extent := found.get(place) or (key[0] is None and of_other_schema.get(place)) or self._cache.get(key):
+            extent = found.get(place)
+            # A key without a plan means the same under both schemas, so the other schema's result is valid here.
+            if not extent and key[0] is None:
+                extent = of_other_schema.get(place)
+            if not extent:
+                extent = self._cache.get(key)
+            if extent:
                 found[place] = extent
             return extent is not None
 
         overlay = overlay_of(NO_CONTEXT, plan.schema)
         equations = await equations_for(data.read, plan, self.target, overlay, *places, is_solved=is_solved)
         for place in own_entities:
-            if (key := self._key(plan, place)) not in self._of_own_entities:
+            key = self._key(plan, place)
+            if key not in self._of_own_entities:
                 self._of_own_entities[key] = await self._check_each_subject(plan, place[2])
             found[place] = self._of_own_entities[key]
         holding = await self._direct_subjects(equations.direct, sets=len(equations.by_place))

@@ -30,7 +30,10 @@ def summary_of(impact: pb.PermissionImpact, *, is_new: bool, is_removed: bool) -
         lines.append(f"unknown: not all {plural(impact.entity_type)} were compared, because {impact.incomplete}")
     if not lines:
         lines.append("unchanged for the stored data" if impact.affected else "unchanged")
-    lines[0] += " (it is new)" if is_new else " (it is removed, so its checks fail)" if is_removed else ""
+    if is_new:
+        lines[0] += " (it is new)"
+    elif is_removed:
+        lines[0] += " (it is removed, so its checks fail)"
     return lines
 
 

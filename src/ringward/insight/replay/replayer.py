@@ -86,7 +86,8 @@ class Replayer:
         self, checks: Sequence[RecordedCheck], plans: _Plans, present: State, head: TenantHead | None, *, explains: bool
     ) -> list[ReplayedCheck]:
         assert head is not None, "the present is a head"
-        tenant, known = head.name, Known(head.database, head, is_fresh=True)
+        tenant = head.name
+        known = Known(head.database, head, is_fresh=True)
 
         async def replay_one(one: RecordedCheck) -> ReplayedCheck:
             token = self._readable(one.snap_token)
@@ -114,7 +115,8 @@ class Replayer:
     ) -> ReplayedCheck:
         request = CheckRequest(tenant, (one.question,), one.depth, context=one.context)
         plan = masked_plan(at.plan, one.masks)
-        if has_masked_rules := plan is not at.plan:
+        has_masked_rules = plan is not at.plan
+        if has_masked_rules:
             version = f"{at.state.schema_version} without {one.masks}"  # for cache keys of its own
             at = ResolvedRequest(replace(at.state, schema_version=version), plan, at.tenant)
         memory = self._invoker.lookups.memory(at, request)
