@@ -1,1 +1,14 @@
-"""Explains checks, records them in the decision log, and replays them under another schema."""
+"""Explains and audits access: why a check was decided, who changed what, and what a new schema would change.
+
+Only an erasure changes a tenant's data. The rest reads it, and the decision log keeps records of its own.
+
+    service.py       the Insight service, which converts messages and calls the next five
+    explain/         why a check is allowed or denied, and what would change that
+    decision_log/    records answered checks, and searches the records
+    replay/          evaluates recorded checks again under another schema
+    impact/          compares two schemas over all stored data
+    history.py       pages through the history of writes
+    erasure.py       the Erasure service; bans.py finds the facts whose deletion would widen access
+
+Start at service.py.
+"""

@@ -18,7 +18,11 @@ _DELETIONS = {pb.HISTORY_OPERATION_WRITE: False, pb.HISTORY_OPERATION_DELETE: Tr
 
 
 async def history_page(store: HistoryStore, request: pb.HistoryRequest) -> pb.HistoryResponse:
-    """Return a page of entries, newest first. Raises InvalidRequest for a malformed filter or token."""
+    """Return a page of history entries, newest first.
+
+    Raises:
+        InvalidRequest: The filter or the continuous token is malformed.
+    """
     wanted = page_request(min(request.page_size, _MAX_PAGE_SIZE), request.continuous_token)
     response = pb.HistoryResponse()
     read = partial(store.read, request.tenant_id, _filter_of(request))

@@ -45,7 +45,7 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.base import Storage
 
-_USUAL_DEPTH = 100  # of a recorded check that does not tell how deep it was allowed to go
+_USUAL_DEPTH = 100  # for a recorded check without a depth
 _OTHER_PATHS = {None: pb.OTHER_PATHS_UNSPECIFIED, False: pb.OTHER_PATHS_NONE, True: pb.OTHER_PATHS_SOME}
 
 
@@ -60,7 +60,11 @@ def _explain_request(request: pb.ExplainRequest) -> ExplainRequest:
 
 @dataclass(frozen=True, slots=True)
 class _ReplayBatch:
-    """A batch of recorded checks. checks: an error for a record that is none."""
+    """A parsed Replay request.
+
+    Attributes:
+        checks: For each record its check, or the error that makes it unusable.
+    """
 
     tenant: str
     schema: str
@@ -89,6 +93,7 @@ def _recorded(decision: pb.Decision) -> RecordedCheck | InvalidRequest:
             schema_version=decision.schema_version,
             context=context_from_proto(decision.context),
             recorded=VERDICTS.get(decision.can),
+            # A masked record that does not name its masked fields may lack any of them.
             masks=tuple(decision.masked_fields or [EVERYTHING]) if decision.masked else (),
         )
     except InvalidRequest as error:
@@ -96,7 +101,7 @@ def _recorded(decision: pb.Decision) -> RecordedCheck | InvalidRequest:
 
 
 class InsightService:
-    """Answers through the explainer, the decision log, the replayer, the comparer and the store's history."""
+    """Implements the Insight service, by delegating each RPC to its component."""
 
     def __init__(
         self,
@@ -114,24 +119,24 @@ class InsightService:
 
     @takes(_explain_request)
     async def explain(self, request: ExplainRequest) -> pb.ExplainResponse:
-        """Why a check is answered as it is; raises the error that keeps it from being decided."""
+        """Explain a check, or raise the error that keeps it from being decided."""
         return _explanation_to_proto(await self._explainer.explain(request))
 
     def decisions(self, request: pb.DecisionsRequest) -> Responses:
-        """See ``DecisionStreams.answers``."""
+        """Stream records of the decision log; see ``DecisionStreams.answers``."""
         return self._decision_streams.answers(request, self._storage)
 
     def compare_schema(self, request: pb.CompareSchemaRequest) -> Responses:
-        """See ``SchemaComparer.compare``."""
+        """Stream the comparison of a draft with a stored schema; see ``SchemaComparer.compare``."""
         return self._comparer.compare(request)
 
     async def history(self, request: pb.HistoryRequest) -> pb.HistoryResponse:
-        """See ``history_page``."""
+        """Return a page of the history; see ``history_page``."""
         return await history_page(self._storage.history, request)
 
     @takes(_replay_request)
     async def replay(self, request: _ReplayBatch) -> pb.ReplayResponse:
-        """The answers to recorded checks now, in order."""
+        """Evaluate recorded checks again, and return their answers in order."""
         checks = [check for check in request.checks if isinstance(check, RecordedCheck)]
         answers = iter(await self._replayer.replay(request.tenant, request.schema, checks, explains=request.explains))
         return pb.ReplayResponse(

@@ -14,11 +14,16 @@ OTHER_SUBJECTS = RelationTarget("")
 
 
 class AffectedMembers:
-    """What there is to compare. For long schemas this takes a while, so create it on a thread.
+    """The members that a comparison of two schemas has to examine.
 
-    members: those that are defined differently, or use one that is. linked: all members that other entities can refer
-    to. reported: each permission, and each affected relation. passes: the affected ones of these, by type of subject
-    and type of entity; plain subjects come first.
+    For long schemas this takes a while, so create it on a thread.
+
+    Attributes:
+        members: The members that are defined differently, or depend on one that is.
+        linked: All members that other entities can refer to.
+        reported: Every permission, and every affected relation.
+        passes: The names of the affected ones among ``reported``, by subject type and entity type. Plain subject types
+            come first.
     """
 
     def __init__(self, before: Plan, after: Plan) -> None:
@@ -26,6 +31,7 @@ class AffectedMembers:
         graphs = (ReverseSchema(after), ReverseSchema(before))
         new, old = (dict(_definitions(schema)) for schema in schemas)
         redefined = (one for one in new | old if new.get(one) != old.get(one))
+        # The draft's graph is enough: a member that has lost a dependency is itself redefined.
         self.members = reachable(redefined, lambda one: graphs[0].edges[one] + graphs[0].arrows[one])
         self.linked = {one for graph in graphs for one, edges in graph.edges.items() if any(edge.via for edge in edges)}
         entities = [entity for schema in schemas for entity in schema.entities.values()]
@@ -36,6 +42,7 @@ class AffectedMembers:
         passes: dict[tuple[RelationTarget, str], list[str]] = {}
         for entity_type, name in filter(self.members.__contains__, self.reported):
             for target in {target for schema in schemas for target in _subject_types(schema, entity_type, name)}:
+                # Of usersets, compare only the types that some relation can hold.
                 if not target.relation or target in declared:
                     passes.setdefault((target, entity_type), []).append(name)
         order = sorted(passes, key=lambda key: (key[0] == OTHER_SUBJECTS, bool(key[0].relation), key))
@@ -53,7 +60,7 @@ def _definitions(schema: CompiledSchema) -> Iterator[tuple[MemberKind, Hashable]
 
 
 def _normal_form(schema: CompiledSchema, rewrite: Rewrite) -> Hashable:
-    """A rewrite without the order of its operands, and with the bodies of its rules in place of their names."""
+    """Return a comparable form of a rewrite, with unordered operands and rule bodies in place of rule names."""
     match rewrite:
         case SetOperation(operator, operands):
             parts = [_normal_form(schema, operand) for operand in operands]

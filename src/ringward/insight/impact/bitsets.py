@@ -33,11 +33,15 @@ class SubjectBits:
 
     @property
     def set_bytes(self) -> int:
-        """About the size of the largest set."""
+        """The approximate size of the largest possible set."""
         return len(self._ids) // 8
 
     def of(self, ids: Iterable[str]) -> int:
-        """The set of these subjects. Raises LimitExceeded beyond MAX_SUBJECTS."""
+        """Return the set of these subjects, and assign bits to new ones.
+
+        Raises:
+            LimitExceeded: There are more than ``MAX_SUBJECTS``.
+        """
         bits = 0
         for subject_id in ids:
             number = self._numbers.get(subject_id)
@@ -50,7 +54,7 @@ class SubjectBits:
         return bits
 
     def ids(self, bits: int) -> Iterator[str]:
-        """The subjects of a finite set; only STRANGER for an infinite one."""
+        """Yield the subjects of a finite set, or only STRANGER for an infinite one."""
         if bits < 0:
             yield STRANGER
         while bits > 0:
@@ -66,7 +70,7 @@ class SubjectBits:
 def _union(sets: Sequence[int]) -> int:
     result = 0
     for bits in filter(None, sets):
-        result = result | bits if result else bits  # a set that is only inherited is not copied
+        result = result | bits if result else bits  # ``0 | bits`` would copy a set that is merely inherited
     return result
 
 

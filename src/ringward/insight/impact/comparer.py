@@ -29,7 +29,10 @@ _AT_ONCE = 2
 
 
 class SchemaComparer:
-    """Runs the comparisons of a node. To bound their memory, two run at a time and one for each tenant; others wait."""
+    """Runs the schema comparisons of a node.
+
+    To bound their memory, at most two run at a time, and at most one for each tenant. Others wait.
+    """
 
     def __init__(self, storage: Storage, invoker: Invoker) -> None:
         self._storage = storage
@@ -38,9 +41,14 @@ class SchemaComparer:
         self._tenants: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def compare(self, request: pb.CompareSchemaRequest) -> Responses:
-        """Raises InvalidSchema for the draft, NotFound for the version, and what the store raises.
+        """Compare a draft with a stored version, and stream the progress and then the results.
 
-        Raises FailedPrecondition if the latest version is replaced meanwhile: storing the draft would undo that.
+        The store's errors pass through.
+
+        Raises:
+            InvalidSchema: The draft does not compile.
+            NotFound: The stored version does not exist.
+            FailedPrecondition: The latest version was replaced meanwhile, so storing the draft would undo that change.
         """
         for name, most in (("time_limit_ms", _MAX_TIME_LIMIT_MS), ("examples", _MAX_EXAMPLES)):
             if getattr(request, name) > most:
@@ -61,6 +69,7 @@ class SchemaComparer:
         waited = " after waiting for another comparison" if self._is_busy(tenant) else ""
         if affected.passes:
             work = asyncio.create_task(self._run(tenant, comparison))
+            # The time limit includes the wait for other comparisons.
             timer = asyncio.get_running_loop().call_later(limit_s, work.cancel)
             try:
                 while not (await asyncio.wait([work], timeout=_PROGRESS_EVERY_S))[0]:
@@ -69,6 +78,7 @@ class SchemaComparer:
                 timer.cancel()
                 work.cancel()
                 await asyncio.gather(work, return_exceptions=True)
+            # A cancellation is the time limit, after which the partial results are sent. Any error is raised.
             if not work.cancelled():
                 work.result()
             if warning := await self._warning_of_times(data):
@@ -90,7 +100,11 @@ class SchemaComparer:
             await comparison.run()
 
     async def _warning_of_times(self, data: TenantSnapshot) -> str:
-        """Also raises SnapshotExpired if the tenant was deleted meanwhile, or a subject was erased."""
+        """Return a warning if the tenant has timed relationships, else an empty text.
+
+        Raises:
+            SnapshotExpired: The tenant was deleted meanwhile, or a subject was erased.
+        """
         page = await self._storage.schedule.read_pending(data.tenant, data.snapshot, TupleFilter(), PageRequest(1))
         if not page.items and not await self._invoker.resolver.heads.store.has_times(data.tenant, data.snapshot):
             return ""

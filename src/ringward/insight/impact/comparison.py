@@ -36,9 +36,12 @@ _ONLY_NARROWS = {pb.ACCESS_CHANGE_KIND_LOSS, pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS
 
 
 class SchemaComparison:
-    """One comparison. It may be cancelled at any time; what it has not finished is then incomplete in its results.
+    """One comparison of two schemas.
 
-    examples: how many subjects to name for each change.
+    It may be cancelled at any time. Its results then mark what it has not finished as incomplete.
+
+    Args:
+        examples: How many subjects to name for each change.
     """
 
     def __init__(
@@ -55,16 +58,17 @@ class SchemaComparison:
 
     @property
     def progress(self) -> float:
-        """From 0 to 1."""
+        """The share of the work that is done, from 0 to 1."""
         return self._done / max(1, self._total)
 
     async def run(self) -> None:
-        """Compare everything that the limits allow. Raises what the reader raises."""
+        """Compare everything that the limits allow; the reader's errors pass through."""
         passes = self._affected.passes
         lookup = None
         entities = {kind: await self._entity_ids(kind) for kind in dict.fromkeys(kind for _, kind in passes)}
         self._total = sum(len(entities[kind]) * len(names) for (_, kind), names in passes.items())
         for (target, kind), names in passes.items():
+            # Passes are sorted by subject type, so consecutive ones share a lookup and its cache.
             if lookup is None or lookup.target != target:
                 lookup = BatchLookup(self._data, self._plans, self._affected, target)
             members = [(kind, name) for name in names]
@@ -76,7 +80,11 @@ class SchemaComparison:
                 self._passes_left.subtract(members)
 
     def results(self, interruption: str) -> Iterator[pb.PermissionImpact]:
-        """The results by type and name. interruption: the reason to give for what ``run`` has not reached."""
+        """Yield the result for each reported member, sorted by entity type and name.
+
+        Args:
+            interruption: The reason to give for members that ``run`` has not finished.
+        """
         for member in self._affected.reported:
             changes = sorted(self._changes[member], key=lambda change: change.kind)
             kinds = {change.kind for change in changes}
@@ -95,7 +103,10 @@ class SchemaComparison:
             yield impact
 
     async def _entity_ids(self, kind: str) -> list[str]:
-        """The stored entities, up to a page beyond MAX_ENTITIES, and one that stands for all others."""
+        """Return the stored ids of a type, followed by STRANGER, which stands for all entities without data.
+
+        If there are more than ``MAX_ENTITIES``, the list ends after that page and has no STRANGER.
+        """
         hidden = WILDCARD if any(kind in plan.schema.wildcard_types for plan in self._plans) else None
         ids: list[str] = []
         async for page in self._data.pages(KnownEntities(kind)):
@@ -105,12 +116,17 @@ class SchemaComparison:
         return [*ids, STRANGER]
 
     async def _run_pass(self, lookup: BatchLookup, kind: str, names: Sequence[str], ids: Sequence[str]) -> None:
-        """Raises LimitExceeded if a single entity is too large, or if there are too many."""
+        """Compare some members of all entities of a type, for one subject type.
+
+        Raises:
+            LimitExceeded: A single entity is too large, or there are too many.
+        """
         counters = {name: _ChangeCounter(lookup, self._changes[kind, name], self._examples) for name in names}
         for start in range(0, len(ids), _GROUPED_AT_ONCE):
             part = ids[start : start + _GROUPED_AT_ONCE]
             groups = await self._data.group_alike(kind, part, plans=self._plans, target=lookup.target)
             await self._compare(lookup, kind, groups, counters)
+        # ``_entity_ids`` cut the list. Raise only now, so that the changes among the listed entities are reported.
         if ids[-1] != STRANGER:
             raise LimitExceeded(f"there are more than {MAX_ENTITIES} entities of the type")
 
@@ -132,6 +148,7 @@ class SchemaComparison:
                 continue
             for (_, entity_id, name), (before, after) in zip(places, extents, strict=True):
                 self._done += groups[entity_id]
+                # Equal extents may still hide a change if they have undecided subjects.
                 if before != after or before[0] != before[1]:
                     counters[name].add(entity_id, before, after, alike=groups[entity_id])
                     await give_way()
@@ -149,7 +166,11 @@ class _ChangeCounter:
         self._subjects: dict[pb.AccessChangeKind, int] = defaultdict(int)
 
     def add(self, entity_id: str, before: BitExtent, after: BitExtent, *, alike: int) -> None:
-        """Count the subjects of an entity that stands for so many."""
+        """Count the changed subjects of an entity.
+
+        Args:
+            alike: How many entities with equal data it stands for.
+        """
         if entity_id == STRANGER and self._lookup.target.relation:
             return  # it contains only its own usersets, which are empty
         was_allowed = before[0]
@@ -180,6 +201,7 @@ class _ChangeCounter:
             return
         self._subjects[kind] = total = self._subjects[kind] | new
         change.everyone = total < 0
+        # For an infinite set, count the exceptions instead. The wildcard is no subject, so it is not one of them.
         change.subjects = (~(total | self._lookup.bits.of([WILDCARD])) if change.everyone else total).bit_count()
         if new < 0:  # an entity that changes for everyone is the example to lead with
             del change.examples[:]

@@ -20,24 +20,24 @@ _ENTITIES_PER_READ = 100
 
 @dataclass(frozen=True, slots=True)
 class TenantSnapshot:
-    """The stored data that is compared. Its methods raise as the reader."""
+    """One tenant's data at one snapshot, whose methods let the reader's errors pass."""
 
     reader: GraphReader
     tenant: str
     snapshot: Snapshot
 
     async def read(self, reads: Sequence[EntityRead]) -> Sequence[Facts]:
-        """See ``GraphReader``."""
+        """Read facts like ``GraphReader.read``, after giving way to other tasks."""
         await give_way()
         return await self.reader.read(self.tenant, self.snapshot, reads)
 
     async def list_ids(self, listings: Sequence[Listing], beyond: str = "") -> Sequence[IdRange]:
-        """See ``GraphReader``."""
+        """List ids like ``GraphReader.list_ids``, after giving way to other tasks."""
         await give_way()
         return await self.reader.list_ids(self.tenant, self.snapshot, listings, beyond=beyond, about=_IDS_PER_READ)
 
     async def pages(self, listing: Listing, beyond: str | None = "") -> AsyncIterator[Sequence[str]]:
-        """The rest of a list of ids."""
+        """Yield the pages of a listing after the id ``beyond``; none if that is None."""
         while beyond is not None:
             ((ids, beyond),) = await self.list_ids([listing], beyond)
             yield ids
@@ -45,11 +45,12 @@ class TenantSnapshot:
     async def group_alike(
         self, kind: str, ids: Sequence[str], *, plans: Sequence[Plan], target: RelationTarget
     ) -> dict[str, int]:
-        """Group the entities whose rows are equal for a type of subject. Returns the first id and the size of each.
+        """Group the entities whose rows are equal for a subject type, and return each group's size by its first id.
 
-        Documents of one folder that differ only in their owners are one group for usersets, for example.
+        For example, documents of one folder that differ only in their owners are one group for usersets.
         """
-        if target.relation and target.type == kind:  # each contains its own userset
+        # Each entity contains its own userset, so no two have the same subjects.
+        if target.relation and target.type == kind:
             return dict.fromkeys(ids, 1)
         definitions = [plan.schema.entities[kind] for plan in plans if kind in plan.schema.entities]
         wanted = Wanted(
@@ -65,6 +66,7 @@ class TenantSnapshot:
             part = ids[start : start + _ENTITIES_PER_READ]
             found = await self.read([EntityRead(kind, one, nobody, wanted) for one in part])
             for one, facts in zip(part, found, strict=True):
+                # A partial read may have cut a list of that length, so equal facts would not prove equal rows.
                 is_alone = one == STRANGER or max(map(len, facts.subjects.values()), default=0) >= FIRST_SUBJECTS
                 first = one if is_alone else first_ids.setdefault(_digest(facts, arrows, target), one)
                 sizes[first] = sizes.get(first, 0) + 1
@@ -72,7 +74,7 @@ class TenantSnapshot:
 
 
 def _digest(facts: Facts, arrows: Set[str], target: RelationTarget) -> bytes:
-    """Of all rows but those that only hold a subject of another type."""
+    """Hash an entity's facts, without the rows that only hold a plain subject of another type."""
     rows = [
         (name, *subject)
         for name, subjects in facts.subjects.items()

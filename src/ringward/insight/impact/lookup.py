@@ -26,7 +26,7 @@ from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import KnownEntities, SubjectsHeld
 
 MAX_BATCH_BYTES = 320 << 20
-"""The sets of one batch, if each were as large as the largest. They rarely take half of that."""
+"""The limit on a batch's sets, counted as if each were as large as the largest. They rarely take half of that."""
 
 _CACHE_BYTES = 32 << 20
 _ENTRY_BYTES = 500
@@ -39,7 +39,11 @@ _Key = tuple[Plan | None, Place]
 
 
 class BatchLookup:
-    """Finds the subjects of one type. plans: of the stored version and of the draft."""
+    """Finds the subjects of one type for batches of places.
+
+    Args:
+        plans: The plans of the stored version and of the draft.
+    """
 
     def __init__(
         self, data: TenantSnapshot, plans: tuple[Plan, Plan], affected: AffectedMembers, target: RelationTarget
@@ -53,7 +57,13 @@ class BatchLookup:
         self._of_own_entities: dict[_Key, BitExtent] = {}
 
     async def extents(self, places: Sequence[Place]) -> list[tuple[BitExtent, BitExtent]]:
-        """The subjects of each place under both schemas. Raises LimitExceeded, and what the reader raises."""
+        """Return the subjects of each place under the stored version and under the draft.
+
+        The reader's errors pass through.
+
+        Raises:
+            LimitExceeded: The batch is too large.
+        """
         before = await self._solve(self._plans[0], places, {})
         after = await self._solve(self._plans[1], places, before)
         return [(before.get(place, (0, 0)), after.get(place, (0, 0))) for place in places]
@@ -90,7 +100,8 @@ class BatchLookup:
             found[place] = self._of_own_entities[key]
         holding = await self._direct_subjects(equations.direct, sets=len(equations.by_place))
         await Solver(equations).solve(self.bits.algebra, lambda direct: holding[direct.relation], found)
-        for place in reversed(equations.by_place):  # the nearest are needed again, and are evicted last
+        # The places nearest to the batch are the likeliest to be needed again. Inserted last, they are evicted last.
+        for place in reversed(equations.by_place):
             if (place[0], place[2]) in linked:
                 self._cache[self._key(plan, place)] = found[place]
                 await give_way()
@@ -100,9 +111,17 @@ class BatchLookup:
         return plan if (place[0], place[2]) in self._affected.members else None, place
 
     async def _direct_subjects(self, relations: Sequence[DirectSubjects], *, sets: int) -> dict[EntityRelation, int]:
-        """What the relations hold. Raises LimitExceeded once so many sets may no longer fit into memory."""
+        """Return the set of subjects that each relation holds directly.
+
+        Args:
+            sets: How many sets the solver will need.
+
+        Raises:
+            LimitExceeded: So many sets may no longer fit into memory.
+        """
         data = self._data
         holding = dict[EntityRelation, int]()
+        # The ``+ 1`` makes the loop test the memory limit even if there is no relation.
         for start in range(0, len(relations) + 1, _LISTINGS_PER_READ):
             part = [direct.relation for direct in relations[start : start + _LISTINGS_PER_READ]]
             listings = [SubjectsHeld(*relation, *self.target) for relation in part]
@@ -118,18 +137,23 @@ class BatchLookup:
         return holding
 
     async def _check_each_subject(self, plan: Plan, name: str) -> BitExtent:
-        """The subjects that have a member of their own entity: those unlike a stranger have their bits flipped."""
+        """Return the subjects that have the member ``name`` on their own entity.
+
+        All subjects start with a stranger's answer. The bits of stored subjects whose answer differs are then flipped.
+        """
         (stranger,) = await self._check(plan, name, [STRANGER])
+        # -1 is everyone, and 0 is nobody.
         extent = [-is_in for is_in in stranger]
         async for page in self._data.pages(KnownEntities(self.target.type)):
             answers = dict(zip(page, await self._check(plan, name, page), strict=True))
             for end, usual in enumerate(stranger):
                 extent[end] ^= self.bits.of(one for one, answer in answers.items() if answer[end] != usual)
         certain, possible = extent
-        return certain, certain if possible == certain else possible  # the solver evaluates identical ends once
+        # If both sets are the same object, the solver evaluates them only once.
+        return certain, certain if possible == certain else possible
 
     async def _check(self, plan: Plan, name: str, ids: Sequence[str]) -> list[tuple[bool, bool]]:
-        """Whether each subject is certainly allowed on its own entity, and whether it possibly is."""
+        """Return for each subject whether it is certainly allowed on its own entity, and whether it possibly is."""
         data = self._data
         kind = self.target.type
         found = list[tuple[bool, bool]]()

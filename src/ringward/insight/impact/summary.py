@@ -1,4 +1,4 @@
-"""Words the impact of a draft on one permission, for the command and the console."""
+"""Describes the impact of a draft on one permission in words, for the command line and the console."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _WORDS = {  # the verdict, and the verb for several subjects and for one
 
 
 def summary_of(impact: pb.PermissionImpact, *, is_new: bool, is_removed: bool) -> list[str]:
-    """Lines such as ``widens: 3 users gain it on 2 documents, such as eve on document:plan``.
+    """Return lines such as ``widens: 3 users gain it on 2 documents, such as eve on document:plan``.
 
     Usersets and "any subject" get a line only if no plain type of subject changes in the same way.
     """
@@ -38,7 +38,7 @@ def summary_of(impact: pb.PermissionImpact, *, is_new: bool, is_removed: bool) -
 
 
 def example_text(entity_type: str, change: pb.AccessChange, example: pb.ChangedCheck) -> str:
-    """The changed check as a relationship would name it, such as ``user:eve on document:plan``."""
+    """Format a changed check like ``user:eve on document:plan``."""
     kind, hash_sign, relation = change.subject_type.partition("#")
     subject = f"{kind}:{example.subject_id}{hash_sign}{relation}" if example.subject_id else f"any {_noun(change)}"
     return f"{subject} on " + (f"{entity_type}:{example.entity_id}" if example.entity_id else f"any {entity_type}")

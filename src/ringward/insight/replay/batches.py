@@ -21,24 +21,33 @@ def replay_checks(
     *,
     calls: int,
 ) -> None:
-    """Replay checks, and hand over what became of each batch, in order. Raises CallFailed."""
+    """Replay checks, and pass the outcome of each batch to ``settle``, in order.
+
+    Args:
+        calls: How many calls run at a time.
+
+    Raises:
+        CallFailed: A call failed despite retries.
+    """
     pending: deque[Future[ReplayedBatch]] = deque()
     with ThreadPoolExecutor(calls) as pool:
         try:
             for batch in _batches(checks):
                 pending.append(pool.submit(comparison.compare, batch))
+                # Queue enough to keep the threads busy, but don't read the whole log ahead of them.
                 if len(pending) > 2 * calls:
                     settle(pending.popleft().result())
             while pending:
                 settle(pending.popleft().result())
         except BaseException:
+            # Leaving the pool waits for its threads, so end their retries first.
             comparison.stop()
             pool.shutdown(wait=False, cancel_futures=True)
             raise
 
 
 def _batches(checks: Iterable[LoggedCheck]) -> Iterator[Sequence[LoggedCheck]]:
-    """Checks of one tenant at a time."""
+    """Yield batches of checks, each of a single tenant."""
     waiting: dict[str, list[LoggedCheck]] = defaultdict(list)
     sizes_bytes: dict[str, int] = defaultdict(int)
     count = 0
@@ -53,6 +62,7 @@ def _batches(checks: Iterable[LoggedCheck]) -> Iterator[Sequence[LoggedCheck]]:
         waiting[tenant].append(check)
         sizes_bytes[tenant] += size_bytes
         count += 1
+        # With many tenants, batches may never fill up. Flush all of them to bound the memory.
         if count >= _MAX_WAITING:
             yield from waiting.values()
             waiting.clear()

@@ -1,8 +1,8 @@
 """Replays recorded checks on a node, and finds those whose answer changes.
 
-What a check is compared with depends on whether it can be repeated. If its moment can still be read, that is its
-recorded answer. If not, both schemas are asked over the same data: the new one, and the one of then. Otherwise a write
-since then would pass for an effect of the schema. A check for which one side is unknown is reported as not judged.
+If a check's snapshot can still be read, its new answer is compared with the recorded one. If not, both the new schema
+and the recorded version are evaluated over the present data; otherwise a later write would look like an effect of the
+schema. A check for which one side is unknown is reported as not judged.
 """
 
 from __future__ import annotations
@@ -25,11 +25,14 @@ from ringward.proto.base.v1.base_pb2 import (
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 
 _METHOD = "/ringward.v1.Insight/Replay"
-_TOO_MUCH = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.OUT_OF_RANGE)  # for one call
+_TOO_MUCH = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.OUT_OF_RANGE)  # the batch is too slow or too large
 
 
 class AccessChange(StrEnum):
-    """How the answer to a check changes. FAILS: it had an answer, and has none any more."""
+    """How the answer to a check changes.
+
+    FAILS means that it had an answer, and now gets an error.
+    """
 
     LOST = "lost"
     GAINED = "gained"
@@ -37,9 +40,13 @@ class AccessChange(StrEnum):
 
 
 class Flip(NamedTuple):
-    """A check whose answer changes. reason: of the new answer; empty if it was not wanted.
+    """A check whose answer changes.
 
-    before, after: the answers that are compared; unspecified for none.
+    Attributes:
+        before: The old answer; unspecified for an error.
+        after: The new answer; unspecified for an error.
+        reason: Why the new answer is given; empty if that was not requested.
+        is_at_present: Whether it was replayed over the newest data.
     """
 
     change: AccessChange
@@ -51,7 +58,11 @@ class Flip(NamedTuple):
 
 
 class UnjudgedCheck(NamedTuple):
-    """A check whose answer may or may not change. question: as ``user:ann view document:plan``."""
+    """A check for which it is unknown whether its answer changes.
+
+    Attributes:
+        question: A text like ``user:ann view document:plan``.
+    """
 
     tenant: str
     question: str
@@ -60,10 +71,14 @@ class UnjudgedCheck(NamedTuple):
 
 @dataclass(slots=True)
 class ReplayCounts:
-    """How checks were replayed. at_present: over the newest data, as their moment could not be read.
+    """How many checks were replayed, and in which ways.
 
-    masked: without a part of their context. unjudged: an answer is unknown, mostly for lack of such a part.
-    by_record: compared with their recorded answer although they can't be repeated, as the schema of then has none.
+    Attributes:
+        at_present: Replayed over the newest data, since their snapshot could not be read.
+        masked: Replayed without a part of their context.
+        unjudged: Not compared, since an answer is unknown; mostly for lack of such a part.
+        by_record: Replayed over the newest data and yet compared with their recorded answer, since the recorded schema
+            version gave none.
     """
 
     checks: int = 0
@@ -83,7 +98,7 @@ class ReplayCounts:
 
 @dataclass(frozen=True, slots=True)
 class ReplayedBatch:
-    """The outcome of some checks."""
+    """The outcome of one batch of checks."""
 
     checks: Sequence[LoggedCheck]
     counts: ReplayCounts = field(default_factory=ReplayCounts)
@@ -92,10 +107,13 @@ class ReplayedBatch:
 
 
 class ReplayComparison:
-    """Compares answers. Its methods may be called from several threads.
+    """Compares old and new answers; its methods may be called from several threads.
 
-    asked: the node that answers now, under the text of a schema or, without one, under its latest. original: the node
-    that answers under the schema of then. wants_reason: whether the reason of a change is worth a call.
+    Args:
+        asked: The node that gives the new answers.
+        original: The node that answers under the recorded schema versions.
+        schema: The text of the new schema; empty for the latest version of ``asked``.
+        wants_reason: Returns whether the reason of a flip is worth another call.
     """
 
     def __init__(
@@ -107,6 +125,7 @@ class ReplayComparison:
         wants_reason: Callable[[LoggedCheck, AccessChange], bool],
     ) -> None:
         self._nodes = (asked, original)
+        # A timeout is not retried as it is: ``_answers`` splits the batch instead.
         waits_for = TRANSIENT - {grpc.StatusCode.DEADLINE_EXCEEDED}
         self._asked = RetryingCaller(asked, waits_for=waits_for)
         self._original = self._asked if asked is original else RetryingCaller(original, waits_for=waits_for)
@@ -114,29 +133,36 @@ class ReplayComparison:
         self._wants_reason = wants_reason
 
     def ensure_possible(self, check: LoggedCheck) -> None:
-        """Raise CallFailed at once if the nodes can't be reached, don't let us ask, or refuse the schema."""
+        """Raise CallFailed, without retries, if a node is unreachable, denies access or rejects the schema."""
         for node, schema in zip(self._nodes, (self._schema, ""), strict=True):
             request = pb.ReplayRequest(tenant_id=check.decision.tenant_id, schema=schema, decisions=[check.decision])
             try:
                 node.call(_METHOD, request, pb.ReplayResponse)
             except CallFailed as error:
+                # With two nodes, the error must say which one failed.
                 if self._nodes[0] is self._nodes[1] or node.address in str(error):
                     raise
                 raise CallFailed(f"{node.address}: {error}", error.code, error.reason) from error
 
     def stop(self) -> None:
-        """Make no more attempts at what fails."""
+        """Stop retrying failed calls."""
         self._asked.stop()
         self._original.stop()
 
     def compare(self, checks: Sequence[LoggedCheck]) -> ReplayedBatch:
-        """Replay checks of one tenant. Raises CallFailed."""
+        """Replay checks of one tenant, and compare their answers.
+
+        Raises:
+            CallFailed: A call failed despite retries.
+        """
         decisions = [check.decision for check in checks]
         answers = self._answers_now(decisions)
         batch = ReplayedBatch(checks)
         batch.counts.checks = len(checks)
         batch.counts.at_present = sum(answer.at_present for answer in answers)
         batch.counts.masked = sum(decision.masked for decision in decisions)
+        # The record is no baseline if the data differs from that of then, or if the check had failed. Evaluate those
+        # checks under their recorded schema version too.
         unrepeatable = [
             place
             for place, (decision, answer) in enumerate(zip(decisions, answers, strict=True))
@@ -169,6 +195,7 @@ class ReplayComparison:
         for place in wanted:
             decision = pb.Decision()
             decision.CopyFrom(flips[place].check.decision)
+            # The node explains only answers that differ from ``can``, so pass the baseline that was really used.
             decision.can = flips[place].before
             decisions.append(decision)
         for place, answer in zip(wanted, self._answers_now(decisions, explains=True), strict=True):
@@ -176,6 +203,7 @@ class ReplayComparison:
 
     def _answers_now(self, decisions: Sequence[pb.Decision], *, explains: bool = False) -> list[pb.ReplayedDecision]:
         request = pb.ReplayRequest(schema=self._schema, decisions=decisions, explain=explains)
+        # Without a text, the node would use each record's own version. An empty version selects the latest.
         if not self._schema:
             for decision in request.decisions:
                 decision.schema_version = ""
@@ -185,7 +213,7 @@ class ReplayComparison:
         return self._answers(self._original, pb.ReplayRequest(decisions=decisions))
 
     def _answers(self, caller: RetryingCaller, request: pb.ReplayRequest) -> list[pb.ReplayedDecision]:
-        """The answers, by several calls if one is too much."""
+        """Return the answers to a request, halving it recursively while it is too large or too slow."""
         decisions = request.decisions
         if not decisions:
             return []
@@ -204,7 +232,10 @@ class ReplayComparison:
 
 
 def change_between(before: CheckResult, after: CheckResult) -> AccessChange | None:
-    """What a new answer means for the subject; None if nothing changes. Without an answer there is no access."""
+    """Return how a subject's access changes between two answers, or None if it does not.
+
+    An error gives no access, so a denial after an error is no change.
+    """
     if after == before:
         return None
     if after == CHECK_RESULT_ALLOWED:
@@ -215,17 +246,22 @@ def change_between(before: CheckResult, after: CheckResult) -> AccessChange | No
 
 
 def _why_unjudged(decision: pb.Decision, then: pb.ReplayedDecision | None, now: pb.ReplayedDecision) -> str:
-    """Why two answers cannot be compared; empty if they can. then: None if the recorded answer stands for it."""
+    """Return why two answers cannot be compared; empty if they can.
+
+    Args:
+        then: The answer under the recorded schema version; None if the recorded answer is the baseline.
+    """
     if not decision.permission:
         return "the call failed before its permissions were known"
     for answer in (now, then):
         if decision.masked and answer is not None and not answer.independent_of_masked:
             return answer.error or "the node is too old to tell whether the masked context matters"
+    # The check once had an answer, and now fails alike under both schemas, so the new schema is not the cause.
     if then is not None and decision.can and _fail_alike(then, now):
         return now.error
     return ""
 
 
 def _fail_alike(first: pb.ReplayedDecision, second: pb.ReplayedDecision) -> bool:
-    """True if neither has an answer, for the same reason: ``failed to evaluate expression: …``."""
+    """Return whether both checks failed with the same message up to its first colon."""
     return bool(second.error) and first.error.partition(":")[0] == second.error.partition(":")[0]

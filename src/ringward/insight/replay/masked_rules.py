@@ -20,7 +20,7 @@ from ringward.schema.rules.rules import Rule
 
 
 def masked_plan(plan: Plan, masks: Collection[str]) -> Plan:
-    """The plan in which rules that may read masked fields raise RuleFailed; the same object if none does."""
+    """Return a plan whose rules raise RuleFailed if they may read masked fields; the same object if none may."""
     paths = plan.derived(_context_paths) if masks else ()
     names = frozenset(name for name, path in paths if any(mask_affects(mask, path) for mask in masks))
     return plan.variant(_with_failing_rules, names) if names else plan

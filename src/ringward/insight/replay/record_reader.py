@@ -1,4 +1,4 @@
-"""Reads records of the decision log from files: JSON lines, also compressed, in any order of rotated files."""
+"""Reads records of the decision log from files of JSON, which may be compressed and may come in any order."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 
-_AROUND = ("", "[", "]")  # lines of a JSON list with an item on each line
-_MAX_LINES = 10_000  # of one value
-_MAX_IN_VAIN = 100  # lines without a record, after which a file is none
-_MAX_NAMED = 20  # damaged lines
+_AROUND = ("", "[", "]")  # the lines around the items of a JSON list with one item on each line
+_MAX_LINES = 10_000  # of one JSON value
+_MAX_IN_VAIN = 100  # a file without a record in so many lines is not a decision log
+_MAX_NAMED = 20  # damaged lines, and other tenants, that are listed
 
 _TENANT = re.compile(r"[a-zA-Z0-9_\-@.:+]{1,128}")
 _TEXTS = ("id", "tenant_id", "entity", "permission", "subject", "error", "schema_version", "snap_token")
@@ -31,31 +31,46 @@ _OTHERS = ("time", "arguments", "context", "masked", "masked_fields", "can", "ev
 _FIELDS = {
     name: field
     for field in (*_TEXTS, *_OTHERS)
-    for name in (field, re.sub(r"_(.)", lambda found: found[1].upper(), field))  # as JSON of protobuf often has it
+    for name in (field, re.sub(r"_(.)", lambda found: found[1].upper(), field))  # also protobuf's camelCase
 }
 _RESULTS = {"allowed": base_pb2.CHECK_RESULT_ALLOWED, "denied": base_pb2.CHECK_RESULT_DENIED}
 
 
 class LoggedCheck(NamedTuple):
-    """A record. decision: what a replay needs of it. time: when it was asked, as the file has it."""
+    """A check as it was read from the log.
+
+    Attributes:
+        decision: The fields of the record that a replay needs.
+        time: When it was answered, as the file writes it.
+    """
 
     decision: pb.Decision
     time: str = ""
 
 
 class DamagedLine(NamedTuple):
-    """A line that is no record. place: the file and the number of the line."""
+    """A line that is not a valid record.
+
+    Attributes:
+        place: The file and the line number.
+    """
 
     place: str
     reason: str
 
 
 class RecordReader:
-    """The records of several files, one after the other.
+    """Iterates over the records of several files, one file after the other.
 
-    tenant: whose records are wanted; empty for all. default_tenant: of records that name none. damaged_count: the lines
-    that are no records; the first of them are in ``damaged``. cut: files that end within a record, as those do that are
-    being written. other_tenants: some of those whose records were passed over.
+    Args:
+        tenant: The tenant whose records are wanted; empty for all.
+        default_tenant: The tenant of records that name none, if ``tenant`` is empty.
+
+    Attributes:
+        damaged: The first lines that are not valid records.
+        damaged_count: The number of all such lines.
+        cut: Files that end within a record, as happens while they are being written.
+        other_tenants: Some of the tenants whose records were skipped.
     """
 
     def __init__(self, places: Sequence[str], *, tenant: str, default_tenant: str) -> None:
@@ -69,20 +84,27 @@ class RecordReader:
         self._finished = 0
 
     def ensure_readable(self) -> None:
-        """Raise UnusableFile if one of the files cannot be read, before any of them is."""
+        """Raise UnusableFile if one of the files cannot be read, so that a replay fails before it starts."""
         for file in self._files:
             if file.path is not None:
                 file.head()
 
     def share_read(self) -> float | None:
-        """How much has been read, from 0 to 1; None if nobody knows. Files count alike."""
+        """Return the share that has been read, from 0 to 1, or None if that is unknown.
+
+        Each file counts the same, whatever its size.
+        """
         if any(file.path is None for file in self._files):
             return None
         share = self._files[self._finished].share_read() if self._finished < len(self._files) else 0
         return (self._finished + (share or 0)) / len(self._files)
 
     def __iter__(self) -> Iterator[LoggedCheck]:
-        """The records. Raises UnusableFile for a file that has none, but is not empty."""
+        """Yield the records.
+
+        Raises:
+            UnusableFile: A file is not empty, but has no record.
+        """
         for file in self._files:
             yield from self._records_in(file)
             self._finished += 1
@@ -96,6 +118,7 @@ class RecordReader:
                     try:
                         checks = [_record(item, self._default_tenant) for item in _items(value)]
                     except InvalidRequest as error:
+                        # An unfinished last record is no damage: the file is probably still being written.
                         if is_cut and value.startswith("{"):
                             self.cut.append(file.place)
                             break
@@ -107,6 +130,7 @@ class RecordReader:
                     has_records = True
                     yield from filter(self._is_wanted, checks)
         except UnusableFile as error:
+            # A file that breaks off after some records is reported as damaged, and its records still count.
             if not has_records:
                 raise
             self._note_damage(file.place, f"the rest is lost: {error}")
@@ -130,9 +154,9 @@ class RecordReader:
 
 
 def _values(lines: Iterator[str]) -> Iterator[tuple[int, str, bool]]:
-    """The JSON values, each with the line it begins in, and whether the file ends within its last line.
+    """Yield the text of each JSON value, after its first line number and before whether the file cuts it off.
 
-    Each stands on a line, or is spread over several, as ``jq`` prints it unless told otherwise.
+    A value is on one line, or spread over several, as ``jq`` prints it by default.
     """
     spread: list[str] = []
     begins = 0
@@ -147,6 +171,7 @@ def _values(lines: Iterator[str]) -> Iterator[tuple[int, str, bool]]:
         elif content == "{":
             spread = [line]
             begins = number
+            # The value ends at the closing brace with the same indentation.
             end = line.rstrip().replace("{", "}")
         elif content not in _AROUND and content != ERASED_RECORD:
             yield number, content, not line.endswith(("\n", "\r"))
@@ -155,7 +180,11 @@ def _values(lines: Iterator[str]) -> Iterator[tuple[int, str, bool]]:
 
 
 def _items(text: str) -> Sequence[Any]:
-    """The value in a JSON text, or those of a list. Raises InvalidRequest for what is no JSON."""
+    """Parse a JSON text, and return its items if it is a list, or else its one value.
+
+    Raises:
+        InvalidRequest: The text is not JSON.
+    """
     if not is_text(text):
         raise InvalidRequest(NO_TEXT.partition(";")[0])
     try:
@@ -168,14 +197,20 @@ def _items(text: str) -> Sequence[Any]:
 
 
 def _record(value: Any, default_tenant: str) -> LoggedCheck:
-    """The record that a JSON value is. Raises InvalidRequest for what is none."""
-    for around in ("result", "decision"):  # as streams of REST have it
+    """Convert a JSON value to a record.
+
+    Raises:
+        InvalidRequest: It is not a valid record.
+    """
+    # Unwrap a record that was saved from the REST stream.
+    for around in ("result", "decision"):
         if isinstance(value, dict) and isinstance(value.get(around), dict):
             value = value[around]
     if not isinstance(value, dict):
         raise InvalidRequest("is no record, but another JSON value")
     given = {_FIELDS[name]: item for name, item in value.items() if name in _FIELDS and item is not None}
     missing = [name for name in _NEEDED if not given.get(name)]
+    # A SubjectPermission call that failed before its permissions were known is recorded without one.
     is_failed_listing = missing == ["permission"] and value.get("method") == "SubjectPermission"
     if missing and not is_failed_listing:
         raise InvalidRequest(f"is no record: it has no {missing[0]!r}")
@@ -188,7 +223,11 @@ def _record(value: Any, default_tenant: str) -> LoggedCheck:
 
 
 def _decision(given: Mapping[str, Any], default_tenant: str) -> pb.Decision:
-    """Raises TypeError, ValueError or ParseError for values of other types."""
+    """Build a decision from the fields of a record.
+
+    Raises:
+        TypeError, ValueError, ParseError: A value has the wrong type.
+    """
     decision = pb.Decision(
         **{name: given[name] for name in _TEXTS if name in given},
         arguments=_texts(given.get("arguments", ())),
@@ -214,7 +253,11 @@ def _texts(value: Iterable[str]) -> Iterable[str]:
 
 
 def _result(value: object) -> base_pb2.CheckResult:
-    """Reads ``CHECK_RESULT_ALLOWED``, ``allowed`` and 1. Raises ValueError for what is no result."""
+    """Parse a result in any of its forms, such as ``CHECK_RESULT_ALLOWED``, ``allowed`` and 1.
+
+    Raises:
+        ValueError: It is none of them.
+    """
     name = base_pb2.CheckResult.Name(value) if isinstance(value, int) else str(value)
     name = name.lower().removeprefix("check_result_")
     if name == "unspecified":

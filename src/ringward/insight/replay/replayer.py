@@ -26,7 +26,7 @@ _ANY_VERSION = "any"  # each check has its own, and a draft needs no stored one
 _CHECKS_AT_ONCE = 32
 
 _Plans = dict[str, tuple[str, Plan] | NotFound]
-"""By recorded version: the name and plan of the schema to answer under."""
+"""For each recorded version, the name and plan of the schema to answer under, or why there is none."""
 
 
 class MaskedContextNeeded(InvalidRequest):
@@ -35,7 +35,12 @@ class MaskedContextNeeded(InvalidRequest):
 
 @dataclass(frozen=True, slots=True)
 class RecordedCheck:
-    """A check as it was asked. recorded: how it was answered; None for an error. masks: of its context data."""
+    """A check from the decision log.
+
+    Attributes:
+        recorded: Its verdict; None for an error.
+        masks: The paths of its context data that were left out of the record.
+    """
 
     question: Question
     depth: int
@@ -47,10 +52,11 @@ class RecordedCheck:
 
 
 class ReplayedCheck(NamedTuple):
-    """The answer to a recorded check now.
+    """The new answer to a recorded check.
 
-    is_at_present: True if its moment could not be read any more, so that it was answered at the newest state. sentence:
-    the reason, if it was asked for and the answer differs from the recorded one.
+    Attributes:
+        is_at_present: Whether it was answered at the newest state, since its own snapshot could not be read.
+        sentence: The reason, if that was requested and the answer differs from the recorded one.
     """
 
     outcome: Verdict | AuthzError
@@ -59,7 +65,10 @@ class ReplayedCheck(NamedTuple):
 
 
 class Replayer:
-    """Replays recorded checks on this node. The tenant index has older row versions, so most need no read."""
+    """Replays recorded checks on this node.
+
+    The tenant index keeps older row versions, so most checks need no read of the store.
+    """
 
     def __init__(self, invoker: Invoker, *, mark: int) -> None:
         self._invoker = invoker
@@ -68,10 +77,17 @@ class Replayer:
     async def replay(
         self, tenant: str, schema: str, checks: Sequence[RecordedCheck], *, explains: bool
     ) -> Sequence[ReplayedCheck]:
-        """The answers, in order. schema: the text to answer under; empty for the version that each check names.
+        """Return the new answers to recorded checks, in order.
 
-        Each check is answered at its own moment while that can be read, otherwise at the newest state, which is the
-        same for all. explains: whether to tell the reasons of answers that differ. Raises InvalidSchema for the text.
+        Each check is answered at its own snapshot while that can be read, and otherwise at the newest state, which is
+        the same for all.
+
+        Args:
+            schema: The text to answer under; empty for the version that each check names.
+            explains: Whether to add a reason to answers that differ from the recorded ones.
+
+        Raises:
+            InvalidSchema: The text does not compile.
         """
         if schema:
             name = f"unstored {text_digest(schema)}"  # for the keys of cached sub-checks
@@ -117,7 +133,8 @@ class Replayer:
         plan = masked_plan(at.plan, one.masks)
         has_masked_rules = plan is not at.plan
         if has_masked_rules:
-            version = f"{at.state.schema_version} without {one.masks}"  # for cache keys of its own
+            # Another version name keeps the sub-checks of this plan apart from the real ones in the cache.
+            version = f"{at.state.schema_version} without {one.masks}"
             at = ResolvedRequest(replace(at.state, schema_version=version), plan, at.tenant)
         memory = self._invoker.lookups.memory(at, request)
         try:
@@ -136,7 +153,7 @@ class Replayer:
         return ReplayedCheck(answer.outcome, is_at_present=False, sentence=sentence)
 
     async def _plans(self, tenant: str, versions: Collection[str]) -> _Plans:
-        """The plans of stored versions, or why there is none; the empty version is the latest."""
+        """Return the plan of each stored version, or its NotFound; the empty version is the latest."""
         plans: _Plans = {}
         for version in versions:
             try:
@@ -147,7 +164,7 @@ class Replayer:
         return plans
 
     def _readable(self, snap_token: str) -> str:
-        """The token, if it is one of this store."""
+        """Return the token if it is valid and of this store, else an empty text."""
         try:
             return snap_token if snap_token and is_of_store(snap_token, self._mark) else ""
         except InvalidRequest:

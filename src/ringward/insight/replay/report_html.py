@@ -1,4 +1,4 @@
-"""Prints the outcome of a replay as one HTML page, without scripts and without anything to load."""
+"""Formats the outcome of a replay as one self-contained HTML page without scripts."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ringward.insight.replay.report_text import (
 from ringward.insight.replay.summary import FlipGroup, GroupKey, ReplaySummary, answer_text
 from ringward.text.escapes import printable
 
-_MAX_OPEN = 50  # rows; of a longer page the groups are opened by the reader
+_MAX_OPEN = 50  # on a page with more rows, the groups start collapsed
 
 _HEAD = """<!doctype html>
 <html lang="en">
@@ -49,7 +49,7 @@ th:last-child, td:last-child { text-align: right; padding-right: 0 }
 
 
 def html_text(summary: ReplaySummary) -> Iterator[str]:
-    """The page, in parts."""
+    """Yield the page in parts."""
     asked = f"under {summary.schema}" if summary.schema else "under its latest schema"
     yield _HEAD
     yield "<h1>Whose access changes</h1>\n"

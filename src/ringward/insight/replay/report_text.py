@@ -10,15 +10,15 @@ from ringward.insight.replay.summary import AskedQuestion, FlipGroup, GroupKey, 
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED
 from ringward.text.escapes import one_line
 
-_CHANGES = {  # of one check, and of several
+_CHANGES = {  # singular and plural
     AccessChange.LOST: ("loses access", "lose access"),
     AccessChange.GAINED: ("gains access", "gain access"),
     AccessChange.FAILS: ("can't be answered any more", "can't be answered any more"),
 }
 _STYLES = {AccessChange.LOST: "red", AccessChange.GAINED: "yellow", AccessChange.FAILS: "red"}
-_MAX_SHOWN = 10  # of each group, on a terminal
+_MAX_SHOWN = 10  # questions of each group, on a terminal
 _MAX_FACTS = 3
-_WIDEST = 40  # column
+_WIDEST = 40  # characters to which a column is padded at most
 
 
 class StyledLine(NamedTuple):
@@ -29,7 +29,10 @@ class StyledLine(NamedTuple):
 
 
 def text_lines(summary: ReplaySummary) -> Iterator[StyledLine]:
-    """The report, the result last. Texts of users may have control characters, but no line breaks."""
+    """Yield the lines of the report, with the result last.
+
+    Text from users may still have control characters in them, but no line breaks.
+    """
     for key, group in summary.in_order():
         yield StyledLine(f"{key.entity_type} {key.permission}: {group_text(key, group)}", f"bold {_STYLES[key.change]}")
         yield from (StyledLine(f"  {one_line(row)}") for row in _rows(summary, group))
@@ -41,14 +44,14 @@ def text_lines(summary: ReplaySummary) -> Iterator[StyledLine]:
 
 
 def result_lines(summary: ReplaySummary) -> Iterator[StyledLine]:
-    """The end of the report: the notes and the result."""
+    """Yield the end of the report: the notes and the result."""
     for note in notes_of(summary):
         yield StyledLine(one_line(note))
     yield StyledLine(result_text(summary), "bold green" if summary.is_unchanged else "bold red")
 
 
 def _rows(summary: ReplaySummary, group: FlipGroup) -> Iterator[str]:
-    """The first questions of a group, aligned if they are short."""
+    """Yield a row for each of the first questions of a group, aligned if they are short."""
     shown = list(group.listed.items())[:_MAX_SHOWN]
     texts = [question_texts(question, has_tenant=len(summary.tenants) > 1) for question, _ in shown]
     widths = [min(max(map(len, column)), _WIDEST) for column in zip(*texts, strict=True)]
@@ -57,7 +60,7 @@ def _rows(summary: ReplaySummary, group: FlipGroup) -> Iterator[str]:
 
 
 def result_text(summary: ReplaySummary) -> str:
-    """How many checks change, and how."""
+    """Return the line that says how many checks change, and how."""
     checks = f"{_counted(summary.counts.checks, 'check')} asked again"
     if summary.is_unchanged:
         return f"{checks}: nobody gains or loses access"
@@ -72,12 +75,12 @@ def result_text(summary: ReplaySummary) -> str:
 
 
 def change_text(change: AccessChange, count: int) -> str:
-    """What so many checks do."""
+    """Return the verb phrase for a change, in the singular or plural."""
     return _CHANGES[change][count != 1]
 
 
 def notes_of(summary: ReplaySummary) -> Iterator[str]:
-    """What a reader must know to judge the result: the data that were used, and what is missing."""
+    """Yield the notes that qualify the result: which data was used, and what is missing."""
     counts = summary.counts
     at_moment = counts.checks - counts.at_present
     if at_moment:
@@ -110,29 +113,30 @@ def notes_of(summary: ReplaySummary) -> Iterator[str]:
 
 
 def group_text(key: GroupKey, group: FlipGroup) -> str:
-    """How many checks of a group change, and how."""
+    """Say how many checks of a group change, and how."""
     text = f"{_counted(group.checks, 'check')} {change_text(key.change, group.checks)}"
     return f"{text} (about {group.estimated:.0f}, as the log is a sample)" if group.is_sampled else text
 
 
 def question_texts(question: AskedQuestion, *, has_tenant: bool) -> tuple[str, str]:
-    """Who asked, and for what: ``user:ann`` and ``document:plan``."""
+    """Return the subject and the entity of a question, such as ``user:ann`` and ``document:plan``."""
     arguments = f"({', '.join(question.arguments)})" if question.arguments else ""
     tenant = f"{question.tenant}: " if has_tenant else ""
     return f"{tenant}{question.subject}", f"{question.entity}{arguments}"
 
 
 def reason_text(listed: ListedFlip) -> str:
-    """Why the answer changes: what holds now, and what used to allow it."""
+    """Say why an answer changes: what holds now, and what used to allow it."""
     facts = facts_until_now(listed)
     until_now = f"until now: {facts}" if facts else ""
     return "; ".join(filter(None, (listed.flip.reason, until_now)))
 
 
 def facts_until_now(listed: ListedFlip) -> str:
-    """The relationships and attributes that allowed a check that is not allowed any more."""
+    """Return the recorded facts that allowed a check, or an empty text if it was not allowed."""
     flip = listed.flip
     decision = flip.check.decision
+    # The evidence belongs to the recorded answer, which may differ from the baseline that was compared.
     if flip.before != CHECK_RESULT_ALLOWED or decision.can != CHECK_RESULT_ALLOWED:
         return ""
     more = [f"{len(decision.evidence) - _MAX_FACTS} more"] if len(decision.evidence) > _MAX_FACTS else []

@@ -20,26 +20,26 @@ _COLUMNS = ("change", "tenant", "subject", "permission", "entity", "before", "af
 
 
 class ReplayReport(Protocol):
-    """What is told of each flip, and of the whole at the end."""
+    """Receives each flip as it is found, and the summary at the end."""
 
     def add(self, flip: Flip) -> None:
-        """Tell of a flip."""
+        """Report a flip."""
         ...
 
     def finish(self, summary: ReplaySummary) -> None:
-        """Tell of the whole."""
+        """Report the summary."""
         ...
 
 
 class SummaryReport:
-    """Writes a text that is made of the summary."""
+    """Writes a report that is generated from the summary alone."""
 
     def __init__(self, emit: Emit, make: Callable[[ReplaySummary], Iterator[str]]) -> None:
         self._emit = emit
         self._make = make
 
     def add(self, flip: Flip) -> None:
-        """Nothing: the summary has it."""
+        """Do nothing, since the summary has the flips."""
 
     def finish(self, summary: ReplaySummary) -> None:
         """Write the text."""
@@ -58,7 +58,7 @@ class FlipLines:
         self._emit(f"{printable_json(json.dumps(_flip_value(flip), ensure_ascii=False))}\n")
 
     def finish(self, summary: ReplaySummary) -> None:
-        """Nothing is left to write."""
+        """Do nothing, since all flips are written."""
 
 
 class FlipTable:
@@ -74,7 +74,7 @@ class FlipTable:
         self._write([as_text_cell(printable(str(value[column]))) for column in _COLUMNS])
 
     def finish(self, summary: ReplaySummary) -> None:
-        """Nothing is left to write."""
+        """Do nothing, since all flips are written."""
 
     def _write(self, cells: Any) -> None:
         row = io.StringIO()
@@ -97,13 +97,17 @@ REPORTS: Mapping[str, Callable[[Emit], ReplayReport]] = {
     "jsonl": FlipLines,
     "csv": FlipTable,
 }
-"""What writes each form."""
+"""Creates the report of each format, by the format's name."""
 
 _BY_SUFFIX = {"txt": "text", "htm": "html", "ndjson": "jsonl"}
 
 
 def form_of(file: str) -> str:
-    """The form of a report by the name of its file, ``.gz`` aside. Raises ValueError for one that says nothing."""
+    """Return the format of a report from its file name, ignoring ``.gz``.
+
+    Raises:
+        ValueError: The suffix names no format.
+    """
     suffix = PurePath(file.lower().removesuffix(".gz")).suffix.removeprefix(".")
     form = _BY_SUFFIX.get(suffix, suffix)
     if form not in REPORTS:

@@ -11,16 +11,16 @@ from ringward.insight.replay.record_reader import DamagedLine, LoggedCheck
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED, CHECK_RESULT_DENIED, CheckResult
 
 MAX_LISTED = 2_000
-"""Questions that are kept of each permission and change; further ones are only counted."""
+"""How many questions are listed for each permission and change; further ones are only counted."""
 
-_MAX_IN_ALL = 50_000  # questions, of which each takes about 1 KB; beyond them a group has only its first ones
+_MAX_IN_ALL = 50_000  # listed questions, of about 1 KB each; beyond these, a group lists only its ``_FIRST``
 _FIRST = 20
 
 _ORDER = [*AccessChange]
 
 
 class GroupKey(NamedTuple):
-    """What flips have in common that are reported together."""
+    """The key by which flips are grouped in a report."""
 
     change: AccessChange
     entity_type: str
@@ -28,7 +28,11 @@ class GroupKey(NamedTuple):
 
 
 class AskedQuestion(NamedTuple):
-    """A question, however often it was asked. arguments: of rule calls."""
+    """The key of a question within a group, which its repeated checks share.
+
+    Attributes:
+        arguments: The arguments, if it calls a rule.
+    """
 
     tenant: str
     subject: str
@@ -38,7 +42,12 @@ class AskedQuestion(NamedTuple):
 
 @dataclass(slots=True)
 class ListedFlip:
-    """A question whose answer changes. flip: the first of its checks."""
+    """A question whose answer changes.
+
+    Attributes:
+        flip: The first of its checks.
+        checks: How many checks asked it.
+    """
 
     flip: Flip
     checks: int = 0
@@ -46,10 +55,12 @@ class ListedFlip:
 
 @dataclass(slots=True)
 class FlipGroup:
-    """The flips of one permission that go the same way.
+    """The flips of one permission in one direction.
 
-    estimated: how many such checks there were, if the log is a sample. listed: the first questions; they have
-    ``listed_checks`` of the checks.
+    Attributes:
+        estimated: How many such checks there really were, if the log is a sample.
+        listed: The first questions.
+        listed_checks: How many of the checks belong to these.
     """
 
     checks: int = 0
@@ -59,12 +70,12 @@ class FlipGroup:
 
     @property
     def is_whole(self) -> bool:
-        """True if all questions are listed."""
+        """Whether all questions are listed."""
         return self.listed_checks == self.checks
 
     @property
     def is_sampled(self) -> bool:
-        """True if there were more checks than records."""
+        """Whether there were more checks than records."""
         return self.estimated - self.checks >= 1
 
 
@@ -78,10 +89,17 @@ class SampledAnswers:
 
 @dataclass(slots=True)
 class ReplaySummary:
-    """What a replay found. schema, node: what was asked. original: the node that it is compared with, if another.
+    """What a replay found.
 
-    listed: questions in all groups. tenants: two at most. cut, damaged: see ``RecordReader``. unjudged: the first
-    distinct ones.
+    Attributes:
+        schema: The name of the new schema; empty for the node's latest.
+        node: The node that gave the new answers.
+        original: The node that gave the old answers, if that is another one.
+        listed: The number of listed questions in all groups.
+        tenants: At most two, which is enough to know whether reports must name tenants.
+        cut: See ``RecordReader``.
+        damaged: See ``RecordReader``.
+        unjudged: The first distinct checks that were not judged.
     """
 
     schema: str
@@ -99,22 +117,22 @@ class ReplaySummary:
 
     @property
     def is_complete(self) -> bool:
-        """True if every record was read and judged."""
+        """Whether every record was read and judged."""
         return not (self.counts.unjudged or self.damaged_count or self.cut)
 
     @property
     def is_unchanged(self) -> bool:
-        """True if it is known that no recorded check changes."""
+        """Whether it is certain that no recorded check changes."""
         return self.is_complete and not self.groups
 
     def add(self, batch: ReplayedBatch) -> Sequence[Flip]:
-        """Add the outcome of some checks; return the flips, with the reasons that are known by now."""
+        """Add the outcome of a batch, and return its flips with the reasons that are known by now."""
         self.counts.add(batch.counts)
         for unjudged in batch.unjudged:
             if len(self.unjudged) < _FIRST and unjudged not in self.unjudged:
                 self.unjudged.append(unjudged)
         if len(self.tenants) < 2:
-            self.tenants.update(check.decision.tenant_id for check in batch.checks[:1])  # all are of one
+            self.tenants.update(check.decision.tenant_id for check in batch.checks[:1])  # a batch has one tenant
         for check in batch.checks:
             answers = self.sampled.setdefault(check.decision.can, SampledAnswers())
             answers.checks += 1
@@ -122,16 +140,19 @@ class ReplaySummary:
         return [self._add_flip(flip) for flip in batch.flips]
 
     def wants_reason(self, check: LoggedCheck, change: AccessChange) -> bool:
-        """True if the question would be listed and is not yet. May be called from other threads."""
+        """Return whether a question would be listed and is not yet.
+
+        This may be called from other threads.
+        """
         group = self.groups.get(_key_of(check, change))
         return group is None or (self._has_room(group) and question_of(check) not in group.listed)
 
     def in_order(self) -> Sequence[tuple[GroupKey, FlipGroup]]:
-        """The groups: lost access first."""
+        """Return the groups in the order of a report, lost access first."""
         return sorted(self.groups.items(), key=lambda item: (_ORDER.index(item[0].change), *item[0][1:]))
 
     def checks_that(self, change: AccessChange) -> int:
-        """How many checks change in this way."""
+        """Return how many checks change in this way."""
         return sum(group.checks for key, group in self.groups.items() if key.change is change)
 
     def _has_room(self, group: FlipGroup) -> bool:
@@ -146,23 +167,25 @@ class ReplaySummary:
         if question not in group.listed:
             if not self._has_room(group):
                 return flip
-            flip.check.decision.ClearField("context")  # which may be large, and has served its purpose
+            # The flip is kept until the end. Its context may be large, and is no longer needed.
+            flip.check.decision.ClearField("context")
             group.listed[question] = ListedFlip(flip)
             self.listed += 1
         listed = group.listed[question]
         listed.checks += 1
         group.listed_checks += 1
+        # No reason is requested for a question that is already listed, so use that of its first check.
         return flip if flip.reason else flip._replace(reason=listed.flip.reason)
 
 
 def question_of(check: LoggedCheck) -> AskedQuestion:
-    """The question that a record is about."""
+    """Return the question of a record."""
     decision = check.decision
     return AskedQuestion(decision.tenant_id, decision.subject, decision.entity, tuple(decision.arguments))
 
 
 def answer_text(result: CheckResult) -> str:
-    """A result in one word."""
+    """Return a result as one word."""
     return {CHECK_RESULT_ALLOWED: "allowed", CHECK_RESULT_DENIED: "denied"}.get(result, "failed")
 
 
@@ -171,6 +194,6 @@ def _key_of(check: LoggedCheck, change: AccessChange) -> GroupKey:
 
 
 def _weight(check: LoggedCheck) -> float:
-    """For how many checks a record stands."""
+    """Return how many checks a sampled record stands for."""
     rate = check.decision.sampling_rate
     return 1 / rate if 0 < rate < 1 else 1
