@@ -43,11 +43,10 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
     def get_queryset(self, request: Any) -> Any:
         """Return the rows that the user may view."""
         rows = super().get_queryset(request)
-        return (
-            rows
-            if getattr(request, "ringward_checks_object", None) is self
-            else self.ringward_rows(request, "view", rows)
-        )
+        # ``get_object`` checks its one row instead.
+        if getattr(request, "ringward_checks_object", None) is self:
+            return rows
+        return self.ringward_rows(request, "view", rows)
 
     def get_search_results(self, request: Any, queryset: Any, search_term: str) -> Any:
         """Report a ``get_queryset()`` that bypasses the mixin. Each list and autocomplete calls this method."""

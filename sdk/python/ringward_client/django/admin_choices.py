@@ -34,7 +34,8 @@ class Choices:
                 continue
             key = self._rules.key(type(form.instance), name)
             limits = (self._visible(field.queryset.model), key and self._settable(key))
-            if allowed := Q(*(Q(pk__in=rows.values("pk")) for rows in limits if rows is not None)):
+            allowed = Q(*(Q(pk__in=rows.values("pk")) for rows in limits if rows is not None))
+            if allowed:
                 field.queryset = field.queryset.filter(allowed | _present(form, name))
                 if isinstance(field.widget, ForeignKeyRawIdWidget):
                     field.widget.label_and_url_for_value = partial(_label, field, field.widget.label_and_url_for_value)

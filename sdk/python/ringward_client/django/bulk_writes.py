@@ -81,7 +81,8 @@ def _update(rows: Any, /, **values: Any) -> Any:
     rules = enforced_rules.get()
     if isinstance(rules, BulkRules) and not (rows.query.is_sliced or rows.query.combinator):  # which Django refuses
         for name, value in values.items():
-            if value is not None and (key := rules.key(rows.model, name)):
+            key = None if value is None else rules.key(rows.model, name)
+            if key:
                 rules.report(key, partial(_updated, rows, key, value))
     return _unchecked_update(rows, **values)
 

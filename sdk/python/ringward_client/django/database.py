@@ -48,16 +48,11 @@ class DjangoDatabase:
     @property
     def watches(self) -> Sequence[Watch]:
         """See Database. Versions include ``all_rows``, which tells these triggers from those of 0.3.0."""
-        return [
-            watch._replace(version=digest(watch.version, options))
-            if (
-                options := sorted(
-                    f"{each.manager.key} {each.manager.all_rows}" for each in watch.sources if each.manager
-                )
-            )
-            else watch
-            for watch in plain_watches(is_sqlite=connections[self._using].vendor == "sqlite")
-        ]
+        watches = []
+        for watch in plain_watches(is_sqlite=connections[self._using].vendor == "sqlite"):
+            options = sorted(f"{each.manager.key} {each.manager.all_rows}" for each in watch.sources if each.manager)
+            watches.append(watch._replace(version=digest(watch.version, options)) if options else watch)
+        return watches
 
     @property
     def table_names(self) -> Collection[str]:
@@ -122,11 +117,14 @@ class DjangoTransaction:
         key = source.key.attname
         value = source.value.attname
         rows = source_rows(source, self._connection.alias).values_list(_spelled(source.key), _spelled(source.value))
-        if subjects and len(values := keys_of(subjects, partial(key_of, source.value))) == len(subjects):
-            rows = rows.filter(**{f"{value}__in": values})
+        if subjects:
+            values = keys_of(subjects, partial(key_of, source.value))
+            if len(values) == len(subjects):
+                rows = rows.filter(**{f"{value}__in": values})
         if ids is not None:
             rows = rows.filter(**{f"{key}__in": keys_of(ids, partial(key_of, source.key))})
-        if (manager := source.manager) and manager.all_rows is None:
+        manager = source.manager
+        if manager and manager.all_rows is None:
             assert self._counts_hidden
             if not rows.exclude(*manager.conditions).exists() or not self._counts_hidden(self, source):
                 rows = rows.none() if manager.refusal else rows.filter(*manager.conditions)
@@ -183,7 +181,8 @@ class _DjangoCatalog:
 
 def _spelled(field: Any) -> Any:
     """Select a foreign key as the primary key of its row spells it."""
-    if not (field.is_relation and (key := caseless_key(field))):
+    key = caseless_key(field) if field.is_relation else None
+    if not key:
         return field.attname
     row = models.QuerySet(key.model).filter(pk=models.OuterRef(field.attname))
     return Coalesce(models.Subquery(row.values("pk")), field.attname, output_field=key)

@@ -151,7 +151,9 @@ def _sources(model: Any, entity_type: str, entity: Entity) -> Iterator[Source]:
         rows, manager = _manager_filter(entity_type, related, field=field, source=source)
         compared = (each.name for each in related.where.values() if isinstance(each, models.F))
         rows &= Restriction(reads=[(_column(table, each), None) for each in compared])
-        if value.is_relation and (spelled := caseless_key(value)):  # the subject's row has its id
+        # Under a caseless collation the id is spelled as in the subject's row, so that row's key is watched too.
+        spelled = caseless_key(value) if value.is_relation else None
+        if spelled:
             rows &= Restriction([models.Q((f"{value.attname}__isnull", False))], [(spelled, value)])
         yield source._replace(requires=related.requires, manager=manager).restricted(rows, _own_rows(model, field, key))
     for name, column in entity.attributes.items():
@@ -170,7 +172,8 @@ def _path(model: Any, path: str) -> tuple[Any, Any, Any]:
         key, value = (
             table._meta.get_field(each) for each in (forward.m2m_field_name(), forward.m2m_reverse_field_name())
         )
-        key, value = (key, value) if forward is field else (value, key)
+        if forward is not field:
+            key, value = value, key
     elif _is_reverse_key(field) or _is_generic(field):
         table = field.related_model._meta.concrete_model
         key = _column(table, field.object_id_field_name if _is_generic(field) else field.field.name)

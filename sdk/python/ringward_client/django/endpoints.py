@@ -106,7 +106,10 @@ class Endpoint:
         if (self.method == "options" and is_stock(handler)) or module_of(handler) == "rest_framework.routers":
             return Target.METADATA
         if self.action == "create":
-            return Target.UNKNOWN if self._mapped and not getattr(view, "ringward_parent", None) else Target.NEW_ROW
+            # A mapping suggests a check, but a new row has nothing to check unless it has a parent.
+            if self._mapped and not getattr(view, "ringward_parent", None):
+                return Target.UNKNOWN
+            return Target.NEW_ROW
         if self.action == "list":
             return Target.LIST if has_queryset(view) else Target.UNKNOWN
         if self.action in OBJECT_ACTIONS:
@@ -114,7 +117,8 @@ class Endpoint:
         return self._target_if_mapped() if self._mapped else Target.UNKNOWN
 
     def _target_if_mapped(self) -> Target:
-        view, detail = self.view, getattr(self.view, "detail", None)  # routers set it
+        view = self.view
+        detail = getattr(view, "detail", None)  # routers set it
         of_parent = getattr(getattr(view, "ringward_parent", None), "lookups", {}).values()
         names_row = bool({*view.kwargs} - {"format", "version", *of_parent}) if detail is None else detail
         is_list = self.method in ("get", "head") and not names_row and has_queryset(view)

@@ -76,7 +76,8 @@ class FormChoices:
         # The mapping is meant for the view's own model. For another it is unknown, so both names must allow.
         is_own = self._is_own(model)
         names = [self._to_view] if is_own else sorted({"view", self._to_view})
-        found = [rows for name in names if (rows := self._permitted(name, model)) is not None]
+        candidates = [self._permitted(name, model) for name in names]
+        found = [rows for rows in candidates if rows is not None]
         if found:
             return found[0] if len(found) == 1 else found[0] & found[1]
         if keys := [key for key in parent_keys if issubclass(model, key.model) and key not in followed]:

@@ -79,7 +79,8 @@ class GuardedView:
     def __init__(self, request: Any, view: Any) -> None:
         self.user = request.user
         self.endpoint: Callable[[str], Endpoint] = cache(lambda method: Endpoint(view, method))
-        self._view, self._own = view, self.endpoint(request.method)
+        self._view = view
+        self._own = self.endpoint(request.method)
         self._parent: Parent | None = getattr(view, "ringward_parent", None)
         self._allowed: set[tuple[str, Any, Any]] = set()
         self._condition = cache(self._new_condition)
@@ -199,11 +200,14 @@ class GuardedView:
 
     def _wrap_queryset(self) -> None:
         """Restrict ``queryset``, ``filter_queryset()`` and ``get_queryset()``, which starts from the original."""
-        attributes, original = vars(self._view), getattr(self._view, "queryset", None)
+        attributes = vars(self._view)
+        original = getattr(self._view, "queryset", None)
         restricted = SimpleLazyObject(lambda: self._restricted(original))
 
         def get_queryset(get: Any, /, *args: Any, **kwargs: Any) -> Any:
-            if is_swapped := attributes.get("queryset") is restricted:
+            # Let the method start from the unrestricted queryset. Its result is restricted below.
+            is_swapped = attributes.get("queryset") is restricted
+            if is_swapped:
                 attributes["queryset"] = original
             try:
                 rows = get(*args, **kwargs)
@@ -236,7 +240,9 @@ class GuardedView:
         """Return the rows under the URL's parent on which the user has the request's permission."""
         checks = checks and self._own.mark != "public"
         if isinstance(rows, QuerySet | Manager):
-            rows, condition = rows.all(), self._full_condition(rows.model, checks=checks)
+            model = rows.model
+            rows = rows.all()
+            condition = self._full_condition(model, checks=checks)
             try:
                 return rows.filter(condition) if condition else rows
             except (TypeError, NotSupportedError):  # a slice or a union

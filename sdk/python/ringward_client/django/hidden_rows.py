@@ -93,7 +93,10 @@ class DjangoDelivery(Delivery):
     def settle(self, kinds: Collection[str]) -> None:
         """Store those meanings of some types that only Ringward's relationships tell. The first process wins."""
         for source in ambiguous_sources():
-            if source.manager.type not in kinds or (key := (*self._place, source.manager.key)) in _settled:
+            if source.manager.type not in kinds:
+                continue
+            key = (*self._place, source.manager.key)
+            if key in _settled:
                 continue
             with self.database.transaction(is_snapshot=True) as transaction:
                 if _meaning(transaction, source) != _AS_DELIVERED:
@@ -121,7 +124,10 @@ def store_meanings(using: str) -> None:
             return  # a role may run migrations of its own without access to the outbox
         for source in _sources():
             option = source.manager.all_rows
-            meaning = _meaning(transaction, source) if option is None else _ALL if option else _SHOWN
+            if option is None:
+                meaning = _meaning(transaction, source)
+            else:
+                meaning = _ALL if option else _SHOWN
             if option is None and meaning != _UNKNOWN:
                 transaction.execute(_INSERT, [meaning, _PREFIX + source.manager.key])
             if meaning in (_ALL, _SHOWN):

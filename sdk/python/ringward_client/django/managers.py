@@ -120,7 +120,9 @@ def _is_constant(manager: Any, rows: Any) -> bool:
     names = [*_ENTRY_POINTS]
     owners = [manager.model, *bases]
     for name in names:  # grows by the attributes that the methods use
-        if name[0].isupper() and (values := [*_class_attributes(owners, name)]):
+        # A capitalized name is taken for a class constant or an enum, if some class has it.
+        values = [*_class_attributes(owners, name)] if name[0].isupper() else []
+        if values:
             if not all(isinstance(each, str | int | tuple | list | frozenset | Enum | EnumType) for each in values):
                 return False
             owners += filter(isclass, values)

@@ -35,7 +35,8 @@ def permits_of(query: Any) -> Iterator[Permit]:
     if permit := getattr(query, "ringward_permit", None):
         yield permit
     for leaf in query.where.leaves():
-        if _is_lazy(leaf) and (permit := leaf.lhs.permit()):
+        permit = leaf.lhs.permit() if _is_lazy(leaf) else None
+        if permit:
             yield permit
         for inner in (getattr(leaf, "rhs", None), getattr(getattr(leaf, "lhs", None), "query", None)):
             if hasattr(inner, "where"):

@@ -28,7 +28,8 @@ def guarded_views(patterns: Iterable[Any]) -> Iterator[Any]:
     for function, arguments in routed_views(patterns):
         if any(has_guard(each, "is_ringward_guard") for each in classes_of(function)):
             view = function.cls(**getattr(function, "view_initkwargs", function.initkwargs))
-            view.kwargs, view.action_map = dict.fromkeys(arguments, ""), getattr(function, "actions", None)
+            view.kwargs = dict.fromkeys(arguments, "")
+            view.action_map = getattr(function, "actions", None)
             for method, action in (view.action_map or {}).items():
                 setattr(view, method, getattr(view, action))
             yield view

@@ -73,7 +73,8 @@ class SerializerRules:
         model = model_of(serializer)
         source = field.source or name
         rules.report_open_keys(model, lambda key: source in (key.name, key.attname))
-        key, rows = rules.key(model, source), updated_rows(serializer)
+        key = rules.key(model, source)
+        rows = updated_rows(serializer)
         if key and rows is not None and not isinstance(field, Serializer):
             _restrict_key(field, key=key, present=[getattr(row, key.attname, None) for row in rows], rules=rules)
         elif isinstance(field, RelatedField | ManyRelatedField):

@@ -88,7 +88,8 @@ def _refusals(view: Any) -> Iterator[str]:
 def _mistakes(view: Any) -> Iterator[str]:
     name = type(view).__name__
     parent = getattr(view, "ringward_parent", None)
-    if parent and (problem := parent.problem(view)):
+    problem = parent.problem(view) if parent else ""
+    if problem:
         yield f"{name}.ringward_parent {problem}"
     for key in vars(type(view)).get("ringward_permissions", ()):  # an inherited mapping may serve other views too
         if key not in ("view", "change", "delete", *ASYNC_NAMES) and not hasattr(type(view), key):
@@ -115,7 +116,8 @@ def _open_creates(view: Any) -> Iterator[Finding]:
 
 def _views(patterns: Iterable[Any]) -> Iterator[Finding]:
     for function, _ in routed_views(patterns):
-        if _skips_guard(classes := classes_of(function)):
+        classes = classes_of(function)
+        if _skips_guard(classes):
             is_new = any(has_guard(each, "is_ringward_guard") for each in classes)
             guard = "RingwardGuard" if is_new else "RingwardPermission"
             problem = f"admits every signed-in user before {guard} is asked; put {guard} first in |"
@@ -128,7 +130,8 @@ def _views(patterns: Iterable[Any]) -> Iterator[Finding]:
 def _overrules_guard(permission: Any) -> bool:
     """Whether it has the form ``RingwardGuard | Other``, and ``Other`` is known to allow every row."""
     stock = import_module("rest_framework.permissions")
-    if not (operands := operands_of(permission)) or permission.operator_class is not stock.OR:
+    operands = operands_of(permission)
+    if not operands or permission.operator_class is not stock.OR:
         return False
     allows_rows = getattr(operands[1], "has_object_permission", None) is stock.BasePermission.has_object_permission
     return has_guard(operands[0], "is_ringward_guard") and allows_rows and _admits_all(operands[1])
@@ -160,7 +163,8 @@ def _managers() -> Iterator[Finding]:
                 table = getattr(field, "through", None) or field.remote_field.through
                 columns = related.where
                 remedy = "select the rows with where="
-            elif field.concrete and has_own_permissions(table := field.related_model):
+            elif field.concrete and has_own_permissions(field.related_model):
+                table = field.related_model
                 columns = table.__ringward__.attributes.values()
                 remedy = "declare the manager's columns as attributes, and test them in the schema"
             else:

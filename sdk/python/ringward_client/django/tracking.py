@@ -50,8 +50,10 @@ def wrapped_types(using: str) -> WrappedTypes:
 def tracker_of(connection: Any) -> Tracker:
     """Return the tracker of a connection, which is its first execute wrapper: Django removes the last."""
     wrappers = connection.execute_wrappers
-    if not (found := next((each for each in wrappers if isinstance(each, Tracker)), None)):
-        wrappers.insert(0, found := Tracker(connection))
+    found = next((each for each in wrappers if isinstance(each, Tracker)), None)
+    if not found:
+        found = Tracker(connection)
+        wrappers.insert(0, found)
     return found
 
 
@@ -66,7 +68,9 @@ class Tracker:
 
     def __call__(self, execute: Callable[..., Any], statement: Any, values: Any, many: bool, context: Any) -> Any:
         """Run a statement."""
-        connection, cursor, text = self._connection, context["cursor"], str(statement)
+        connection = self._connection
+        cursor = context["cursor"]
+        text = str(statement)
         if self.migration:
             self.migration.before(text)
             result = execute(statement, values, many, context)
@@ -106,7 +110,10 @@ class Tracker:
     def _deliver(self) -> None:
         if not self._connection.in_atomic_block and _is_in_transaction(self._connection.connection):
             return
-        receipts, entities, self._receipts, self._entities = self._receipts, self._entities, set(), set()
+        receipts = self._receipts
+        entities = self._entities
+        self._receipts = set()
+        self._entities = set()
         if (receipts or entities) and may_deliver(self._connection.alias):
             deliver_committed(delivery_of(self._connection.alias), receipts, entities)
 
@@ -141,8 +148,12 @@ def _before_migrations(*, using: str, **_: object) -> None:
 
 
 def _after_migrations(*, using: str, **_: object) -> None:
-    if connections[using].vendor not in DIALECTS or not (tracker := tracker_of(connections[using])).migration:
-        return  # as after flush
+    if connections[using].vendor not in DIALECTS:
+        return
+    tracker = tracker_of(connections[using])
+    # ``flush`` sends this signal too, without a migration.
+    if not tracker.migration:
+        return
     migration = tracker.migration
     tracker.migration = None
     with atomic(using):
@@ -151,7 +162,8 @@ def _after_migrations(*, using: str, **_: object) -> None:
         with suppress(Exception):  # the first delivery does it otherwise, and reports the failure
             delivery_of(using).settle(declarations())
     types = _wrapped[using, connections[using].settings_dict["NAME"]] = WrappedTypes()
-    if (found := audit(DjangoDatabase(using), DjangoTransaction(using))).types:
+    found = audit(DjangoDatabase(using), DjangoTransaction(using))
+    if found.types:
         found.logged()
     else:
         types.valid_until = math.inf  # so that tests which count queries never meet the lookup

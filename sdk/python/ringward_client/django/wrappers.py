@@ -202,7 +202,8 @@ def _restricted(queryset: Any, keys: Sequence[object], using: str) -> Any:
     picking = []
     for condition in query.where.children:
         with suppress(EmptyResultSet, FullResultSet):
-            picking += [condition] if is_unstable(query.get_compiler(using).compile(condition)[0]) else []
+            if is_unstable(query.get_compiler(using).compile(condition)[0]):
+                picking.append(condition)
     query.where.children = [each for each in query.where.children if not any(each is one for one in picking)]
     return queryset if connections[using].vendor == "sqlite" and not picking else restricted  # it has only one writer
 
