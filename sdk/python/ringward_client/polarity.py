@@ -16,7 +16,7 @@ _Use = tuple[str, str, bool]  # an entity type, one of its members, and whether 
 
 
 def negations(schema: Any, kind: str, relation: str) -> set[bool]:
-    """Return the set of a relation's polarities in a ``base.v1.SchemaDefinition``: True if it denies, False if it grants.
+    """Return a relation's polarities in a ``base.v1.SchemaDefinition``: True if a use denies, False if one grants.
 
     An application may check any permission, even one that others exclude, and any relation that no permission uses.
     """

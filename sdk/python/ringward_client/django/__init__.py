@@ -1,4 +1,21 @@
-"""Ringward in Django: a backend, a filter for querysets, the outbox of declared models, and guards."""
+"""Ringward in Django: a backend, a filter for querysets, the outbox of declared models, and guards.
+
+An outage raises or gives 503, and never looks like a denial. ``RingwardGuard`` decides before a handler runs, and
+refuses a handler that it cannot decide (docs/adr/0028). Delivery itself is in ../outbox/.
+
+    checks, lists     backend.py, entity_types.py, expressions.py, queries.py
+    declarations      declared.py, managers.py (their filters), hidden_rows.py (whether hidden rows count)
+    the outbox        outbox.py, database.py, tracking.py (commits, migrations), wrappers.py (until there are triggers)
+    REST framework    rest_framework.py (exports), guard.py, endpoints.py (what to check), views.py, parents.py,
+                      serializers.py, form_choices.py, results.py, responses.py
+    the admin         admin.py, admin_choices.py
+    foreign keys      foreign_keys.py (enforces ``requires``), bulk_writes.py
+    warnings          system_checks.py, ineffective.py, routed_views.py, unguarded.py
+    tests             testing.py
+    frozen            legacy/ (``RingwardPermission`` and ``RingwardFilter``)
+
+Start at backend.py for checks, at outbox.py for declared models, or at guard.py for the REST framework.
+"""
 
 from .backend import Backend, Middleware, client, permitted
 from .entity_types import check_types

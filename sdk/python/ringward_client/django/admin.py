@@ -29,9 +29,12 @@ _responding_to_outages = decorator_from_middleware(Middleware)
 
 
 class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no types
-    """Staff need the usual permission on the model, and the permission of the same name on each row.
+    """Restricts a ``ModelAdmin`` to the rows that Ringward permits.
 
-    ringward_permissions: the schema's names for ``view``, ``change`` and ``delete``, where they differ.
+    Staff need the usual permission on the model, and the permission of the same name on each row.
+
+    Attributes:
+        ringward_permissions: The schema's names for ``view``, ``change`` and ``delete``, where they differ.
     """
 
     ringward_permissions: ClassVar[Mapping[str, str]] = {}
@@ -49,7 +52,10 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         return self.ringward_rows(request, "view", rows)
 
     def get_search_results(self, request: Any, queryset: Any, search_term: str) -> Any:
-        """Report a ``get_queryset()`` that bypasses the mixin. Each list and autocomplete calls this method."""
+        """Search as usual, but report a ``get_queryset()`` that bypasses the mixin.
+
+        The test is here because every list and autocomplete calls this method.
+        """
 
         def has_hidden_rows() -> bool:
             visible = self.ringward_rows(request, "view", QuerySet(self.model, using=queryset._db))
@@ -72,19 +78,19 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         return found if found is not None and self._allows(request, "view", found) else None
 
     def has_view_permission(self, request: Any, obj: Any = None) -> bool:
-        """See the class."""
+        """Return whether the user has ``view`` on the model and on the row."""
         return super().has_view_permission(request, obj) and self._allows(request, "view", obj)
 
     def has_change_permission(self, request: Any, obj: Any = None) -> bool:
-        """See the class."""
+        """Return whether the user has ``change`` on the model and on the row."""
         return super().has_change_permission(request, obj) and self._allows(request, "change", obj)
 
     def has_delete_permission(self, request: Any, obj: Any = None) -> bool:
-        """See the class."""
+        """Return whether the user has ``delete`` on the model and on the row."""
         return super().has_delete_permission(request, obj) and self._allows(request, "delete", obj)
 
     def save_form(self, request: Any, form: Any, change: bool) -> Any:
-        """Refuse a row of ``list_editable``, for which Django asks only about the model."""
+        """Refuse a row of ``list_editable`` that the user may not change, since Django checks only the model."""
         if change and not self._allows(request, "change", form.instance):
             raise PermissionDenied
         return super().save_form(request, form, change)
@@ -124,7 +130,7 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         }
 
     def get_form(self, request: Any, obj: Any = None, change: bool = False, **kwargs: Any) -> Any:
-        """Return a form whose choices are the rows that the user may view and set, and the present ones."""
+        """Return a form whose choices are the rows that the user may view and set, and those already selected."""
         return restricted_form(super().get_form(request, obj, change, **kwargs), self._choices(request))
 
     def get_changelist_formset(self, request: Any, **kwargs: Any) -> Any:
@@ -140,7 +146,7 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
         return kwargs
 
     def get_list_filter(self, request: Any) -> list[Any]:
-        """Return filters that offer, of guarded models, only what the visible rows refer to."""
+        """Return the list filters, in which those of guarded models offer only what the visible rows refer to."""
         filters = [*super().get_list_filter(request)]
         for place, each in enumerate(filters):
             path, create = each if isinstance(each, tuple | list) else (each, FieldListFilter.create)
@@ -162,7 +168,7 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
 
     @property
     def urls(self) -> list[Any]:
-        """All URLs, including those that a subclass adds. Their views report foreign keys that the user may not set."""
+        """All URLs, including those that a subclass adds, with views that report foreign keys the user may not set."""
         urls = [*super().urls]
         for url in urls:
             if url.callback and not iscoroutinefunction(url.callback):

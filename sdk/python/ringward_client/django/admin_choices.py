@@ -18,7 +18,11 @@ from .foreign_keys import KeyRules
 
 
 class Choices:
-    """The choices of one request. visible: returns a model's rows that the user may view; None if it is not guarded."""
+    """Restricts the choices in the forms of one request.
+
+    Args:
+        visible: Returns the rows of a model that the user may view; None if the model is not guarded.
+    """
 
     def __init__(self, user: Any, visible: Callable[[Any], Any]) -> None:
         self._rules = KeyRules(user)
@@ -26,7 +30,10 @@ class Choices:
         self._settable = cache(self._rules.settable)
 
     def restrict(self, form: Any) -> None:
-        """Restrict the fields of a form instance. Those of its class may be shared between requests."""
+        """Restrict the fields of a form instance.
+
+        The fields of its class are left alone, since requests may share them.
+        """
         if _is_superuser(self._rules.user):
             return
         for name, field in form.fields.items():
@@ -37,6 +44,7 @@ class Choices:
             allowed = Q(*(Q(pk__in=rows.values("pk")) for rows in limits if rows is not None))
             if allowed:
                 field.queryset = field.queryset.filter(allowed | _present(form, name))
+                # This widget shows the name of whichever row's id is submitted.
                 if isinstance(field.widget, ForeignKeyRawIdWidget):
                     field.widget.label_and_url_for_value = partial(_label, field, field.widget.label_and_url_for_value)
         if hasattr(form, "hand_clean_DELETE"):
@@ -70,7 +78,8 @@ def _present(form: Any, name: str) -> Any:
     """Match the rows that a field refers to already, so that saving the form keeps them."""
     row = form.instance
     field = form.fields[name]
-    if row._state.adding:  # the initial values come from the URL
+    # The initial values of a new row come from the URL, so they cannot be trusted.
+    if row._state.adding:
         return Q()
     if any(each.name == name and each.is_relation for each in row._meta.get_fields()):
         return Q(pk__in=QuerySet(type(row)).filter(pk=row.pk).values(f"{name}__pk"))
@@ -79,6 +88,7 @@ def _present(form: Any, name: str) -> Any:
 
 
 def _label(field: Any, label: Callable[[Any], tuple[str, str]], value: Any) -> tuple[str, str]:
+    """Return a raw id widget's label and URL, or empty ones for a row that is not among the choices."""
     try:
         field.to_python(value)
     except ValidationError:

@@ -35,22 +35,30 @@ _is_name = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}").fullmatch
 
 
 def client(using: str | None = None) -> Client:
-    """Return the client of the setting ``RINGWARD``, or in tests ``RINGWARD_TEST``. using: the database it is for."""
+    """Return the client of the setting ``RINGWARD``, or in tests that of ``RINGWARD_TEST``.
+
+    Args:
+        using: The alias of the database that the client is for.
+    """
     return _client_of(client_setting(using))
 
 
 class Backend(BaseBackend):  # type: ignore[misc]  # Django has no types
-    """Answers ``user.has_perm(name, obj)``. The name is a permission of the schema, or ``app.PERMISSION_model``."""
+    """An authentication backend that answers ``user.has_perm(name, obj)``.
+
+    The name is a permission of the schema, or ``app.PERMISSION_model``.
+    """
 
     def has_perm(self, user_obj: Any, perm: str, obj: Any = None) -> bool:
-        """Return False without an object, for an inactive user, and for a model or permission outside the schema.
+        """Return whether the user has the permission on the object.
 
-        Raises CallFailed, ImproperlyConfigured.
+        It is False without an object, for an inactive user, and for a model or permission outside the schema. Raises
+        CallFailed and ImproperlyConfigured.
         """
         return bool(_check(user_obj, perm, obj, getattr(obj, "pk", None)))
 
     async def ahas_perm(self, user_obj: Any, perm: str, obj: Any = None) -> bool:
-        """``has_perm`` for asynchronous views."""
+        """Return the result of ``has_perm``, for asynchronous views."""
         return await sync_to_async(self.has_perm)(user_obj, perm, obj)
 
 
@@ -66,20 +74,23 @@ class Middleware(MiddlewareMixin):  # type: ignore[misc]  # Django has no types
 
 
 def allows(user: Any, permission: str, obj: Any) -> bool:
-    """As ``user.has_perm``, but no other backend can allow."""
+    """Return what ``user.has_perm`` would, except that no other backend can allow."""
     return _is_superuser(user) or Backend().has_perm(user, permission, obj)
 
 
 def verdict(user: Any, permission: str, model: Any, key: object) -> bool | None:
-    """As ``allows``, but None for a model or permission outside the schema."""
+    """Return what ``allows`` would, or None for a model or permission outside the schema."""
     return _is_superuser(user) or _check(user, permission, model, key)
 
 
 def permitted(user: Any, permission: str, queryset: Q, *, limit: int | None = None, **options: Unpack[Options]) -> Q:
-    """Return the queryset restricted to the rows on which the user has the permission. Raises TooMany.
+    """Return the queryset restricted to the rows on which the user has the permission.
 
     As with ``has_perm``, an inactive user gets no rows and a superuser all. The declared columns of the model are
     tested in the query, so that the rows need not be listed.
+
+    Raises:
+        TooMany: The filter has more values than the limit.
     """
     rows: Any = queryset
     if _is_superuser(user):
@@ -128,7 +139,7 @@ def _is_superuser(user: Any) -> bool:
 
 
 def _subject_of(user: Any) -> str:
-    """Empty for a user who may do nothing."""
+    """Return the user's ``type:id``; empty for a user who may do nothing."""
     if getattr(user, "is_anonymous", False):
         return str(getattr(settings, "RINGWARD_ANONYMOUS", None) or "")
     if not user.is_active:
@@ -139,9 +150,13 @@ def _subject_of(user: Any) -> str:
 
 
 def _permission_of(name: str, model: Any) -> str:
-    """The permission of the schema; empty for a name of another application, or one that no schema can have."""
+    """Return the schema's permission for a Django permission name.
+
+    It is empty for a name of another application, or for one that no schema can have.
+    """
     label, dot, permission = name.rpartition(".")
     if dot:
+        # The name may be that of a proxy or of its concrete model. The shortest result has lost its model suffix.
         metas = [meta for meta in (model._meta, model._meta.concrete_model._meta) if meta.app_label == label]
         names = [permission.removesuffix(f"_{meta.model_name}") for meta in metas]
         permission = min(names, key=len, default="")

@@ -20,14 +20,23 @@ from .wrappers import _database_of
 
 
 class BulkRules(KeyRules):
-    """Also reports bulk writes. place: names the view in reports."""
+    """``KeyRules`` that also report bulk writes.
+
+    Args:
+        place: Names the view in reports.
+    """
 
     def __init__(self, user: Any, place: str) -> None:
         super().__init__(user)
         self._place = place
 
     def report(self, key: Any, new_values: Callable[[], set[Any]], *, new_rows: Iterable[Any] = ()) -> None:
-        """Report values that the user may not set. new_rows: those that the same statement creates."""
+        """Report values that the user may not set a key to.
+
+        Args:
+            new_values: Returns the values. It is called only if the result matters.
+            new_rows: The rows that the same statement creates.
+        """
 
         def is_forbidden() -> bool:
             created = [*self.created_ids(key), *(row.pk for row in new_rows if isinstance(row, key.related_model))]
@@ -67,7 +76,10 @@ def _assigned(rows: list[Any], key: Any, *, using: str, may_exist: bool) -> set[
 
 
 def _updated(rows: Any, key: Any, value: Any) -> set[Any]:
-    """As ``_assigned``, for ``update()``. The database evaluates the value, since it may be an expression."""
+    """Return the values that ``update()`` gives a key, except where it stays the same.
+
+    The database evaluates the value, since it may be an expression.
+    """
     if not hasattr(value, "resolve_expression"):
         value = Value(value.pk if isinstance(value, Model) else value, key.target_field)
     rows = rows.using(_database_of(rows)).order_by().annotate(ringward_new=ExpressionWrapper(value, key.target_field))
@@ -77,7 +89,10 @@ def _updated(rows: Any, key: Any, value: Any) -> set[Any]:
 
 @wraps(_unchecked_update := QuerySet.update)
 def _update(rows: Any, /, **values: Any) -> Any:
-    """``bulk_update()`` and a related manager's ``add()`` and ``set()`` call this too."""
+    """Report forbidden keys, then update.
+
+    ``bulk_update()`` and a related manager's ``add()`` and ``set()`` call this too.
+    """
     rules = enforced_rules.get()
     if isinstance(rules, BulkRules) and not (rows.query.is_sliced or rows.query.combinator):  # which Django refuses
         for name, value in values.items():
@@ -93,6 +108,7 @@ def _bulk_create(rows: Any, objs: Iterable[Any], *args: Any, **options: Any) -> 
     if not (isinstance(rules, BulkRules) and rules.permissions):
         return _unchecked_bulk_create(rows, objs, *args, **options)
     objs = [*objs]
+    # With ``ignore_conflicts`` or ``update_conflicts``, an object may stand for a row that exists already.
     may_exist = any((*args[1:3], options.get("ignore_conflicts"), options.get("update_conflicts")))
     created = objs if rules.is_target(rows.model) and not may_exist else []
     for key in (each for each in rules.permissions if issubclass(rows.model, each.model)):

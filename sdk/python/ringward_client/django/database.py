@@ -1,4 +1,4 @@
-"""The outbox in a database of Django: its columns and its transactions."""
+"""Implements the outbox's database interface with Django."""
 
 from __future__ import annotations
 
@@ -24,11 +24,17 @@ from .declared import all_rows, caseless_key, declarations, source_rows
 from .expressions import key_of, target_of
 
 CountsHidden = Callable[["DjangoTransaction", Source], bool]
-"""Decides for a source without ``all_rows``; see ``hidden_rows``. Only reading such a source needs it."""
+"""Decides whether hidden rows count for a source without ``all_rows``; see hidden_rows.py.
+
+It is needed only to read such a source.
+"""
 
 
 class DjangoDatabase:
-    """Implements ``Database``. Its transactions use the connection that ``RINGWARD_DELIVERY_DATABASES`` names."""
+    """Implements ``Database``.
+
+    Its transactions use the connection that ``RINGWARD_DELIVERY_DATABASES`` names.
+    """
 
     sleep = staticmethod(time.sleep)
     install_step = "run manage.py migrate"
@@ -47,7 +53,10 @@ class DjangoDatabase:
 
     @property
     def watches(self) -> Sequence[Watch]:
-        """See Database. Versions include ``all_rows``, which tells these triggers from those of 0.3.0."""
+        """The watches of the declarations.
+
+        Their versions include ``all_rows``, which distinguishes these triggers from those of 0.3.0.
+        """
         watches = []
         for watch in plain_watches(is_sqlite=connections[self._using].vendor == "sqlite"):
             options = sorted(f"{each.manager.key} {each.manager.all_rows}" for each in watch.sources if each.manager)
@@ -60,39 +69,48 @@ class DjangoDatabase:
         return {split_identifier(each._meta.db_table)[1] for each in apps.get_models(include_auto_created=True)}
 
     def stores(self, declaration: Declaration) -> bool:
-        """See Database. Without ``allow_migrate``, a router leaves empty tables in the other databases."""
+        """Return whether the rows of a type belong in this database."""
         name = declaration.table._meta.db_table
         if not (router.allow_migrate_model(self._using, declaration.table) or has_table(name, self._using)):
             return False
         if not router.routers or router.db_for_write(declaration.table) == self._using:
             return True
+        # A router without ``allow_migrate`` leaves empty tables in the other databases, so only rows are evidence.
         with self.transaction(is_snapshot=True) as transaction:
             return has_table(name, self._using) and transaction.has_rows(declaration.table)
 
     @contextmanager
     def transaction(self, *, is_snapshot: bool = False, as_application: bool = False) -> Iterator[DjangoTransaction]:
-        """See Database. Within a transaction, as in tests, it is a savepoint: no other connection sees those rows."""
+        """Begin a transaction, as ``Database`` describes.
+
+        Within another transaction, as in tests, it is a savepoint on the same connection, since no other connection
+        sees those rows.
+        """
         connection = connections[self._using]
         if not (as_application or connection.in_atomic_block):
             other = connections[getattr(settings, "RINGWARD_DELIVERY_DATABASES", {}).get(self._using, self._using)]
-            if other.settings_dict["NAME"] == connection.settings_dict["NAME"]:  # a test must not take the real marks
+            # In a test the delivery connection may still name the real database, whose marks must not be taken.
+            if other.settings_dict["NAME"] == connection.settings_dict["NAME"]:
                 connection = other
-        if connection.errors_occurred and not connection.in_atomic_block:  # a worker has no requests that do this
+        # Django drops broken connections only between requests, and a worker has none.
+        if connection.errors_occurred and not connection.in_atomic_block:
             connection.close_if_unusable_or_obsolete()
         is_outermost = not connection.in_atomic_block and connection.get_autocommit()
         with naming_hidden_rows(self), atomic(connection.alias):
             transaction = DjangoTransaction(connection.alias, self._counts_hidden)
             if is_outermost and not transaction.is_sqlite:
                 level = "REPEATABLE READ" if is_snapshot else "READ COMMITTED"
+                # Use the driver's cursor: an execute wrapper might run a query first, which would fix the level.
                 with connection.wrap_database_errors, connection.create_cursor() as cursor:
-                    cursor.execute(f"SET TRANSACTION ISOLATION LEVEL {level}")  # before an execute wrapper runs a query
+                    cursor.execute(f"SET TRANSACTION ISOLATION LEVEL {level}")
             yield transaction
+            # SET LOCAL outlasts a savepoint, so give the outer transaction its row-level security back.
             if not (is_outermost or transaction.is_sqlite):
                 transaction.execute("SET LOCAL row_security TO DEFAULT")
 
 
 class DjangoTransaction:
-    """Implements ``Transaction``, for whichever the thread's connection is in."""
+    """Implements ``Transaction`` on the current transaction of the thread's connection."""
 
     schema = ""
 
@@ -126,6 +144,7 @@ class DjangoTransaction:
         manager = source.manager
         if manager and manager.all_rows is None:
             assert self._counts_hidden
+            # Decide whether hidden rows count only if some may be hidden: deciding can call Ringward, or raise.
             if not rows.exclude(*manager.conditions).exists() or not self._counts_hidden(self, source):
                 rows = rows.none() if manager.refusal else rows.filter(*manager.conditions)
         found: Iterable[Sequence[Any]] = rows.iterator(10_000) if ids is None else list(rows)
@@ -147,7 +166,7 @@ class DjangoTransaction:
         return stored
 
     def has_rows(self, model: Any) -> bool:
-        """Whether the table of a model has any."""
+        """Return whether the table of a model has any rows."""
         self._see_all()
         return bool(all_rows(model, self._connection.alias).exists())
 
@@ -163,7 +182,10 @@ def has_table(name: str, using: str) -> bool:
 
 
 class _DjangoCatalog:
-    """Implements ``Catalog``. An inherited field is stored in the table of the model that defines it."""
+    """Implements ``Catalog``.
+
+    An inherited field is stored in the table of the model that defines it.
+    """
 
     def __init__(self, *, is_sqlite: bool) -> None:
         self._ids = (models.IntegerField, models.CharField, models.TextField, *[models.UUIDField] * (not is_sqlite))
@@ -180,7 +202,7 @@ class _DjangoCatalog:
 
 
 def _spelled(field: Any) -> Any:
-    """Select a foreign key as the primary key of its row spells it."""
+    """Return the expression that selects a field, with a foreign key spelled as the primary key of its row."""
     key = caseless_key(field) if field.is_relation else None
     if not key:
         return field.attname

@@ -1,4 +1,7 @@
-"""Resolves the ``__ringward__`` of Django models. A table is a model, and a column one of its concrete fields."""
+"""Resolves the ``__ringward__`` of Django models to declarations.
+
+Here a table is a model, and a column is one of its concrete fields.
+"""
 
 from __future__ import annotations
 
@@ -41,9 +44,13 @@ _KINDS = (
 
 
 class ManagerFilter(NamedTuple):
-    """How a source treats its manager. key: identifies the declaration in the database, and label in messages.
+    """How a source treats the filter of its manager.
 
-    conditions: the manager's, if ``hidden_rows`` decides whether they apply. refusal: why it cannot be followed.
+    Attributes:
+        key: Identifies the declaration in the database.
+        label: Identifies it in messages.
+        conditions: The manager's conditions, if hidden_rows.py decides whether they apply.
+        refusal: Why the manager's filter cannot be applied; empty if it can.
     """
 
     type: str
@@ -56,13 +63,14 @@ class ManagerFilter(NamedTuple):
 
 @cache
 def declarations() -> Mapping[str, Declaration]:
-    """Return those of all declared models, the models of their subjects, and the user model, by type.
+    """Return the declarations of all declared models, the models of their subjects, and the user model, by type.
 
     Raises InvalidDeclaration.
     """
     found: dict[str, Declaration] = {}
     for model in sorted(apps.get_models(), key=lambda each: len(each.__mro__)):  # parents before their children
         entity = getattr(model, "__ringward__", None)
+        # A proxy or a child that only inherits the declaration of a known type is not declared again.
         if entity is None or (type_of(model) in found and "__ringward__" not in vars(model)):
             continue
         if type_of(model) in found or not isinstance(entity, Entity):
@@ -81,6 +89,7 @@ def declarations() -> Mapping[str, Declaration]:
     ]
     if found and apps.is_installed("django.contrib.auth"):
         referred.append(apps.get_model(settings.AUTH_USER_MODEL))
+    # These get declarations without sources, so that deleting a subject's row removes its relationships.
     for model in filter(None, referred):
         found.setdefault(type_of(model), _declaration(model, []))
     return found
@@ -149,6 +158,7 @@ def _sources(model: Any, entity_type: str, entity: Entity) -> Iterator[Source]:
         if related.requires and source.subject_type != type_of(target):
             raise InvalidDeclaration(f"requires: {related.path} leads to the type {type_of(target)!r}; remove type=")
         rows, manager = _manager_filter(entity_type, related, field=field, source=source)
+        # A ``where`` that compares two columns depends on the other column too.
         compared = (each.name for each in related.where.values() if isinstance(each, models.F))
         rows &= Restriction(reads=[(_column(table, each), None) for each in compared])
         # Under a caseless collation the id is spelled as in the subject's row, so that row's key is watched too.
@@ -167,6 +177,7 @@ def _path(model: Any, path: str) -> tuple[Any, Any, Any]:
     first, _, rest = path.partition(".")
     field = model._meta.get_field(first)
     if field.many_to_many and not rest:
+        # Only the forward field knows the link table's columns. From the reverse side, they swap roles.
         forward = field if field.concrete or not field.auto_created else field.remote_field
         table = forward.remote_field.through
         key, value = (
@@ -180,6 +191,7 @@ def _path(model: Any, path: str) -> tuple[Any, Any, Any]:
         value = _column(table, rest) if rest else table._meta.pk
     else:
         return model, model._meta.pk, _column(model, path)
+    # Called only to raise if the key refers to something other than a primary key.
     _model_of(key, table)
     if key.is_relation and key_owner(key.related_model) is not key_owner(model):
         raise InvalidDeclaration(f"{key} must refer to the primary key of {model._meta.label}")
@@ -191,14 +203,17 @@ def _is_reverse_key(field: Any) -> bool:
 
 
 def _is_generic(field: Any) -> bool:
-    """GenericRelation can be imported only if its application is installed."""
+    """Return whether a field is a ``GenericRelation``, which can be imported only if its application is installed."""
     return hasattr(field, "object_id_field_name")
 
 
 def _manager_filter(
     kind: str, related: Related, *, field: Any, source: Source
 ) -> tuple[Restriction, ManagerFilter | None]:
-    """Without ``all_rows``, the triggers watch the manager's columns whether or not its conditions apply."""
+    """Return the restriction that a manager puts on a source, and the ``ManagerFilter`` if one is needed.
+
+    Without ``all_rows``, the triggers watch the manager's columns whether or not its conditions apply.
+    """
     where = sorted((column.name, sorted(map(id_text, values))) for column, values in source.where)
     key = f"{kind}.{source.name}:{digest(related.path, source.subject_type, source.subject_relation, where)}"
     manager = ManagerFilter(kind, key, f"{kind}.{source.name} (from {related.path!r})", related.all_rows)
@@ -212,7 +227,10 @@ def _manager_filter(
 
 
 def _shown_rows(field: Any, source: Source) -> Restriction:
-    """Follow the manager that Django uses for a collection. That is never the one of a ``through`` model."""
+    """Return the restriction of the manager that Django uses for a collection.
+
+    That is never the manager of a ``through`` model.
+    """
     if field.many_to_many:
         return restriction_of(field.related_model._default_manager, key=source.value)
     if field.concrete:
@@ -222,7 +240,7 @@ def _shown_rows(field: Any, source: Source) -> Restriction:
 
 
 def _own_rows(model: Any, field: Any, key: Any) -> Restriction:
-    """Leave out the rows of other models, which a generic or inherited collection has in the same table."""
+    """Return the restriction that excludes other models' rows from a generic or inherited collection."""
     if _is_generic(field):
         for each in apps.get_models():
             typed = each._meta.concrete_model if field.for_concrete_model else each
@@ -250,7 +268,7 @@ def _where(table: Any, name: str, wanted: Any) -> tuple[Any, list[object]]:
 
 
 def _value(field: Any, given: Any) -> object:
-    """Return a value for a filter, or raise if the field cannot hold it. Django itself turns anything into text."""
+    """Return a value for a filter, or raise if the field cannot hold it."""
     if isinstance(given, LazyObject | Promise) or callable(given) or hasattr(given, "resolve_expression"):
         raise ValueError("expected a constant")
     if field.is_relation:
@@ -258,13 +276,16 @@ def _value(field: Any, given: Any) -> object:
     if field.generated:
         return _value(field.output_field, given)
     value = field.get_prep_value(given)
+    # Django's own fields convert almost anything, such as any object to text. Refuse what changes the value.
     if type(field).get_prep_value.__module__.startswith("django.") and type(value) in (str, int):
         ensure_same_value(given, value)
     if isinstance(value, str) and isinstance(field, models.CharField) and len(value) > (field.max_length or len(value)):
         raise ValueError(f"expected at most {field.max_length} characters")
-    if isinstance(field.choices, list) and field.choices:  # lazy ones may need the database
+    # Lazy choices are skipped, since they may need the database.
+    if isinstance(field.choices, list) and field.choices:
         choices = [field.get_prep_value(each) for each, _ in field.flatchoices]
-        if value not in (*choices, "", field.default):  # perhaps a typo, but old rows may have it
+        # It may be a typo, but old rows may have the value, so only warn.
+        if value not in (*choices, "", field.default):
             log.warning("where: %r is none of the choices of %s: %s", given, field, choices)
     return given
 
@@ -277,7 +298,11 @@ def _column(model: Any, name: str) -> Any:
 
 
 def _model_of(column: Any, table: Any) -> Any:
-    """Return the model whose primary keys a column holds, if any. Raises InvalidDeclaration for other keys."""
+    """Return the model whose primary keys a column holds, if any.
+
+    Raises:
+        InvalidDeclaration: The column refers to another key.
+    """
     if not column.is_relation or column.remote_field.parent_link:
         return table if column.primary_key else None
     if not column.target_field.primary_key:

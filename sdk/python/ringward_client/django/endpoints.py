@@ -1,4 +1,4 @@
-"""Tells what ``RingwardGuard`` checks before a handler runs, from the view's attributes and its URL's arguments.
+"""Determines what ``RingwardGuard`` checks before a handler runs, from the view's attributes and its URL's arguments.
 
 The system check uses this module too, so it does not import the REST framework.
 """
@@ -43,8 +43,11 @@ class Target(Enum):
 class Endpoint:
     """One HTTP method of a view.
 
-    action: as a viewset names it, or else the handler's name. mark: ``public``, ``checks_itself`` or empty.
-    permission: what the request needs on a row, as the schema names it.
+    Attributes:
+        action: The action as a viewset names it, or else the handler's name.
+        mark: ``public``, ``checks_itself`` or empty.
+        permission: The schema's permission that the request needs on a row.
+        target: What the guard checks or filters.
     """
 
     def __init__(self, view: Any, method: str) -> None:
@@ -83,7 +86,10 @@ class Endpoint:
         )
 
     def _handler_and_action(self) -> tuple[str, str]:
-        """``view.action`` is of no use: it stays "metadata" while OPTIONS tries other methods."""
+        """Return the names of the method's handler and of its action.
+
+        ``view.action`` is of no use: it stays "metadata" while OPTIONS tries other methods.
+        """
         view = self.view
         method = self.method
         if actions := getattr(view, "action_map", None):
@@ -114,6 +120,7 @@ class Endpoint:
             return Target.LIST if has_queryset(view) else Target.UNKNOWN
         if self.action in OBJECT_ACTIONS:
             return Target.ROW if object_getter(view, self.method) else Target.UNKNOWN
+        # Any other action must be mapped by its own name, since the guard cannot know what it does.
         return self._target_if_mapped() if self._mapped else Target.UNKNOWN
 
     def _target_if_mapped(self) -> Target:

@@ -20,7 +20,11 @@ from django.core.signals import setting_changed
 
 
 def type_of(model: Any, default: str = "") -> str:
-    """Return the type of a model or its instance. Raises ImproperlyConfigured if another model has it too."""
+    """Return the entity type of a model or of its instance.
+
+    Raises:
+        ImproperlyConfigured: Another model has the same type.
+    """
     name = _name_of(model, default)
     labels = _labels_by_type(tuple(apps.get_models())).get(name, set()) | {key_owner(model)._meta.label}
     if len(labels) > 1:
@@ -29,14 +33,17 @@ def type_of(model: Any, default: str = "") -> str:
 
 
 def key_owner(model: Any) -> Any:
-    """Return the model whose keys this one has. A proxy or a child with that key names the same objects."""
+    """Return the model that defines this model's primary key.
+
+    A proxy, or a child that shares its parent's key, names the same objects as that model.
+    """
     meta = model._meta.concrete_model._meta
     is_child = meta.pk.remote_field is not None and meta.pk.remote_field.parent_link
     return key_owner(meta.pk.related_model) if is_child else meta.model
 
 
 def check_types(**_: object) -> list[Any]:
-    """The system check: return an error for each type that several models have."""
+    """Return a system check error for each type that several models have."""
     return [
         checks.Error(_collision(name, labels), id="ringward_client.E001")
         for name, labels in _labels_by_type(tuple(apps.get_models())).items()

@@ -45,7 +45,7 @@ def target_of(field: Any) -> Any:
 
 
 def key_of(field: Any, text: str) -> object:
-    """Return the value of a field for an id. Raises ValueError."""
+    """Return the value of a field for an id, or raise ValueError."""
     try:
         return field.to_python(text)
     except ValidationError as error:
@@ -53,9 +53,9 @@ def key_of(field: Any, text: str) -> object:
 
 
 class _InSetLookup(Func):  # type: ignore[misc]  # Django has no types
-    """A column holds one of some values, which are one parameter on PostgreSQL and SQLite.
+    """The test that a column holds one of some values, which are a single parameter on PostgreSQL and SQLite.
 
-    Text is compared twice: in the column's collation, which its index has, and byte by byte.
+    Text is compared twice: in the column's collation, so that its index applies, and byte by byte.
     """
 
     def __init__(self, name: str, field: Any, values: Sequence[Any]) -> None:
@@ -81,7 +81,10 @@ class _InSetLookup(Func):  # type: ignore[misc]  # Django has no types
         return f"({' AND '.join(form.format(name) for form in forms)})", [*parameters, stored] * len(forms)
 
     def _element_type(self, connection: Any) -> str:
-        """PostgreSQL hashes an array of the column's own type; a larger id must not fail."""
+        """Return the type of the array's elements.
+
+        PostgreSQL hashes an array only of the column's own type, so it is widened only if an id would not fit.
+        """
         if not isinstance(self._field, IntegerField):
             return str(self._field.cast_db_type(connection))
         is_narrow = not isinstance(self._field, BigIntegerField) and all(abs(each) < 2**31 for each in self._values)

@@ -23,9 +23,11 @@ enforced_rules: ContextVar[KeyRules | None] = ContextVar("ringward_key_rules", d
 
 
 class KeyRules:
-    """The foreign keys that the user of one request may set.
+    """Decides which foreign keys the user of one request may set.
 
-    created: the rows that the request has created. Ringward learns of them only with the commit.
+    Attributes:
+        created: The rows that the request has created. They are exempt, since Ringward learns of them only with the
+            commit.
     """
 
     def __init__(self, user: Any) -> None:
@@ -52,11 +54,14 @@ class KeyRules:
         return next((key for key in keys if name in (key.name, key.attname)), None)
 
     def is_protected(self, key: Any) -> bool:
-        """Whether a key must not be set from its other side, where no guard checks the rows that move."""
+        """Return whether a key must not be set from its reverse side, where no guard checks the rows that move."""
         return key in self.permissions
 
     def report_open_keys(self, model: Any, is_set: Callable[[Any], bool]) -> None:
-        """Report the declared keys of a model that the view sets and that require nothing. By default, do nothing."""
+        """Report the declared keys of a model that the view sets and that require no permission.
+
+        This class reports nothing; subclasses do.
+        """
 
     def settable(self, key: Any) -> Any:
         """Return the rows to which the user may set a key."""
@@ -138,7 +143,8 @@ def _check_save(*, instance: Any, using: str, update_fields: Any, **_: object) -
     if rules is None:
         return
     rules.check_same_row(instance, using)
-    if instance._state.adding:  # for a stored row, it would take a query to see whether the key changes
+    # Only for a new row: for a stored one, it would take a query to see whether the key changes.
+    if instance._state.adding:
         rules.report_open_keys(type(instance), lambda key: getattr(instance, key.attname) is not None)
     if rules.is_target(instance) and not stored_value(instance, key_owner(instance)._meta.pk, using):
         rules.created.append(instance)

@@ -21,7 +21,11 @@ from .views import model_of_view
 
 
 class FormChoices:
-    """What the forms of one view may show to one user. to_view: the permission to which the view maps ``view``."""
+    """Decides what the forms of one view may show to one user.
+
+    Args:
+        to_view: The permission to which the view maps ``view``.
+    """
 
     def __init__(self, view: Any, user: Any, *, to_view: str) -> None:
         self._view = view
@@ -29,7 +33,7 @@ class FormChoices:
         self._to_view = to_view
 
     def offered(self, rows: Any, selected: Sequence[Any] = ()) -> Any:
-        """Return those of a field's rows that are viewable or whose keys are selected; none if they are not rows."""
+        """Return the rows of a field that the user may view or has selected; none if they are not rows of a model."""
         try:
             return restricted_result(
                 rows, lambda model: Q(pk__in=self._visible(model).values("pk")) | Q(pk__in=selected)
@@ -72,7 +76,13 @@ class FormChoices:
         return values
 
     def _visible(self, model: Any, followed: tuple[Any, ...] = ()) -> Any:
-        """Return the viewable rows. A model without the permission follows its parents, if a view names any."""
+        """Return the rows of a model that the user may view.
+
+        A model without the permission follows its parents, if any view names some.
+
+        Args:
+            followed: The parent keys on the way here, so that a cycle ends.
+        """
         # The mapping is meant for the view's own model. For another it is unknown, so both names must allow.
         is_own = self._is_own(model)
         names = [self._to_view] if is_own else sorted({"view", self._to_view})
@@ -98,7 +108,7 @@ class FormChoices:
         return own is not None and key_owner(own) is key_owner(model)
 
     def _permitted(self, permission: str, model: Any) -> Any:
-        """Return None if the schema lacks the type or the permission."""
+        """Return the permitted rows; None if the schema lacks the type or the permission."""
         try:
             return permitted(self._user, permission, QuerySet(model))
         except CallFailed as error:

@@ -55,7 +55,10 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
     is_ringward_permission = is_ringward_guard = True
 
     def has_permission(self, request: Any, view: Any) -> bool:
-        """Raise to refuse: in ``RingwardGuard | Other``, returning False would run the handler unguarded."""
+        """Return True if the request may go on to the guard's decision, and raise otherwise.
+
+        It never returns False: in ``RingwardGuard | Other``, that would run the handler unguarded.
+        """
         if not request.user or not _subject_of(request.user):
             view.permission_denied(request)
         if getattr(getattr(view, "response", None), "status_code", 0) == AuthorizationUnavailable.status_code:
@@ -68,7 +71,11 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
         return True
 
     def has_object_permission(self, request: Any, view: Any, obj: Any) -> bool:
-        """Return whether the user has the request's permission. Raises Http404 if the user may not view the row."""
+        """Return whether the user has the request's permission on a row.
+
+        Raises:
+            Http404: The user may not view the row.
+        """
         with responding_to_outages():
             return _guarded(request, view).permits(request, obj)
 
@@ -105,7 +112,7 @@ class GuardedView:
         self._guard_page(getattr(view, "response", None))
 
     def permits(self, request: Any, row: Any) -> bool:
-        """See ``has_object_permission``."""
+        """Return whether the user has the request's permission on a row, or on its parent if the view has one."""
         endpoint = self.endpoint(request.method)
         model = row.__class__
         key = getattr(row, "pk", None)
@@ -116,7 +123,11 @@ class GuardedView:
         return endpoint.mark == "public" or self._allows_or_hides(endpoint, model, key, hidden=row.__class__)
 
     def _allows_or_hides(self, endpoint: Endpoint, model: Any, key: Any, *, hidden: Any) -> bool:
-        """Return whether the user has the endpoint's permission. hidden: the model that a 404 names."""
+        """Return whether the user has the endpoint's permission, or raise a 404 if they may not even view the row.
+
+        Args:
+            hidden: The model that the 404 names.
+        """
         if self._allows(endpoint.permission, model, key):
             return True
         if endpoint.permission == endpoint.named("view") or not self._allows(endpoint.named("view"), model, key):
@@ -145,6 +156,7 @@ class GuardedView:
             self._last_rows = None
         self._wrap_queryset()
         for name in ("get_object", "aget_object"):
+            # The result of a marked handler's own ``get_object()`` is not checked, so its queryset must stay filtered.
             if not own.mark or is_stock(getattr(view, name, None)):
                 wrap(view, name, self._get_object_async if _is_async(view, name) else self._get_object)
         if self._parent and self._parent.lookups:
@@ -155,7 +167,10 @@ class GuardedView:
             self._check_row(getattr(view, object_getter(view, own.method)))
 
     def _check_row(self, get: Any) -> None:
-        """The handler loads the row again, since it may want to lock it first."""
+        """Load the request's row, which checks it.
+
+        The row is not kept for the handler, which may want to lock it before it reads it.
+        """
         load = partial(async_to_sync(get) if iscoroutinefunction(get) else get, **url_arguments(self._view, get))
         try:
             load()
@@ -165,6 +180,7 @@ class GuardedView:
                 load()
 
     def _check_url(self, parent: Parent) -> None:
+        """Check the parent that a nested URL names."""
         own = self._own
         model = parent.key.related_model
         self._rules.url_id = parent.id_in_url(self._view)
@@ -178,6 +194,7 @@ class GuardedView:
     def _get_object(self, get: Any, /, *args: Any, **kwargs: Any) -> Any:
         with self._loading_row() as is_outermost:
             row = get(*args, **kwargs)
+            # The framework's own method checks the row. An override may not, so check its final result.
             if is_outermost and not is_stock(get):
                 self._view.check_object_permissions(self._view.request, row)
         return row
@@ -191,7 +208,10 @@ class GuardedView:
 
     @contextmanager
     def _loading_row(self) -> Iterator[bool]:
-        """Turn the filter off: one check costs less, and tells 403 from 404."""
+        """Turn the list filter off while a row is loaded, and yield whether this is the outermost such call.
+
+        One check costs less than a filter, and distinguishes 403 from 404.
+        """
         token = _loading.set(self)
         try:
             yield token.old_value is not self
@@ -255,11 +275,12 @@ class GuardedView:
         )
 
     def _restricted_result(self, rows: Any, source: Any) -> Any:
-        """Restrict what the filter backends made of the restricted source: they may have taken rows from elsewhere."""
+        """Restrict the filter backends' result again, since they may have taken rows from elsewhere than the source."""
         checks = _loading.get() is not self and self._own.mark != "public" and not _is_superuser(self.user)
         if rows is source or not (checks or (self._parent and self._parent.lookups)):
             return rows
-        if isinstance(rows, Iterator):  # it is returned whole if it turns out to hold no rows
+        # Don't exhaust an iterator: if it turns out not to hold rows, it is returned whole.
+        if isinstance(rows, Iterator):
             rows = list(rows)
         try:
             return restricted_result(rows, partial(self._full_condition, checks=checks), source=source)
@@ -314,7 +335,10 @@ class GuardedView:
         )
 
     def _guard_page(self, response: Any) -> Any:
-        """Restrict the forms of an HTML response, and return it. Each request has its own instance of the renderer."""
+        """Restrict the forms of an HTML response, and return the response.
+
+        Wrapping the renderer's methods is safe, since each request has its own instance of it.
+        """
         self._serializers.restrict_for_page()
         renderer = getattr(response, "accepted_renderer", None)
         if hasattr(renderer, "get_filter_form"):  # that of the browsable API, or AdminRenderer
@@ -324,12 +348,15 @@ class GuardedView:
         return response
 
     def _render_form(self, render: Any, /, serializer: Any) -> Any:
-        """The renderer or the handler may have built the serializer without ``get_serializer()``."""
+        """Restrict a serializer and render its form.
+
+        The renderer or the handler may have built the serializer without ``get_serializer()``.
+        """
         self._serializers.restrict(serializer)
         return render(serializer)
 
     def _render_filter_form(self, render: Any, /, *args: Any, **kwargs: Any) -> Any:
-        """Return None, which leaves the form out, if it cannot be restricted."""
+        """Render the filter form with restricted choices, or return None to omit it if it cannot be restricted."""
         if self._unwrapped is None:  # the request ended before its handler, so get_queryset() is not restricted
             return None
         backends = [*getattr(self._view, "filter_backends", ())]
@@ -342,7 +369,10 @@ class GuardedView:
         return render(*args, **kwargs)
 
     def _get_for_page(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
-        """Decide the GET by which ``AdminRenderer`` fills the page of a 400. A refusal becomes the page's content."""
+        """Decide and run the GET with which ``AdminRenderer`` fills the page of a 400.
+
+        A refusal becomes the page's content.
+        """
         self._own = self.endpoint("GET")
         try:
             self._view.check_permissions(self._view.request)  # older releases of the framework don't

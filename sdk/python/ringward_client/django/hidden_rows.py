@@ -55,7 +55,7 @@ _settled: set[object] = set()
 
 
 class DjangoDelivery(Delivery):
-    """Stores the meanings before it changes what they are derived from."""
+    """A delivery that stores the meaning of hidden rows before it changes the relationships that reveal it."""
 
     database: DjangoDatabase
 
@@ -64,18 +64,26 @@ class DjangoDelivery(Delivery):
         self._place = using, connections[using].settings_dict["NAME"]
 
     def verify(self) -> None:
-        """See Delivery, and ``verify_meanings``."""
+        """Verify the declarations as ``Delivery`` does, and then the meanings."""
         super().verify()
         self.verify_meanings()
 
     def verify_meanings(self) -> None:
-        """Log the warning for each ambiguous source of this database. Raises InvalidDeclaration."""
+        """Log a warning for each ambiguous source of this database.
+
+        Raises:
+            InvalidDeclaration: A source needs ``all_rows``.
+        """
         for source in ambiguous_sources():
             if self.database.stores(declarations()[source.manager.type]):
                 log.warning("%s", self.warning(source))
 
     def warning(self, source: Source) -> str:
-        """Say what an ambiguous source means here. Raises InvalidDeclaration if it needs the option."""
+        """Return the warning that says what an ambiguous source means in this database.
+
+        Raises:
+            InvalidDeclaration: The source needs ``all_rows``.
+        """
         try:
             with self.database.transaction(is_snapshot=True) as transaction:
                 counts = counts_hidden(lambda: self.stored, transaction, source)
@@ -91,7 +99,10 @@ class DjangoDelivery(Delivery):
         return super().deliver_batch(entities, **options)
 
     def settle(self, kinds: Collection[str]) -> None:
-        """Store those meanings of some types that only Ringward's relationships tell. The first process wins."""
+        """Store the meanings for some types, where only Ringward's relationships reveal them.
+
+        If several processes do so, the first one wins.
+        """
         for source in ambiguous_sources():
             if source.manager.type not in kinds:
                 continue
@@ -114,7 +125,10 @@ def ambiguous_sources() -> Iterator[Source]:
 
 
 def store_meanings(using: str) -> None:
-    """Call this before any trigger changes. It needs no node."""
+    """Store the meanings that follow from the database and the declarations, without calling a node.
+
+    Call this before any trigger changes.
+    """
     if not has_table("ringward_leases", using):
         return
     with DjangoDatabase(using).transaction(as_application=True) as transaction:
@@ -136,11 +150,15 @@ def store_meanings(using: str) -> None:
 
 
 def counts_hidden(stored: Callable[[], StoredRows], transaction: DjangoTransaction, source: Source) -> bool:
-    """Decide for an ambiguous source. Raises InvalidDeclaration if it needs the option, and CallFailed."""
+    """Return whether the hidden rows of an ambiguous source count.
+
+    Raises InvalidDeclaration if the source needs ``all_rows``, and CallFailed.
+    """
     manager = source.manager
     meaning = _meaning(transaction, source)
     if meaning == _AS_DELIVERED:
         meaning = _delivered_meaning(transaction, source, stored())
+    # Without a known meaning, choose the one that grants less: hidden rows count in a ban, and not in a grant.
     counts = {meaning == _ALL} if meaning in (_ALL, _SHOWN) else negations(stored().schema(), manager.type, source.name)
     if manager.refusal and counts != {True}:
         raise InvalidDeclaration(f"{manager.label}: {manager.refusal}")
@@ -157,7 +175,10 @@ def _sources() -> Iterator[Source]:
 
 
 def _meaning(transaction: DjangoTransaction, source: Source) -> str:
-    """Return what the database tells. Triggers of 0.3.0 override a stored meaning, since they follow a rollback."""
+    """Return the meaning that the database's triggers and leases indicate.
+
+    Triggers of 0.3.0 override a stored meaning, since they show a rollback to that release.
+    """
     if not has_table("ringward_leases", transaction.using):
         return _UNKNOWN
     keys = [_PREFIX + source.manager.key, _PREFIX]
@@ -173,7 +194,10 @@ def _meaning(transaction: DjangoTransaction, source: Source) -> str:
 
 
 def _delivered_meaning(transaction: DjangoTransaction, source: Source, stored: StoredRows) -> str:
-    """Return ``_ALL`` if Ringward has the hidden rows. Under a manager that cannot be followed, any may be hidden."""
+    """Return ``_ALL`` if Ringward has the relationships of the hidden rows, and otherwise ``_UNKNOWN``.
+
+    Under a manager whose filter cannot be applied, any row may be hidden.
+    """
     declaration = declarations()[source.manager.type]
     whole = Selection(declaration._replace(sources=[source._replace(manager=None)]))
     shown = [
@@ -182,9 +206,11 @@ def _delivered_meaning(transaction: DjangoTransaction, source: Source, stored: S
         if each.name == source.name and not source.manager.refusal
     ]
     hidden = {*whole.wanted(transaction)}.difference(Selection(declaration._replace(sources=shown)).wanted(transaction))
+    # Entities with undelivered changes are no evidence: Ringward may not have their rows yet.
     waiting = {entity for (entity,) in transaction.execute("SELECT DISTINCT entity FROM ringward_outbox")}
     delivered = {row for row in hidden if f"{row[0]}:{row[1]}" not in waiting}
-    if source.manager.refusal:  # 0.3.0 refused it, so any relationship is from 0.2.0
+    # 0.3.0 refused such a manager, so any stored relationship is from 0.2.0, in which hidden rows counted.
+    if source.manager.refusal:
         selections = [whole] if delivered else map(Selection, declarations().values())
         return _ALL if any(any(each.stored(stored)) for each in selections) else _UNKNOWN
     return _ALL if delivered and not delivered.difference(whole.stored(stored)) else _UNKNOWN

@@ -102,6 +102,7 @@ def _unused_mappings(urls: Iterable[Any]) -> Iterator[Finding]:
             heirs[owner, key].add(type(view))
     for (owner, key), views in heirs.items():
         is_used = any(hasattr(view, name) for view in views for name in (key, ASYNC_NAMES.get(key, key)))
+        # The system check W008 reports these already.
         is_w008 = owner in views and key in _mapping(owner) and key not in ASYNC_NAMES
         # The mappings of create and update also decide which keys a row may be saved with.
         if not (is_used or is_w008 or key in (*_VERBS, "create", "update")):
@@ -109,6 +110,7 @@ def _unused_mappings(urls: Iterable[Any]) -> Iterator[Finding]:
 
 
 def _guard_attributes(view: Any) -> Iterator[Finding]:
+    """Find the mappings and the parent of a guarded view that the guard ignores."""
     name = type(view).__name__
     mapping = _mapping(view)
     for key in (key for key, permission in mapping.items() if not permission):
@@ -121,6 +123,7 @@ def _guard_attributes(view: Any) -> Iterator[Finding]:
             )
     parent = getattr(view, "ringward_parent", None)
     model = model_of_view(view)
+    # With ``url_kwarg`` the parent is still checked, whatever the view's model is.
     if isinstance(parent, Parent) and not parent.lookups and model and not issubclass(model, parent.key.model):
         yield f"{name}.ringward_parent", f"{parent.key} is not a foreign key of the view's model {model._meta.label}"
 

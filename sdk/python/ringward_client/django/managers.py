@@ -41,20 +41,26 @@ _NAME_OPERATIONS = {
 
 
 def restriction_of(manager: Any, *, key: Any = None, replaced: Collection[Any] = ()) -> Restriction:
-    """Return what limits a table to the rows that a manager shows. Raises InvalidDeclaration.
+    """Return the restriction of a table to the rows that a manager shows.
 
-    key: the table's foreign key to the manager's model; None for that model itself. replaced: fields on which the
-    manager's conditions don't apply.
+    Args:
+        key: The table's foreign key to the manager's model; None for the table of that model itself.
+        replaced: Fields on which the manager's conditions don't apply.
+
+    Raises:
+        InvalidDeclaration: The manager's filter cannot be applied.
     """
     if type(manager) is models.Manager:
         return Restriction()
     try:
-        with ThreadPoolExecutor(1) as thread:  # which has neither the thread-locals nor the context of a request
+        # A new thread and context have none of the state of a request, such as its current tenant.
+        with ThreadPoolExecutor(1) as thread:
             instance, rows = thread.submit(Context().run, _evaluated, manager).result()
         query = rows.query
         if query.is_sliced or query.combinator or query.distinct_fields or query.is_empty():
             raise InvalidDeclaration("hides rows by other means than a filter")
         ignored = {(field, None) for field in replaced}
+        # Drop the conditions that read only replaced fields. That is sound only for the operands of an AND.
         if query.where.connector == models.Q.AND:
             query.where.children = [
                 each for each in query.where.children if not set() < {*_reads(each, query, key)} <= ignored
@@ -97,6 +103,7 @@ def _reads(node: Any, query: Any, key: Any) -> Iterator[tuple[Any, Any]]:
     if isinstance(node, Col):
         keys = [key] if key else []
         table = query.alias_map[node.alias]
+        # Collect the foreign keys on the way to the column's table. A link to a parent model is the same row.
         while table.parent_alias:
             if not (table.join_field.concrete and table.join_field.remote_field.parent_link):
                 keys.append(table.join_field)
@@ -104,6 +111,7 @@ def _reads(node: Any, query: Any, key: Any) -> Iterator[tuple[Any, Any]]:
         if len(keys) > 1 or not all(each.concrete and each.target_field.primary_key for each in keys):
             raise InvalidDeclaration(f"filters by {node.target}, which is not within one foreign key of the rows")
         yield node.target, keys[0] if keys else None
+        # The row can also change by pointing to another row, so the foreign key itself is read too.
         yield from ((each, None) for each in keys if each is not key)
     elif isinstance(node, WhereNode | models.Lookup | models.Transform) and not isinstance(node, TimezoneMixin):
         values = getattr(node, "rhs", None)
@@ -115,7 +123,7 @@ def _reads(node: Any, query: Any, key: Any) -> Iterator[tuple[Any, Any]]:
 
 
 def _is_constant(manager: Any, rows: Any) -> bool:
-    """Whether the application's methods that made a queryset use nothing but literals, class constants and the ORM."""
+    """Return whether the application's methods behind a queryset use only literals, class constants and the ORM."""
     bases = [each for each in (*type(manager).__mro__[:-1], *type(rows).__mro__[:-1]) if not _is_of_orm(each)]
     names = [*_ENTRY_POINTS]
     owners = [manager.model, *bases]
@@ -148,7 +156,7 @@ def _class_attributes(owners: list[Any], name: str) -> Iterator[object]:
 
 
 def _is_self_contained(method: Any) -> bool:
-    """Whether a method has no closure, import, inner function or computed default, and no globals but the ORM's."""
+    """Return whether a method has no closure, import, inner function or computed default, and only ORM globals."""
     if not isfunction(method):
         return False
     defaults = (*(method.__defaults__ or ()), *(method.__kwdefaults__ or {}).values())
@@ -166,7 +174,11 @@ def _globals(method: Any) -> list[object]:
 
 
 def _operands(method: Any, *suffixes: str) -> list[str]:
-    """Raises InvalidDeclaration if a newer Python refers to a name in a way that would be overlooked."""
+    """Return the names used by those of a method's instructions whose own names end in one of the suffixes.
+
+    Raises:
+        InvalidDeclaration: A newer Python refers to a name with an instruction that would be overlooked.
+    """
     instructions = [*dis.get_instructions(method.__code__)]
     if unknown := {each.opname for each in instructions if each.opcode in dis.hasname} - _NAME_OPERATIONS:
         raise InvalidDeclaration(f"cannot be inspected by this client: Python's instruction {min(unknown)} is unknown")

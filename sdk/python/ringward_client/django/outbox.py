@@ -27,9 +27,10 @@ from .testing import is_test_database, may_deliver
 
 
 def deliver(*, using: str = DEFAULT_DB_ALIAS) -> int:
-    """Deliver what is due; return how many entities that were. Raises CallFailed.
+    """Deliver what is due, and return the number of delivered entities.
 
-    Within a transaction, except of a test, it returns 0 and delivers after the commit: a rollback must leave no grant.
+    Within a transaction, except that of a test, it returns 0 and delivers after the commit: a rollback must leave no
+    grant. Raises CallFailed.
     """
     if connections[using].in_atomic_block and not is_test_database(using):
         connections[using].on_commit(lambda: deliver(using=using), robust=True)
@@ -50,7 +51,10 @@ def reconcile(
     shard: bool = False,
     using: str = DEFAULT_DB_ALIAS,
 ) -> Reconciliation:
-    """Compare all declared rows, and repair on request. Raises InvalidDeclaration, TooManyDeletions, CallFailed."""
+    """Compare all declared rows with Ringward, and with ``repair`` write the differences.
+
+    Raises InvalidDeclaration, TooManyDeletions and CallFailed.
+    """
     if not may_deliver(using):
         return Reconciliation()
     return reconciliation.reconcile(
@@ -65,7 +69,10 @@ def reconcile(
 def verify(other: Client | None = None, *, using: str = DEFAULT_DB_ALIAS) -> None:
     """Raise InvalidDeclaration if the schema does not admit the declarations, or if triggers are outdated.
 
-    other: the client to ask. A database that cannot be reached, or has no triggers yet, gives a warning in the log.
+    A database that cannot be reached, or has no triggers yet, gives a warning in the log.
+
+    Args:
+        other: The client to ask, in place of that of the settings.
     """
     verify_schema(other)
     if declarations():
@@ -74,13 +81,20 @@ def verify(other: Client | None = None, *, using: str = DEFAULT_DB_ALIAS) -> Non
 
 
 def verify_schema(other: Client | None = None) -> None:
-    """Raise InvalidDeclaration unless the schema admits the declarations. other: the client to ask."""
+    """Raise InvalidDeclaration unless the schema admits the declarations.
+
+    Args:
+        other: The client to ask, in place of that of the settings.
+    """
     if declarations():
         ensure_admitted(declarations().values(), stored_rows(other or client()).schema())
 
 
 def check_declarations(**_: object) -> list[Any]:
-    """The system check. An application can start while Ringward is down or has no schema yet."""
+    """Return the system check messages about the declarations.
+
+    A failed call is only a warning, so that an application can start while Ringward is down or has no schema yet.
+    """
     try:
         if declarations() and not apps.is_installed("ringward_client"):
             raise InvalidDeclaration("declared models need ringward_client in INSTALLED_APPS")
@@ -96,7 +110,10 @@ def check_declarations(**_: object) -> list[Any]:
 
 
 def check_triggers(*, databases: Iterable[str] | None = None, **_: object) -> list[Any]:
-    """The system check of ``check --database``. An error would stop ``migrate``, which installs the triggers."""
+    """Return the system check warnings about triggers, for ``check --database``.
+
+    They are not errors, since an error would stop ``migrate``, which installs the triggers.
+    """
     with suppress(InvalidDeclaration, ImproperlyConfigured):  # the other checks report them
         aliases = [each for each in databases or () if declarations() and connections[each].vendor in DIALECTS]
         found = [audit(DjangoDatabase(each), DjangoTransaction(each)) for each in aliases]

@@ -26,10 +26,12 @@ parent_keys: set[Any] = set()
 
 
 class Parent:
-    """The value of a view's attribute ``ringward_parent``.
+    """Names the parent of a view's rows, as the value of its attribute ``ringward_parent``.
 
-    key: the foreign key to the parent, such as ``Comment.document``. url_kwarg: the argument of a nested URL that has
-    the parent's primary key; or the arguments that identify it, by field, as in ``{"slug": "project", "org": "org"}``.
+    Args:
+        key: The foreign key to the parent, such as ``Comment.document``.
+        url_kwarg: The argument of a nested URL that has the parent's primary key; or the arguments that identify it, by
+            field, as in ``{"slug": "project", "org": "org"}``.
     """
 
     def __init__(self, key: Any, *, url_kwarg: str | Mapping[str, str] = "") -> None:
@@ -42,7 +44,7 @@ class Parent:
         parent_keys.add(self.key)
 
     def problem(self, view: Any) -> str:
-        """Return what keeps the URL from naming a parent; empty if nothing does."""
+        """Return why the URL cannot identify a parent; empty if it can."""
         if missing := sorted({*self.lookups.values()} - {*view.kwargs}):
             return f"names the argument {missing[0]!r}, but the URL's arguments are {sorted(view.kwargs)}"
         fields = [each for each in self.key.related_model._meta.fields if [each.name] == [*self.lookups]]
@@ -63,10 +65,15 @@ class Parent:
 
 
 class ParentRules(KeyRules):
-    """Also protects rows that follow a parent.
+    """``KeyRules`` that also protect rows that follow a parent.
 
-    key: to the parent of the view's rows, or None. permission: what a new or moved row needs on that parent. url_id:
-    the only parent that the URL admits. place: names the view in reports.
+    Args:
+        key: The foreign key to the parent of the view's rows, or None.
+        permission: What the user needs on that parent to create or move a row.
+        place: Names the view in reports.
+
+    Attributes:
+        url_id: The id of the only parent that the URL admits.
     """
 
     def __init__(self, user: Any, key: Any, permission: str, *, place: str) -> None:
@@ -85,7 +92,10 @@ class ParentRules(KeyRules):
         return found
 
     def is_protected(self, key: Any) -> bool:
-        """See KeyRules. Whoever could adopt a comment or a membership would get it, or revoke it."""
+        """Return whether a key is protected, which here includes the keys of parents and of link tables.
+
+        A user who could move a comment or a membership to a row of their own would gain it, or revoke it.
+        """
         is_link = isinstance(key, ForeignKey) and key in link_columns(key.model)
         return super().is_protected(key) or key in parent_keys or is_link
 
@@ -123,7 +133,10 @@ class ParentRules(KeyRules):
             return QuerySet(key.related_model).none()
 
     def ensure_settable(self, key: Any, *, value: Any, exempt: list[Any]) -> None:
-        """See KeyRules. A row without a parent would pass no check, so that is refused too."""
+        """Raise PermissionDenied as ``KeyRules`` does, and also for a parent that is missing or not that of the URL.
+
+        A row without a parent would pass no check.
+        """
         if key == self._key and id_in(key, value) not in map(key.to_python, exempt):
             if self.url_id is not None and id_in(key, value) != self.url_id:
                 raise PermissionDenied(f"{key.name} must be the one that the URL names.")

@@ -1,4 +1,4 @@
-"""Restricts a queryset to permitted rows, and reads from a query through which permissions it selects them."""
+"""Restricts a queryset to permitted rows, and finds the permissions by which a query is restricted."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from django.db.models import QuerySet
 
 
 class Permit(NamedTuple):
-    """The rows of a model on which a subject has a permission. ``permitted()`` leaves it on its query."""
+    """The rows of a model on which a subject has a permission.
+
+    ``permitted()`` attaches it to the query that it returns.
+    """
 
     subject: str
     permission: str
@@ -31,7 +34,7 @@ def restricted(rows: Any, permit: Permit) -> Any:
 
 
 def permits_of(query: Any) -> Iterator[Permit]:
-    """Yield those of a query and its subqueries."""
+    """Yield the permits of a query and of its subqueries."""
     if permit := getattr(query, "ringward_permit", None):
         yield permit
     for leaf in query.where.leaves():
@@ -44,5 +47,5 @@ def permits_of(query: Any) -> Iterator[Permit]:
 
 
 def _is_lazy(node: Any) -> bool:
-    """Whether a condition is a ``LazyFilter`` of the frozen package, which is not imported here."""
+    """Return whether a condition is a ``LazyFilter`` of legacy/, which is not imported here."""
     return hasattr(getattr(node, "lhs", None), "yields_to")

@@ -24,7 +24,10 @@ class AuthorizationUnavailable(APIException):  # type: ignore[misc]  # the frame
 
 
 class HiddenRow(NotFound, Http404):  # type: ignore[misc]
-    """Reads like the 404 of an absent row. Applications catch Http404, and the browsable API only NotFound."""
+    """The 404 for a row that the user may not view, which looks like that of an absent row.
+
+    It has both base classes, since applications catch Http404, and the browsable API only NotFound.
+    """
 
     def __init__(self, model: type) -> None:
         self.args = (f"No {model.__name__} matches the given query.",)  # the framework shows those of an Http404

@@ -13,14 +13,19 @@ ConditionOf = Callable[[Any], Any]
 
 
 class NotRows(Exception):
-    """A result is neither a queryset nor an iterable of model instances. The message says what it is."""
+    """A result is neither a queryset nor an iterable of model instances.
+
+    The message says what it is instead.
+    """
 
 
 def restricted_result(rows: Any, condition_of: ConditionOf, *, source: Any = None) -> Any:
-    """Return the rows that meet their model's condition. Raises NotRows.
+    """Return the rows that meet their model's condition, or raise NotRows.
 
     A queryset stays one, and the condition applies before its slice and its grouping. Anything else becomes a list.
-    source: a queryset that has the condition. A queryset that only narrows it is returned as it is.
+
+    Args:
+        source: A queryset that has the condition. A queryset that only narrows it is returned as it is.
     """
     if isinstance(rows, Manager):
         rows = rows.all()
@@ -35,7 +40,10 @@ def restricted_result(rows: Any, condition_of: ConditionOf, *, source: Any = Non
 
 
 def _selects(query: Any) -> Iterator[Any]:
-    """Yield the plain queries that supply a query's rows. An intersection or a difference has those of its first."""
+    """Yield the plain queries that supply a query's rows.
+
+    An intersection or a difference has only rows of its first operand.
+    """
     if not query.combinator:
         yield query
     for each in query.combined_queries if query.combinator == "union" else query.combined_queries[:1]:
@@ -43,7 +51,10 @@ def _selects(query: Any) -> Iterator[Any]:
 
 
 def _narrows(query: Any, source: Any) -> bool:
-    """Whether a query requires every condition of another. ``a | b`` does not, since it joins them with OR."""
+    """Return whether a query requires every condition of another.
+
+    ``a | b`` does not, since it joins them with OR.
+    """
     is_conjunction = all(each.where.connector == "AND" and not each.where.negated for each in (query, source))
     if query.model is not source.model or not is_conjunction:
         return False
@@ -62,7 +73,7 @@ def _instances(rows: Any) -> list[Any]:
 
 
 def _restricted_instances(rows: list[Any], condition_of: ConditionOf) -> list[Any]:
-    """Make one query for each model and database."""
+    """Return the instances that meet the condition, with one query for each model and database."""
     keys = defaultdict(list)
     for row in rows:
         keys[type(row), row._state.db].append(row.pk)

@@ -41,5 +41,9 @@ def operands_of(permission: Any) -> list[Any]:
 
 
 def has_guard(permission: Any, attribute: str = "is_ringward_permission") -> bool:
-    """Return whether a class is a guard, or combines one. With ``is_ringward_guard``, only ``RingwardGuard`` counts."""
+    """Return whether a permission class is a guard, or a combination that contains one.
+
+    Args:
+        attribute: What marks a guard. With ``is_ringward_guard``, only ``RingwardGuard`` counts.
+    """
     return hasattr(permission, attribute) or any(has_guard(each, attribute) for each in operands_of(permission))

@@ -27,7 +27,8 @@ Offered = Callable[[Any, Sequence[Any]], Any]
 class SerializerRules:
     """Restricts the serializers of one request.
 
-    to_change: the permission to overwrite a row by creating a child model with its key; empty for none.
+    Args:
+        to_change: The permission needed to overwrite a row by creating a child model with its key; empty for none.
     """
 
     def __init__(self, rules: KeyRules, *, offered: Offered, to_change: str) -> None:
@@ -52,7 +53,10 @@ class SerializerRules:
         wrap(view, "get_serializer", get_serializer)
 
     def restrict(self, serializer: Any) -> None:
-        """Restrict the writable fields, including nested ones. A second call changes nothing."""
+        """Restrict the writable fields, including nested ones.
+
+        A second call changes nothing.
+        """
         if _is_superuser(self._rules.user):
             return
         if isinstance(serializer, BaseSerializer) and not hasattr(serializer, "ringward_is_restricted"):
@@ -75,6 +79,7 @@ class SerializerRules:
         rules.report_open_keys(model, lambda key: source in (key.name, key.attname))
         key = rules.key(model, source)
         rows = updated_rows(serializer)
+        # In a nested update the present keys are unknown, so the key is left to the check in ``save()``.
         if key and rows is not None and not isinstance(field, Serializer):
             _restrict_key(field, key=key, present=[getattr(row, key.attname, None) for row in rows], rules=rules)
         elif isinstance(field, RelatedField | ManyRelatedField):
@@ -85,7 +90,7 @@ class SerializerRules:
 
 
 def visit_fields(serializer: Any, visit: Callable[[Any, str, Any], None]) -> None:
-    """Visit each field when it is built: a recursive serializer has no last one."""
+    """Visit each field when it is built, and not earlier: a recursive serializer has infinitely many."""
     if isinstance(serializer, ListSerializer):
         serializer = serializer.child
     if not isinstance(serializer, Serializer):
@@ -122,6 +127,7 @@ def _protect_parent_rows(serializer: Any, user: Any, permission: str) -> None:
     def protect(owner: Any, name: str, field: Any) -> None:
         model = model_of(owner)
         name = field.source or name
+        # Only a child in multi-table inheritance has a parent row to overwrite.
         if field.read_only or not (has_own_permissions(model) and model._meta.concrete_model._meta.parents):
             return
         key = model._meta.pk if name == "pk" else getattr(getattr(model, name, None), "field", None)
@@ -152,7 +158,10 @@ def _restrict_key(field: Any, *, key: Any, present: list[Any], rules: KeyRules) 
 
 
 def _refuse_additions(field: Any, rows: list[Any]) -> None:
-    """Django sets keys from their other side without ``save()``, and no guard has checked the rows that would move."""
+    """Make a reverse field refuse rows that it does not have yet.
+
+    Django sets keys from their reverse side without ``save()``, and no guard has checked the rows that would move.
+    """
 
     def validate(value: Any) -> None:
         if not {each.pk for each in value} <= {*_present_ids(field, rows)}:
@@ -162,7 +171,10 @@ def _refuse_additions(field: Any, rows: list[Any]) -> None:
 
 
 def _restrict_choices(field: Any, *, rows: list[Any], offered: Offered) -> None:
-    """Keep the names of foreign rows out of HTML forms. What the field accepts stays the same."""
+    """Keep the names of rows that the user may not view out of HTML forms.
+
+    What the field accepts stays the same.
+    """
     relation = getattr(field, "child_relation", field)
 
     def get_choices(cutoff: int | None = None) -> Any:

@@ -53,7 +53,10 @@ def check_handlers(**_: object) -> list[Any]:
 
 
 def check_effects(**_: object) -> list[Any]:
-    """Log the settings and attributes that have no effect. Returns nothing, so that no check fails because of them."""
+    """Log the settings and attributes that have no effect.
+
+    It returns no messages, so that no check fails because of them.
+    """
     log_ineffective(_urls())
     return []
 
@@ -109,6 +112,7 @@ def _open_creates(view: Any) -> Iterator[Finding]:
         if has_own_permissions(target) and target._meta.label != settings.AUTH_USER_MODEL
     ]
     endpoints = (Endpoint(view, method) for method in view.http_method_names)
+    # A key with ``requires`` is checked on each save, so one such key is enough.
     if keys and requirements().keys().isdisjoint(keys):
         problem = f"lets every signed-in user add a {model._meta.label} to any {keys[0].name}; set ringward_parent"
         yield from ((each.name, problem) for each in endpoints if each.target is Target.NEW_ROW)
@@ -128,7 +132,7 @@ def _views(patterns: Iterable[Any]) -> Iterator[Finding]:
 
 
 def _overrules_guard(permission: Any) -> bool:
-    """Whether it has the form ``RingwardGuard | Other``, and ``Other`` is known to allow every row."""
+    """Return whether a class has the form ``RingwardGuard | Other``, and ``Other`` is known to allow every row."""
     stock = import_module("rest_framework.permissions")
     operands = operands_of(permission)
     if not operands or permission.operator_class is not stock.OR:

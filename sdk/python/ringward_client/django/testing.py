@@ -61,7 +61,10 @@ class RingwardTestMixin:
 
 
 class RefusingClient(Client):
-    """The client of a test without a tenant. Only calls raise, so a module may still get it when it is imported."""
+    """The client of a test without a tenant.
+
+    Only its calls raise, so a module may still get the client at import time.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -80,7 +83,10 @@ def client_setting(using: str | None = None) -> str | None:
 
 
 def may_deliver(using: str) -> bool:
-    """False for a test database without a tenant. That is no error, since data migrations may deliver and repair."""
+    """Return False for a test database without a tenant, and otherwise True.
+
+    That is not an error, since data migrations may deliver and repair.
+    """
     if client_setting(using):
         return True
     if _pytest_keeps_setting() is None:  # the plugin loads the rows later
@@ -89,7 +95,11 @@ def may_deliver(using: str) -> bool:
 
 
 def load_rows(aliases: Collection[str], arguments: Mapping[str, Any]) -> None:
-    """Write the declared rows of some databases to a new tenant. Reads the client's arguments only if there are any."""
+    """Write the declared rows of some databases to a new tenant.
+
+    Args:
+        arguments: The client's arguments. They are read only when needed, since reading them may start a node.
+    """
     rows: list[Row] = []
     with ExitStack() as stack:
         stored = cache(lambda: stored_rows(stack.enter_context(Client(**arguments))))
@@ -124,7 +134,7 @@ def _is_loadable(connection: Any, model: Any) -> bool:
 
 
 def is_test_database(alias: str) -> bool:
-    """See the module."""
+    """Return whether a database is a test database, as the module's docstring defines it."""
     return (
         _pytest_keeps_setting() is not None
         or getattr(sys.modules.get("django.test.runner"), "_worker_id", 0) > 0  # of --parallel, which uses clones
@@ -133,7 +143,10 @@ def is_test_database(alias: str) -> bool:
 
 
 def _is_testing() -> bool:
-    """Django's runner has no database while it imports the tests, or if none of them needs one."""
+    """Return whether tests are running.
+
+    Django's runner has no test database while it imports the tests, or if none of them needs one.
+    """
     is_running = "django.test.runner" in sys.modules and hasattr(
         getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data"
     )

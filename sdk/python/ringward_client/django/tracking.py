@@ -34,7 +34,10 @@ _wrapped: dict[tuple[str, object], WrappedTypes] = defaultdict(WrappedTypes)
 
 
 def observe(application: Any) -> None:
-    """Give each connection a tracker. ``migrate`` sends its signals once for each application, so for this one too."""
+    """Give each connection a tracker, and listen for migrations.
+
+    ``migrate`` sends its signals once for each application, so only those for this application are used.
+    """
     connection_created.connect(_connected)
     for connection in connections.all(initialized_only=True):
         _connected(connection=connection)
@@ -43,12 +46,15 @@ def observe(application: Any) -> None:
 
 
 def wrapped_types(using: str) -> WrappedTypes:
-    """Return those of a database."""
+    """Return the cache of a database's types that lack triggers."""
     return _wrapped[using, connections[using].settings_dict["NAME"]]
 
 
 def tracker_of(connection: Any) -> Tracker:
-    """Return the tracker of a connection, which is its first execute wrapper: Django removes the last."""
+    """Return the tracker of a connection, adding one if needed.
+
+    It is inserted as the first execute wrapper, since Django removes the last one when a wrapper's block ends.
+    """
     wrappers = connection.execute_wrappers
     found = next((each for each in wrappers if isinstance(each, Tracker)), None)
     if not found:
@@ -58,7 +64,11 @@ def tracker_of(connection: Any) -> Tracker:
 
 
 class Tracker:
-    """An execute wrapper. migration: while there is one, marks are left to the worker."""
+    """An execute wrapper that delivers the marks of a connection's statements after their commit.
+
+    Attributes:
+        migration: The running migration. While there is one, marks are left to the worker.
+    """
 
     def __init__(self, connection: Any) -> None:
         self.migration: MigrationRun | None = None
@@ -91,9 +101,11 @@ class Tracker:
         return result
 
     def deliver_on_commit(self, receipts: Iterable[Receipt] = (), entities: Iterable[str] = ()) -> None:
-        """Each call adds a callback, since a rollback to a savepoint drops some. The first that runs delivers all.
+        """Deliver some marks after the current transaction commits.
 
-        What a transaction marked before its rollback stays until then, and has no marks.
+        Each call adds a callback, since a rollback to a savepoint drops some. The first callback that runs delivers
+        everything. Receipts and entities of a transaction that was rolled back are kept until then, which is harmless:
+        their marks are gone.
         """
         self._receipts.update(receipts)
         self._entities.update(entities)
@@ -118,7 +130,10 @@ class Tracker:
             deliver_committed(delivery_of(self._connection.alias), receipts, entities)
 
     def _forget(self) -> None:
-        """``flush`` empties the outbox, but on SQLite perhaps before it empties the other tables."""
+        """Discard the marks that ``flush`` has caused.
+
+        It empties the outbox, but on SQLite perhaps before it empties the other tables.
+        """
         self._receipts.clear()
         DjangoTransaction(self._connection.alias).execute("DELETE FROM ringward_outbox")
         if not is_test_database(self._connection.alias):
@@ -131,7 +146,10 @@ class Tracker:
 
 
 def _is_in_transaction(driver: Any) -> bool:
-    """Django doesn't know of a BEGIN in raw SQL. A delivery would commit that transaction."""
+    """Return whether the driver is in a transaction, which a delivery would commit.
+
+    Django doesn't know of a BEGIN in raw SQL.
+    """
     return bool(driver.in_transaction if hasattr(driver, "in_transaction") else driver.info.transaction_status)
 
 

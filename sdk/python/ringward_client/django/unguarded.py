@@ -29,7 +29,11 @@ def is_strict() -> bool:
 
 
 def is_intended(name: str) -> bool:
-    """Whether the application accepts a finding. Raises ImproperlyConfigured."""
+    """Return whether ``RINGWARD_UNGUARDED`` lists a finding.
+
+    Raises:
+        ImproperlyConfigured: The setting is not a list.
+    """
     names = getattr(settings, "RINGWARD_UNGUARDED", ())
     if not isinstance(names, list | tuple | set | frozenset):
         raise ImproperlyConfigured(f"RINGWARD_UNGUARDED must be a list of names, not {names!r}")
@@ -37,12 +41,19 @@ def is_intended(name: str) -> bool:
 
 
 def message_of(name: str, problem: str) -> str:
-    """Return the text of a finding. problem: continues a sentence that begins with the name."""
+    """Return the text of a finding.
+
+    Args:
+        problem: Continues a sentence that begins with the name.
+    """
     return f"{name} {problem}. If this is intended, or your code checks it, add {name!r} to RINGWARD_UNGUARDED"
 
 
 def warn(name: str, problem: str) -> None:
-    """Log a finding once, unless it is intended. The strict mode does not refuse it."""
+    """Log a finding once, unless it is intended.
+
+    Unlike ``report``, it refuses nothing in the strict mode.
+    """
     if not is_intended(name):
         log_once(message_of(name, problem))
 
@@ -54,7 +65,11 @@ def log_once(text: str) -> None:
 
 
 def report(name: str, problem: str, *, applies: Callable[[], bool] = lambda: True) -> None:
-    """Log a finding, or raise PermissionDenied in the strict mode. applies: is called only if its result matters."""
+    """Log a finding once, or raise PermissionDenied in the strict mode.
+
+    Args:
+        applies: Returns whether the finding holds. It is called only if its result matters.
+    """
     if is_intended(name) or (name in _logged and not is_strict()):
         return
     try:

@@ -14,7 +14,10 @@ SYNC_NAMES = {name: action for action, name in ASYNC_NAMES.items()}
 
 
 def wrap(view: Any, name: str, wrapper: Callable[..., Any]) -> None:
-    """Replace a method of one view, if it has it. The wrapper gets the method as its first argument."""
+    """Replace a method of one view instance, if it has that method.
+
+    The wrapper gets the original method as its first argument.
+    """
     if method := getattr(view, name, None):
         setattr(view, name, wraps(method)(partial(wrapper, method)))
 
@@ -64,7 +67,10 @@ def object_getter(view: Any, method: str, can_call: Callable[[Any], bool] = need
 
 
 def is_stock(method: Any) -> bool:
-    """Whether the framework defines a method. Its modules import the permission classes, so they can't be imported."""
+    """Return whether the framework itself defines a method.
+
+    It compares module names: the framework's modules import the permission classes, so they can't be imported here.
+    """
     package, _, module = module_of(method).partition(".")
     return package in ("rest_framework", "adrf") and module in ("generics", "mixins", "views")
 

@@ -28,7 +28,10 @@ from .tracking import tracker_of, wrapped_types
 
 
 def install() -> None:
-    """Wrap the methods. For a model that no declaration concerns they only look that up."""
+    """Wrap the ORM's methods that write.
+
+    For a model that no declaration concerns, a wrapper only looks that up and calls the original.
+    """
     for owner, name, tracked in (
         (Model, "save_base", _save_base),
         (Model, "_save_table", _save_table),
@@ -84,7 +87,10 @@ class _OrmChange:
 
 @contextmanager
 def _tracked(using: str) -> Iterator[_OrmChange]:
-    """An error that the application catches leaves its own transaction as it would be without this."""
+    """Run the block in a transaction, and mark what it has changed.
+
+    If the application catches an error of the block, its own transaction is in the same state as without tracking.
+    """
     with nullcontext() if connections[using].in_atomic_block else atomic(using, savepoint=False):
         transaction = DjangoTransaction(using)
         change = _OrmChange(using)
@@ -96,7 +102,10 @@ def _tracked(using: str) -> Iterator[_OrmChange]:
 
 
 def _save_base(original: Callable[..., Any], instance: Any, *args: Any, **options: Any) -> Any:
-    """Records nothing. With triggers too, ``save`` and its signals share a transaction, as the manual promises."""
+    """Run ``save`` and its signals in one transaction, as the manual promises, even if there are triggers.
+
+    This wrapper records nothing itself.
+    """
     if not _watches(type(instance), options.get("update_fields")):
         return original(instance, *args, **options)
     using = options.get("using") or router.db_for_write(type(instance), instance=instance)
@@ -105,7 +114,7 @@ def _save_base(original: Callable[..., Any], instance: Any, *args: Any, **option
 
 
 def _save_table(original: Callable[..., Any], instance: Any, *args: Any, **options: Any) -> Any:
-    """``save`` calls this between its signals."""
+    """Record the change of one row; ``save`` calls this between its signals."""
     given = dict(zip(("using", "update_fields"), args[4:], strict=False)) | options
     watches = _without_triggers(_watches(type(instance), given.get("update_fields")), given["using"])
     if not watches:
@@ -123,12 +132,14 @@ def _save_table(original: Callable[..., Any], instance: Any, *args: Any, **optio
 def _update(original: Callable[..., Any], queryset: Any, /, **values: Any) -> Any:
     watches = _watches(queryset.model, values)
     watches = watches and _without_triggers(watches, _database_of(queryset))
-    if not watches or queryset.query.is_sliced or queryset.query.combinator:  # Django refuses the latter
+    # Django refuses to update a slice or a union, so let it raise.
+    if not watches or queryset.query.is_sliced or queryset.query.combinator:
         return original(queryset, **values)
     using = _database_of(queryset)
     with _tracked(using) as change:
         keys = _keys_in(queryset, using)
         change.before(watches, keys)
+        # The update runs on a copy, so clear the cache of the caller's queryset as Django would.
         queryset._result_cache = None
         return original(_restricted(queryset, keys, using), **values)
 
@@ -151,6 +162,7 @@ def _bulk_create(original: Callable[..., Any], queryset: Any, objs: Iterable[Any
         result = original(queryset, objs, *args, **options)
         keys = [each.pk for each in new]
         change.created(own, _keys_in(rows.filter(pk__gt=highest), using) if is_blind and None in keys else keys)
+        # In the other watches the entity's key is a column of the objects, so their rows need not be read.
         for watch in watches:
             if watch not in own:
                 keys = [watch.key.to_python(getattr(each, watch.key.attname)) for each in new]
@@ -196,7 +208,10 @@ def _keys_in(queryset: Any, using: str) -> list[object]:
 
 
 def _restricted(queryset: Any, keys: Sequence[object], using: str) -> Any:
-    """Leave out rows that begin to match after the keys were read. The keys replace a condition that picks rows."""
+    """Return the queryset without the rows that begin to match after the keys were read.
+
+    The keys replace any unstable condition, such as a random one.
+    """
     restricted = queryset.filter(pk__in=keys)
     query = restricted.query
     picking = []
@@ -205,17 +220,25 @@ def _restricted(queryset: Any, keys: Sequence[object], using: str) -> Any:
             if is_unstable(query.get_compiler(using).compile(condition)[0]):
                 picking.append(condition)
     query.where.children = [each for each in query.where.children if not any(each is one for one in picking)]
-    return queryset if connections[using].vendor == "sqlite" and not picking else restricted  # it has only one writer
+    # SQLite has only one writer, so no other row can begin to match.
+    return queryset if connections[using].vendor == "sqlite" and not picking else restricted
 
 
 def _key_of(instance: Any) -> object:
-    """None until the database has given one. A child that is saved first has the key of its parent."""
+    """Return an instance's primary key; None until the database has assigned one.
+
+    A child that has not been saved yet has the key of its parent.
+    """
     key = getattr(instance, key_owner(instance)._meta.pk.attname) if instance.pk is None else instance.pk
     return None if hasattr(key, "resolve_expression") else key
 
 
 def _watches(model: Any, names: Collection[str] | None = None, *, is_deletion: bool = False) -> Sequence[TableWatch]:
-    """Return what a statement on a model's rows concerns. names: of the only fields that it writes."""
+    """Return the watches that a statement on a model's rows concerns.
+
+    Args:
+        names: The only fields that the statement writes; None for all.
+    """
     by_owner = _watches_by_key_owner()
     watches = by_owner.get(key_owner(model), ()) if by_owner else ()
     return [
