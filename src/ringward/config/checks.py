@@ -99,7 +99,8 @@ def _profiler_problems(values: Mapping[str, Value], places: Mapping[str, str]) -
 
 def _public_url_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
     key = "server.http.public_url"
-    if (url := str(values[key])) and not _PUBLIC_URL.fullmatch(url):
+    url = str(values[key])
+    if url and not _PUBLIC_URL.fullmatch(url):
         shown = url.rpartition("@")[2]  # without a password
         yield f"{places[key]}: {key}: expected a URL such as https://example.com, without user or query, got {shown!r}"
 

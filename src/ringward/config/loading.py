@@ -255,7 +255,8 @@ def _apply_otel_variables(
     found, warnings = otel_settings(environment, given)
     by_key = {setting.key: setting for setting in SETTINGS}
     for key, text, variable in found:
-        values[key], origins[key] = by_key[key].parse(text), Origin(ValueSource.ENVIRONMENT, variable)
+        values[key] = by_key[key].parse(text)
+        origins[key] = Origin(ValueSource.ENVIRONMENT, variable)
     return warnings
 
 
@@ -264,7 +265,8 @@ def _apply_address_options(values: dict[str, Value], origins: dict[str, Origin],
     keys = ("database.uri",) if values["database.uri"] else ("database.writer.uri", "database.reader.uri")
     addresses = [key for key in keys if is_postgres_address(str(values[key]))]
     if addresses and origins["database.engine"].source is ValueSource.DEFAULT:
-        values["database.engine"], origins["database.engine"] = "postgres", origins[addresses[0]]
+        values["database.engine"] = "postgres"
+        origins["database.engine"] = origins[addresses[0]]
     if values["database.engine"] != "postgres":
         return
     for address in addresses:
@@ -345,7 +347,9 @@ def _postgres_settings(configuration: Configuration) -> PostgresSettings:
 def _is_behind_pooler(answers: Iterable[bool | None]) -> bool | None:
     """Whether an address says that statements are not kept, as behind a pooler; None if no address says anything."""
     said = {keeps for keeps in answers if keeps is not None}
-    return False in said if said else None
+    if not said:
+        return None
+    return False in said
 
 
 def _garbage_collection(configuration: Configuration) -> GarbageCollection | None:

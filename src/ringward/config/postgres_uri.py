@@ -331,7 +331,8 @@ def _with_public_authorities(options: Sequence[tuple[str, str]]) -> Sequence[tup
     roots = given.get("sslrootcert")
     if roots == "system" and mode not in (None, "verify-full"):
         raise ValueError("expected sslmode to be verify-full, since sslrootcert is system")
-    if roots != "system" and (mode != "verify-full" or roots or _has_own_authorities()):
+    uses_public = roots == "system" or (mode == "verify-full" and not roots and not _has_own_authorities())
+    if not uses_public:
         return options
     kept = [option for option in options if option[0] not in ("sslmode", "sslrootcert")]
     return [*kept, ("sslmode", "verify-full"), ("sslrootcert", _public_authorities())]

@@ -164,6 +164,8 @@ def give_to_plain_user(folder: Path) -> None:
 
 
 def _place_of(name: str, folder: Path | None = None) -> str:
-    if folder is not None and (found := shutil.which(name, path=str(folder))):
-        return found
+    if folder is not None:
+        found = shutil.which(name, path=str(folder))
+        if found:
+            return found
     return shutil.which(name) or shutil.which(name, path=_ALSO_IN) or ""

@@ -56,7 +56,9 @@ class SchemaChecker:
         parsed = {file: file for key in earlier for file in key}  # these have their syntax trees already
         for files in schemas.values():
             uris = {parsed.get(file, file): uri for uri, file in files.items()}
-            if (key := frozenset(uris)) not in self._results:
+            key = frozenset(uris)
+            # Several open files may belong to one schema, which is reported once.
+            if key not in self._results:
                 self._results[key] = earlier[key] if key in earlier else _diagnose(list(uris))
                 for each in self._results[key]:
                     found.setdefault(uris[each.file], []).append(each)
@@ -69,7 +71,9 @@ def _diagnose(files: Sequence[SchemaFile]) -> list[SchemaDiagnostic]:
         return errors
     try:
         composed = ComposedSchema(files)
-        schema_to_proto(compiled := composed.compile())  # a node refuses what does not fit into a message
+        compiled = composed.compile()
+        # A node also refuses a schema that does not fit into a message.
+        schema_to_proto(compiled)
     except InvalidSchema as error:
         named = {file.name: file for file in files}
         return [_diagnostic(named[each.file], each, advice=_advice(files, each)) for each in error.faults]
@@ -95,7 +99,7 @@ def _advice(files: Sequence[SchemaFile], error: InvalidSchema) -> str:
     """Name the override where an error may come from the choice of files."""
     if len(files) > 1:
         is_duplicate = error.message.startswith("duplication")
-        return f"If these files are separate schemas, list those of one in {MARKER}." * is_duplicate
+        return f"If these files are separate schemas, list those of one in {MARKER}." if is_duplicate else ""
     if os.path.isabs(files[0].name) and (error.code in _MISSING_DEFINITION or error.message.endswith("to extend")):
         return f"This file is checked alone. If its schema has more files, put an empty {MARKER} into their folder."
     return ""

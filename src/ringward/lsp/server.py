@@ -83,7 +83,8 @@ class _SchemaServer(LanguageServer):
 
     def update(self, uri: str, text: str) -> None:
         key = canonical_uri(uri)
-        self.buffers[key], self._spellings[key] = SchemaFile(to_fs_path(key) or key, text), uri
+        self.buffers[key] = SchemaFile(to_fs_path(key) or key, text)
+        self._spellings[key] = uri
         self.changed.set()
 
     def buffer(self, uri: str) -> SchemaFile | None:
@@ -101,7 +102,8 @@ class _SchemaServer(LanguageServer):
 
     def locate(self, uri: str, position: types.Position) -> tuple[SymbolTable, Outline, int]:
         """Return the symbols of a file's schema, its outline, and the offset. A file that is not open is empty."""
-        files = self._checker.schemas.get(uri := canonical_uri(uri))
+        uri = canonical_uri(uri)
+        files = self._checker.schemas.get(uri)
         if not files and uri in self.buffers:
             with suppress(UnusableFile):  # reported as a diagnostic
                 files = SchemaReader(self.buffers).schema_of(uri)
@@ -155,7 +157,8 @@ class _Positions:
 
     def __init__(self, text: str, encoding: str) -> None:
         self._lines = with_line_feeds(text).split("\n")
-        first = -text.startswith("\ufeff")
+        # The editor's text has the byte-order mark, but offsets don't count it.
+        first = -1 if text.startswith("\ufeff") else 0
         self._starts = list(accumulate((len(line) + 1 for line in self._lines[:-1]), initial=first))
         self._codec, self._width = _CODE_UNITS[encoding]
 
@@ -242,9 +245,11 @@ def _hover(ls: _SchemaServer, params: types.HoverParams) -> types.Hover | None:
 
 def _markdown(declaration: OutlineEntry) -> str:
     """Return one code block, in which a comment cannot become a link or an image."""
-    outline, (start, end) = declaration.outline, declaration.span
+    outline = declaration.outline
+    start, end = declaration.span
     margin = outline.text[outline.text.rfind("\n", 0, start) + 1 : start]
-    lines = textwrap.dedent(margin * margin.isspace() + outline.text[start:end]).split("\n")
+    indent = margin if margin.isspace() else ""
+    lines = textwrap.dedent(indent + outline.text[start:end]).split("\n")
     if len(lines) > _MAX_HOVER_LINES:
         lines[_MAX_HOVER_LINES:] = ["  …"]
     text = "\n".join([*(f"// {line}" for line in outline.comment_of(declaration).splitlines()), *lines])

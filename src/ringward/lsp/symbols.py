@@ -62,12 +62,13 @@ class SymbolTable:
             return
         name = next(iter(targets)).name
         left_out = set() if with_declarations else {(each.outline, each.name_start) for each in targets}
-        table = SymbolTable(self._outlines, only=name)  # or each word is compared with every entity
+        # With the full table, each occurrence would be compared with every entity.
+        table = SymbolTable(self._outlines, only=name)
         for other in self._outlines:
             for word in re.finditer(rf"\b{name}\b", other.code):
-                if (other, word.start()) not in left_out and targets.intersection(
-                    table.definitions(other, word.start())
-                ):
+                if (other, word.start()) in left_out:
+                    continue
+                if targets.intersection(table.definitions(other, word.start())):
                     yield other, TextSpan(*word.span())
 
     def candidates(self, outline: Outline, offset: int) -> Candidates:

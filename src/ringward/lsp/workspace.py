@@ -49,7 +49,9 @@ class SchemaReader:
         sources = _sources(Path(self._buffers[uri].name))
         if sources not in self._schemas:
             self._schemas[sources] = self._read(sources)
-        return files if uri in (files := self._schemas[sources]) else {uri: self._buffers[uri]}
+        files = self._schemas[sources]
+        # A file that is not among its folder's schema files, such as one that the marker leaves out, stands alone.
+        return files if uri in files else {uri: self._buffers[uri]}
 
     def _read(self, sources: tuple[Path, ...]) -> Files:
         paths = [file.name for file in self._buffers.values() if any(_includes(one, file.name) for one in sources)]

@@ -33,7 +33,9 @@ def read_limited(path: Path) -> bytes:
 
 def parse_json(text: str, decode: Callable[[str], Any] = json.loads) -> Any:
     """Return the value of a JSON text. Raises ValueError; for excessive depth a JSONDecodeError, which has the line."""
-    if len(text) > MAX_DEPTH and (brackets := text.count("[") + text.count("{")) > MAX_DEPTH:
+    # Skip the scan for a text that has too few characters or brackets to be nested too deeply.
+    brackets = text.count("[") + text.count("{") if len(text) > MAX_DEPTH else 0
+    if brackets > MAX_DEPTH:
         if brackets > _MAX_BRACKETS:
             raise json.JSONDecodeError(f"more than {_MAX_BRACKETS} opening brackets", text, 0)
         depth = 0

@@ -117,7 +117,8 @@ def _check_limits(text: str, name: str) -> None:
             values = values + count
             characters = characters + length
             deepest = max(deepest, len(enclosing) + levels)
-        if problem := problem or _exceeded_limit(values=values, characters=characters, depth=deepest):
+        problem = problem or _exceeded_limit(values=values, characters=characters, depth=deepest)
+        if problem:
             raise InvalidRequest(f"{name}:{event.start_mark.line + 1 if event.start_mark else 1}: {problem}")
 
 

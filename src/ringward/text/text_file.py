@@ -160,7 +160,8 @@ class _SpooledStream(io.RawIOBase):
 
     def readinto(self, buffer: Any) -> int:
         if not (content := self._current.read(len(buffer))):
-            self._current = io.BytesIO(chunk := next(self._chunks, b""))
+            chunk = next(self._chunks, b"")
+            self._current = io.BytesIO(chunk)
             if self._keeps:
                 try:
                     self._spool.write(chunk)
