@@ -1,1 +1,12 @@
-"""Defines the settings of a node, loads them from flags, variables and files, and checks them."""
+"""Defines the settings of a node, loads them from flags, variables and files, and checks them.
+
+A flag overrides a variable, a variable overrides the file, and the file overrides the default. Loading collects all
+problems instead of stopping at the first. A *problem* keeps a node from starting, and a *warning* does not.
+
+Defining:  settings_table.py lists every setting, and setting.py is the type of one.
+Loading:   sources.py reads the texts, and loading.py parses them and builds ``NodeSettings``.
+Deriving:  memory_budget.py fits the default budgets into the memory, and postgres_uri.py parses database addresses.
+Checking:  checks.py, security_checks.py, postgres_warnings.py and unused_settings.py.
+
+Start at loading.py.
+"""

@@ -1,4 +1,7 @@
-"""Checks settings that depend on each other, and collects problems and warnings. Security: ``security_checks``."""
+"""Checks settings that depend on each other, and collects problems and warnings.
+
+The checks of authentication and encryption are in ``security_checks.py``.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +49,11 @@ _SENT = {"tracer": Signal.TRACES, "meter": Signal.METRICS, "logger": Signal.LOGS
 
 
 def check_together(values: Mapping[str, Value], places: Mapping[str, str]) -> tuple[list[str], list[str]]:
-    """Problems and warnings about parsed values. places: where each value that is not a default comes from."""
+    """Check the parsed values against each other, and return the problems and the warnings.
+
+    Args:
+        places: The flag, variable or ``file:line`` of each value that is not a default, by key.
+    """
     problems = [
         *_database_problems(values, places),
         *_collection_problems(values),
@@ -68,9 +75,12 @@ def check_together(values: Mapping[str, Value], places: Mapping[str, str]) -> tu
 
 
 def sqlite_path(uri: str) -> Path:
-    """The file that ``database.uri`` names: a path, or ``sqlite:///absolute/path``; ``~`` is the home folder.
+    """Return the file that ``database.uri`` names, as a path or as ``sqlite:///absolute/path``.
 
-    Raises ValueError, saying what is accepted, for addresses of other databases.
+    ``~`` in a path is the home folder.
+
+    Raises:
+        ValueError: The address is not that of an SQLite file. The message says what is accepted.
     """
     if uri == ":memory:":
         raise ValueError("for a database without a file set database.engine to memory")
@@ -85,7 +95,11 @@ def sqlite_path(uri: str) -> Path:
 
 
 def profiler_port(text: str) -> int:
-    """The port of the profiler, by default 6060 as in Go. Raises ValueError for anything that is not a port."""
+    """Parse the profiler's port, which defaults to 6060 as in Go.
+
+    Raises:
+        ValueError: The text is not a port.
+    """
     return parse_port(text or "6060")
 
 
@@ -128,6 +142,7 @@ def _postgres_problems(values: Mapping[str, Value], places: Mapping[str, str]) -
 
 
 def _address_warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
+    # If database.uri is given, the other two addresses are ignored.
     for key in _ADDRESSES[:1] if values["database.uri"] else _ADDRESSES[1:]:
         with suppress(ValueError):  # already reported as a problem
             for warning in store_warnings(PostgresUri.parse(str(values[key]))):
@@ -202,12 +217,15 @@ def _cluster_problems(values: Mapping[str, Value]) -> Iterator[str]:
         yield f"distributed.weight: expected 1 to {MAX_WEIGHT}, got {weight}"
     advertised = str(values["distributed.advertise"])
     host, _, port = advertised.rpartition(":")
+    # isdecimal() alone would accept the digits of other scripts.
     if advertised and not (host and port.isascii() and port.isdecimal() and 0 < int(port) < 65536):
         yield f"distributed.advertise: expected host:port, got {advertised!r}"
     if values["distributed.scope"] == "zone" and not values["distributed.zone"]:
         yield "distributed.zone: must be given, since distributed.scope is zone"
     if values["distributed.tls.enabled"] is True and not values["distributed.tls.client_ca"]:
         yield "distributed.tls.client_ca: must be given, since distributed.tls.enabled is true: nodes check each other"
+    # Without a cluster key or TLS, nodes authenticate with the first preshared key. If there is none, the peer port
+    # would be a way around the authentication of clients.
     is_open = not values["distributed.cluster_key"] and values["distributed.tls.enabled"] is not True
     if is_open and values["authn.enabled"] is True and _has_no_fallback_key(values):
         yield (
@@ -217,7 +235,7 @@ def _cluster_problems(values: Mapping[str, Value]) -> Iterator[str]:
 
 
 def _has_no_fallback_key(values: Mapping[str, Value]) -> bool:
-    """True if no preshared key can stand in for the cluster key; a named key never does."""
+    """Return whether no preshared key can stand in for the cluster key; a named key never does."""
     has_only_named_keys = bool(values["authn.keys_file"]) and not values["authn.preshared.keys"]
     return values["authn.method"] == "oidc" or has_only_named_keys
 
@@ -230,11 +248,12 @@ def _cluster_warnings(values: Mapping[str, Value]) -> Iterator[str]:
 
 
 def _open_port_warnings(values: Mapping[str, Value]) -> Iterator[str]:
-    """Warnings about an open port for nodes. With OIDC or named keys alone it is a problem instead, see above."""
+    """Yield a warning if the peer port has neither a key of its own nor TLS."""
     if values["distributed.cluster_key"] or values["distributed.tls.enabled"] is True:
         return
     remedy = "give all nodes a secret of their own here, or set distributed.tls"
     method = values["authn.method"] if values["authn.enabled"] is True else ""
+    # ``_cluster_problems`` reports this case as a problem.
     if method and _has_no_fallback_key(values):
         return
     if method == "preshared":
@@ -252,7 +271,11 @@ def _open_port_warnings(values: Mapping[str, Value]) -> Iterator[str]:
 
 
 def destination_of(values: Mapping[str, Value], group: str) -> Destination:
-    """Where a group's signal is sent. Raises BadValue, naming the setting within the group."""
+    """Return where the signal of a group of settings (tracer, meter or logger) is sent.
+
+    Raises:
+        BadValue: A setting is invalid. The error has its name within the group.
+    """
     headers = values[f"{group}.headers"]
     given = ExporterValues(
         exporter=str(values[f"{group}.exporter"]),
@@ -266,7 +289,12 @@ def destination_of(values: Mapping[str, Value], group: str) -> Destination:
 
 
 def decision_rule(text: str) -> DecisionRule:
-    """An item of ``decisions.rules``. Raises ValueError, saying what is accepted."""
+    """Parse an item of ``decisions.rules``.
+
+    Raises:
+        ValueError: The text is malformed. The message says what is accepted.
+    """
+    # Split from the right, since a tenant id may have colons.
     tenant, _, rest = text.rpartition(":")[0].rpartition(":")
     try:
         sample = parse_number(text.rpartition(":")[2])
@@ -296,6 +324,7 @@ def _decision_log_problems(values: Mapping[str, Value], places: Mapping[str, str
         yield f"{place}: postgres needs database.engine postgres, not {engine}"
     if values["decisions.sink"] == "otlp" and values["decisions.durable"] is True:
         yield f"{_place(places, 'decisions.durable')}: needs decisions.sink file or postgres; otlp confirms no commit"
+    # The sink otlp sends to the logger's destination. With logger.enabled, ``_telemetry_problems`` checks that.
     if values["decisions.sink"] == "otlp" and values["logger.enabled"] is not True:
         yield from _problems_of(values, places, "logger")
 
@@ -323,6 +352,7 @@ def _telemetry_problems(values: Mapping[str, Value], places: Mapping[str, str]) 
 def _telemetry_warnings(values: Mapping[str, Value]) -> Iterator[str]:
     sends_decisions = values["decisions.enabled"] is True and values["decisions.sink"] == "otlp"
     for group in _SENT:
+        # The decision log uses the logger's endpoint even if logger.enabled is false.
         if group == "logger" and sends_decisions:
             continue
         if values[f"{group}.enabled"] is not True and values[f"{group}.endpoint"]:

@@ -70,7 +70,11 @@ class ValueSource(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """Where a value comes from. place: the flag, the variable or ``file:line``; empty for defaults."""
+    """Where a value comes from.
+
+    Attributes:
+        place: The flag, the variable or ``file:line``; empty for a default.
+    """
 
     source: ValueSource
     place: str = ""
@@ -80,8 +84,9 @@ class Origin:
 class Configuration:
     """A value for every setting, with its origin, by key in the order of the table.
 
-    problems: what keeps a node from starting, one line each; the settings concerned have their defaults. warnings: what
-    is probably not intended.
+    Attributes:
+        problems: What keeps a node from starting, one line each. A setting with an invalid value has its default.
+        warnings: What is probably not intended.
     """
 
     values: Mapping[str, Value]
@@ -90,30 +95,30 @@ class Configuration:
     warnings: Sequence[str] = ()
 
     def text(self, key: str) -> str:
-        """The value of a setting that is text."""
+        """Return the value of a text setting."""
         return str(self.values[key])
 
     def integer(self, key: str) -> int:
-        """The value of a setting that is a whole number."""
+        """Return the value of an integer setting."""
         return int(self._number(key))
 
     def seconds(self, key: str) -> float:
-        """The value of a setting that is a duration."""
+        """Return the value of a duration setting, in seconds."""
         return float(self._number(key))
 
     def number(self, key: str) -> float:
-        """The value of a setting that is a number."""
+        """Return the value of a numeric setting."""
         return float(self._number(key))
 
     def items(self, key: str) -> tuple[str, ...]:
-        """The value of a setting that is a list."""
+        """Return the value of a list setting."""
         value = self.values[key]
         if not isinstance(value, tuple):
             raise TypeError(f"{key} is not a list")
         return value
 
     def is_on(self, key: str) -> bool:
-        """True if a switch is on."""
+        """Return whether a switch is on."""
         return self.values[key] is True
 
     def _number(self, key: str) -> int | float:
@@ -134,10 +139,12 @@ class InvalidConfiguration(InvalidRequest):
 def load_configuration(
     *, flags: Mapping[str, Sequence[str]], file: Path | None, environment: Mapping[str, str], folder: Path = Path()
 ) -> Configuration:
-    """The configuration from all sources.
+    """Load the configuration from all sources, collecting its problems and warnings.
 
-    flags: texts by key, as given. file: None means config/config.yaml below ``folder``, if it exists. environment: all
-    variables; those of other programs are ignored.
+    Args:
+        flags: The texts on the command line, by the key of their setting.
+        file: The configuration file; None for config/config.yaml below ``folder``, if that exists.
+        environment: All variables; those of other programs are ignored.
     """
     path = file or default_file(folder)
     readings = {
@@ -151,12 +158,14 @@ def load_configuration(
     origins: dict[str, Origin] = {}
     for setting in SETTINGS:
         values[setting.key], origins[setting.key] = _resolve(setting, readings, problems)
+    # Implied values have the lowest priority, so they are applied once it is known which settings are given.
     _apply_address_options(values, origins, problems)
     warnings += _apply_otel_variables(values, origins, environment)
     if values["database.engine"] == "postgres" and environment.get("PGOPTIONS"):
         warnings.append("PGOPTIONS: ignored; put its value into the database's address, as the option `options`")
     if values["database.engine"] == "sqlite" and not values["database.uri"]:
         values["database.uri"] = str(_default_database(environment))
+    # The default database file and the derived budgets keep the origin DEFAULT, so they don't count as given.
     places = {key: origin.place for key, origin in origins.items() if origin.source is not ValueSource.DEFAULT}
     limit = usable_memory_bytes()
     values.update(derived_budgets(values, given=places, limit=limit))
@@ -168,7 +177,11 @@ def load_configuration(
 
 
 def node_settings(configuration: Configuration) -> NodeSettings:
-    """The settings of a node. Raises InvalidConfiguration if the configuration has problems."""
+    """Convert a configuration into the settings of a node.
+
+    Raises:
+        InvalidConfiguration: The configuration has problems.
+    """
     if configuration.problems:
         raise InvalidConfiguration(configuration.problems)
     age_s = configuration.seconds("server.max_connection_age") or math.inf
@@ -213,9 +226,13 @@ def node_settings(configuration: Configuration) -> NodeSettings:
 
 
 def cluster_access(configuration: Configuration, address: str = "") -> ClusterAccess:
-    """How to connect to the nodes of a cluster with this configuration. address: of one node; else localhost.
+    """Return what is needed to connect to the nodes of a cluster with this configuration.
 
-    Raises InvalidConfiguration if the configuration has problems.
+    Args:
+        address: The peer address of one node; empty for localhost.
+
+    Raises:
+        InvalidConfiguration: The configuration has problems.
     """
     if configuration.problems:
         raise InvalidConfiguration(configuration.problems)
@@ -231,7 +248,10 @@ def cluster_access(configuration: Configuration, address: str = "") -> ClusterAc
 def _resolve(
     setting: Setting, readings: Mapping[ValueSource, SourceSettings], problems: list[str]
 ) -> tuple[Value, Origin]:
-    """The value from the first source that has one, else the default. An invalid value is a problem."""
+    """Return a setting's value and origin from the first source that has it, else its default.
+
+    An invalid value is added to ``problems``, and gives the default too.
+    """
     for source, reading in readings.items():
         given = reading.given.get(setting.key)
         if given is None:
@@ -247,7 +267,7 @@ def _resolve(
 def _apply_otel_variables(
     values: dict[str, Value], origins: dict[str, Origin], environment: Mapping[str, str]
 ) -> list[str]:
-    """Take settings that no source gives from the ``OTEL_*`` variables. Returns warnings."""
+    """Fill in the settings that no source gives from the ``OTEL_*`` variables, and return warnings."""
 
     def given(key: str) -> str | None:
         return None if origins[key].source is ValueSource.DEFAULT else str(values[key]).lower()
@@ -287,7 +307,7 @@ def _describe(setting: Setting, given: RawSetting, error: ValueError) -> str:
 
 
 def _default_database(environment: Mapping[str, str]) -> Path:
-    """The database file in the user's data folder. Source: XDG Base Directory Specification."""
+    """Return the database file in the user's data folder, following the XDG Base Directory Specification."""
     data_home = environment.get("XDG_DATA_HOME", "")
     if not data_home.startswith("/"):  # the specification asks to ignore relative folders
         data_home = f"{environment.get('HOME') or Path.home()}/.local/share"
@@ -313,11 +333,12 @@ def _database_settings(configuration: Configuration) -> DatabaseSettings:
 
 
 def _postgres_settings(configuration: Configuration) -> PostgresSettings:
-    """Zeros mean other settings or the usual values, as in Permify."""
+    """Return the settings for PostgreSQL, in which a zero means another setting or the usual value, as in Permify."""
     both = configuration.text("database.uri")
     writer = PostgresUri.parse(both or configuration.text("database.writer.uri"))
     reader_text = "" if both else configuration.text("database.reader.uri")
     reader = PostgresUri.parse(reader_text) if reader_text else None
+    # The limits of the pool have older and newer names. The newer one counts unless it is 0.
     most = (
         configuration.integer("database.max_connections")
         or configuration.integer("database.max_open_connections")
@@ -345,7 +366,7 @@ def _postgres_settings(configuration: Configuration) -> PostgresSettings:
 
 
 def _is_behind_pooler(answers: Iterable[bool | None]) -> bool | None:
-    """Whether an address says that statements are not kept, as behind a pooler; None if no address says anything."""
+    """Return whether an address turns off prepared statements, as behind a pooler; None if no address says."""
     said = {keeps for keeps in answers if keeps is not None}
     if not said:
         return None
@@ -377,7 +398,10 @@ def _key_file(configuration: Configuration) -> KeyFileSettings | None:
 
 
 def _oidc_settings(configuration: Configuration) -> OidcSettings:
-    """A backoff_frequency of 0, which is the default and stops Permify, spreads the fetches evenly."""
+    """Return the settings for OIDC.
+
+    A backoff_frequency of 0 spreads the fetches evenly. It is the default, although Permify does not run with it.
+    """
     tries = configuration.integer("authn.oidc.backoff_max_retries") + 1
     window_s = configuration.seconds("authn.oidc.backoff_interval")
     return OidcSettings(

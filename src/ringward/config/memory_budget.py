@@ -23,9 +23,13 @@ _CALL_BYTES = 20 * 1024  # a small call that waits for the database
 
 
 def derived_budgets(values: Mapping[str, Value], *, given: Collection[str], limit: int) -> Mapping[str, int]:
-    """The settings that are not given, lowered from their defaults so that all budgets fit into the limit.
+    """Return the memory budgets, with those that are not given lowered from their defaults to fit the limit.
 
     Schemas get at most a sixth of what is free. Requests get at least half of the rest, up to their default.
+
+    Args:
+        given: The keys of the settings that the user has set, which stay as they are.
+        limit: The bytes that the process may use.
     """
     sizes = {key: cast("int", values[key]) for key in (*_BUDGETS, _CALLS)}
     free = limit - _process_bytes(limit) - sizes[_CACHE]
@@ -44,7 +48,7 @@ def derived_budgets(values: Mapping[str, Value], *, given: Collection[str], limi
 
 
 def overcommit_warning(values: Mapping[str, Value], *, limit: int) -> str:
-    """A warning if the budgets together exceed the limit; else empty."""
+    """Return a warning if the budgets together exceed the limit, else an empty string."""
     total = _process_bytes(limit) + sum(cast("int", values[key]) for key in _BUDGETS)
     if total <= limit:
         return ""

@@ -1,7 +1,7 @@
 """Parses the address of a PostgreSQL server, and converts it to the form that the driver takes.
 
-In a URL, user and password may stand as they are: they end at the last ``@`` before the host. What could be read in two
-ways is refused, so that no part of a password is taken for a host. The ``host=… user=…`` form of libpq is read too.
+In a URL, user and password need not be percent-encoded: they end at the last ``@`` before the host. An ambiguous URL is
+refused, so that no part of a password is taken for a host. The ``host=… user=…`` form of libpq is read too.
 """
 
 from __future__ import annotations
@@ -18,11 +18,15 @@ from urllib.parse import parse_qsl, quote, urlencode
 
 @dataclass(frozen=True, slots=True)
 class PostgresUri:
-    """An address for the driver, and what else its options say.
+    """An address for the driver, and the meaning of the options that the driver does not get.
 
-    keeps_statements: False behind pgbouncer in transaction mode and its like, None if the address does not say.
-    settings: texts by key, which count where no other source gives the setting. ignored: options without effect.
-    repeated: options that are given with several different values.
+    Attributes:
+        keeps_statements: Whether prepared statements last. False behind a pooler such as pgbouncer in transaction mode;
+            None if the address does not say.
+        settings: The texts of the settings that the options imply, by key. They count where no source gives the
+            setting.
+        ignored: The options that have no effect.
+        repeated: The options that are given with several different values.
     """
 
     uri: str = field(repr=False)
@@ -33,7 +37,11 @@ class PostgresUri:
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read an address. Raises ValueError, saying what is accepted and quoting no value, for any other."""
+        """Parse an address.
+
+        Raises:
+            ValueError: The address is invalid. The message says what is accepted, and quotes no value.
+        """
         parts = _parts_of_keywords(text) if _KEYWORDS.match(text) else _parts_of_url(text)
         options = _read_options(parts.options)
         uri = f"{parts.scheme}://{f'{parts.user}@' if parts.user else ''}{parts.hosts}{parts.path}"
@@ -44,12 +52,17 @@ class PostgresUri:
 
 
 def is_postgres_address(text: str) -> bool:
-    """True if a text is meant as the address of a PostgreSQL server, even if it is invalid."""
+    """Return whether a text is meant as the address of a PostgreSQL server, even if it is invalid."""
     return _SCHEME.match(text) is not None or _KEYWORDS.match(text) is not None
 
 
 class _UriParts(NamedTuple):
-    """Percent-encoded but for the options. user: with a password, if there is one, behind a colon."""
+    """The parts of an address, percent-encoded except for the options.
+
+    Attributes:
+        user: The user, followed by a colon and the password if there is one.
+        repeated: The names of the options that have several different values.
+    """
 
     scheme: str
     user: str
@@ -74,9 +87,12 @@ def _parts_of_url(text: str) -> _UriParts:
     rest = text[scheme.end() :]
     authority = re.split(r"[/?#]", rest, maxsplit=1)[0]
     behind = rest[len(authority) :]
+    # The usual reading: the credentials end at the last @ before the first /, ? or #.
     found = _cut(scheme[1].lower(), rest, authority.rfind("@"))
-    if "@" in behind and ":" in authority and not _is_in_option(behind):  # a password with / ? or # in it, most likely
-        is_ambiguous = found is not None and "#" not in behind  # nothing in an address begins with #
+    # A later @ most likely ends a password that has a /, ? or # in it.
+    if "@" in behind and ":" in authority and not _is_in_option(behind):
+        # If the usual reading is valid too, refuse rather than guess. A # rules it out: addresses have no fragment.
+        is_ambiguous = found is not None and "#" not in behind
         found = None if is_ambiguous else _cut(scheme[1].lower(), rest, rest.rfind("@"))
     if found is None:
         raise ValueError(
@@ -87,7 +103,7 @@ def _parts_of_url(text: str) -> _UriParts:
 
 
 def _is_in_option(behind: str) -> bool:
-    """Whether each ``@`` of what follows the hosts belongs to the value of an option, and does not look like a host."""
+    """Return whether each ``@`` after the hosts is in the value of a known option, and does not precede a host."""
     path, _, query = behind.partition("?")
     options = [option.partition("=") for option in query.split("&")]
     return (
@@ -98,7 +114,12 @@ def _is_in_option(behind: str) -> bool:
 
 
 def _cut(scheme: str, rest: str, at: int) -> _UriParts | None:
-    """The parts of a URL whose user and password end at an index, -1 for none; None if no hosts follow."""
+    """Split a URL into its parts, or return None if no valid hosts follow the credentials.
+
+    Args:
+        rest: The URL after ``://``.
+        at: The index of the ``@`` that ends the credentials; -1 if there are none.
+    """
     user, colon, password = rest[: max(at, 0)].partition(":")
     place, _, fragment = rest[at + 1 :].partition("#")
     place, _, query = place.partition("?")
@@ -112,7 +133,7 @@ def _cut(scheme: str, rest: str, at: int) -> _UriParts | None:
 
 
 def _repeated(options: Sequence[tuple[str, str]]) -> Sequence[str]:
-    """The names that have several different values."""
+    """Return the names of the options that have several different values."""
     last = dict(options)
     return tuple(dict.fromkeys(name for name, value in options if value != last[name]))
 
@@ -123,7 +144,11 @@ def _is_host(text: str) -> bool:
 
 
 def _encoded(text: str, *, also: str = "") -> str:
-    """The text percent-encoded, what is so already left as it is. also: what else may stand there."""
+    """Percent-encode a text, leaving existing escapes as they are.
+
+    Args:
+        also: Further characters that need no encoding.
+    """
     pieces = _ESCAPE.split(text)
     pieces[::2] = [quote(piece, safe=f"!$&'()*+,:={also}", errors="surrogateescape") for piece in pieces[::2]]
     return "".join(pieces)
@@ -155,7 +180,7 @@ def _parts_of_keywords(text: str) -> _UriParts:
 
 
 def _hosts_of_keywords(options: dict[str, str]) -> str:
-    """Hosts with their ports, taken out of the options; folders of sockets stay there."""
+    """Remove hosts and ports from the options, and return them as in a URL; socket folders stay in the options."""
     if not options.get("host") or "/" in options["host"]:
         return ""
     hosts = options.pop("host").split(",")
@@ -262,9 +287,12 @@ _KNOWN_OPTIONS = (
 
 
 class _UriOptions(NamedTuple):
-    """for_driver: passed to the driver, which passes those it does not know to the server.
+    """The options of an address, sorted by what they apply to.
 
-    The other fields are those of ``PostgresUri``.
+    The fields other than ``for_driver`` are those of ``PostgresUri``.
+
+    Attributes:
+        for_driver: The options for the driver, which passes those that it does not know on to the server.
     """
 
     for_driver: Sequence[tuple[str, str]]
@@ -274,7 +302,11 @@ class _UriOptions(NamedTuple):
 
 
 def _read_options(options: Sequence[tuple[str, str]]) -> _UriOptions:
-    """Sort options by what they apply to. Raises ValueError, naming the option, for one that cannot be supported."""
+    """Sort options by what they apply to.
+
+    Raises:
+        ValueError: An option cannot be supported. The message names it.
+    """
     for_driver: list[tuple[str, str]] = []
     settings: dict[str, str] = {}
     ignored: list[str] = []
@@ -314,7 +346,7 @@ def _choice(name: str, value: str, choices: Sequence[str]) -> str:
 
 
 def _seconds(name: str, value: str) -> Mapping[str, str]:
-    """A setting from whole seconds; 0 or less leaves it to others, as in libpq."""
+    """Return the setting for an option in whole seconds, or none for 0 or less, which means unset as in libpq."""
     if not re.fullmatch(r"-?[0-9]{1,9}", value):
         raise ValueError(f"expected {name} to be a whole number of seconds")
     return {_SECONDS[name]: f"{value}s"} if int(value) > 0 else {}
@@ -323,8 +355,9 @@ def _seconds(name: str, value: str) -> Mapping[str, str]:
 def _with_public_authorities(options: Sequence[tuple[str, str]]) -> Sequence[tuple[str, str]]:
     """Replace sslrootcert=system, which the driver does not know, by the file of the system's certificate authorities.
 
-    They are trusted too where certificates are to be verified and nothing says by whom, as pgx does. As in libpq, they
-    go with a check of the host's name, since anybody gets a certificate from them.
+    As in pgx, these are also trusted with sslmode=verify-full if no other authority is configured. As in libpq, they
+    require
+    a check of the host's name, since anybody can get a certificate from them.
     """
     given = dict(options)
     mode = given.get("sslmode")
@@ -339,7 +372,7 @@ def _with_public_authorities(options: Sequence[tuple[str, str]]) -> Sequence[tup
 
 
 def _has_own_authorities() -> bool:
-    """Whether the driver finds certificate authorities in the places of libpq."""
+    """Return whether the driver will find certificate authorities where libpq looks for them."""
     if os.environ.get("PGSSLROOTCERT"):
         return True
     try:

@@ -1,4 +1,7 @@
-"""Finds the options in a PostgreSQL address that don't do what they seem to. No warning quotes a value."""
+"""Finds the options in a PostgreSQL address that don't do what they seem to.
+
+No warning quotes an option's value.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ OVERRIDDEN = frozenset(
         "tcp_user_timeout",
     }
 )
-"""The settings of the server for which a node's sessions have values of their own."""
+"""The server settings that a node sets itself in each session."""
 
 _SHARED_SCHEMA = (
     "separates nothing: the tables are always in the schema ringward, so all nodes on this database share their data;"
@@ -51,7 +54,11 @@ def store_warnings(address: PostgresUri) -> Iterator[str]:
 
 
 def foreign_uri(text: str) -> str:
-    """Return the driver's address of another program's database, and log its warnings. Raises as ``parse``."""
+    """Return the driver's address of another program's database, and log its warnings.
+
+    Raises:
+        ValueError: The address is invalid.
+    """
     address = PostgresUri.parse(text)
     warnings = [*_common_warnings(address)]
     if address.settings:
@@ -71,7 +78,7 @@ def _common_warnings(address: PostgresUri) -> Iterator[str]:
 
 
 def _given_twice(uri: str) -> list[str]:
-    """Return the options that the driver drops for a part of the URL. In libpq the option would win."""
+    """Return the options that the driver drops in favour of a part of the URL, although libpq would prefer them."""
     parts = urlsplit(uri)
     credentials, _, hosts = parts.netloc.rpartition("@")
     user, _, password = credentials.partition(":")

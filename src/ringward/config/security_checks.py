@@ -1,7 +1,8 @@
 """Checks the settings for authentication, encryption and rate limits.
 
-Settings that would leave a node open against the intention, or closed to everybody, are problems. What Permify accepts
-though it leaves a node open is a warning, since its configuration files must keep working.
+Settings that would leave a node unintentionally open, or closed to everybody, are problems. Those that leave it open
+but
+that Permify accepts are only warnings, since its configuration files must keep working.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ METHODS = ("preshared", "oidc")
 
 
 def security_problems(values: Mapping[str, Value]) -> Iterator[str]:
-    """Problems that keep a node from starting."""
+    """Yield the problems that keep a node from starting."""
     if values["authn.enabled"] is True:
         method = values["authn.method"]
         if method == "preshared":
@@ -39,7 +40,7 @@ def security_problems(values: Mapping[str, Value]) -> Iterator[str]:
 
 
 def security_warnings(values: Mapping[str, Value]) -> Iterator[str]:
-    """Settings that leave a node open, perhaps by mistake."""
+    """Yield warnings about settings that leave a node open, perhaps by mistake."""
     if values["authn.enabled"] is True:
         yield from _method_warnings(values)
         yield from _plain_text_warnings(values)
@@ -55,9 +56,9 @@ def security_warnings(values: Mapping[str, Value]) -> Iterator[str]:
 
 
 def open_to_all(values: Mapping[str, Value]) -> str:
-    """A warning to log when a node starts that is open to the network, or to all users of an issuer; else empty.
+    """Return a warning if the node is open to the network or to all users of an issuer, else an empty string.
 
-    `ringward config` does not show it, since it holds for a node with default settings.
+    A node logs it at its start. `ringward config` does not show it, since it applies to the default settings too.
     """
     if values["authn.enabled"] is True and values["authn.method"] == "oidc" and not values["authn.oidc.roles_claim"]:
         return "any valid token may change and delete data; set authn.oidc.roles_claim and authn.oidc.tenants_claim"
@@ -137,6 +138,7 @@ def _is_above_zero(value: Value) -> bool:
 
 def _method_warnings(values: Mapping[str, Value]) -> Iterator[str]:
     is_preshared = values["authn.method"] == "preshared"
+    # With OIDC, clients cannot use authn.preshared.keys, and those get a warning of their own below.
     for name in ("authn.preshared.keys", "insight.keys") if is_preshared else ("insight.keys",):
         if any(len(key) < _SHORT_KEY for key in _items(values, name)):
             yield f"{name}: a key is shorter than {_SHORT_KEY} characters and may be guessed"
@@ -153,7 +155,7 @@ def _method_warnings(values: Mapping[str, Value]) -> Iterator[str]:
 
 
 def _other_method_warnings(values: Mapping[str, Value]) -> Iterator[str]:
-    """Warnings of the settings of the method that is not chosen."""
+    """Yield warnings about settings of the authentication method that is not chosen."""
     if values["authn.method"] == "oidc" and values["authn.preshared.keys"]:
         yield "authn.preshared.keys: clients cannot use them, since authn.method is oidc; authn.keys_file adds keys"
     if values["authn.method"] != "preshared":

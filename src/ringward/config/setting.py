@@ -46,9 +46,14 @@ class Secrecy(Enum):
 class Setting:
     """One key of the configuration.
 
-    default: as text. flag and env: only if they do not follow from the key. choices: the accepted texts, in lower case,
-    if only some are. least and most: the smallest and the largest accepted number. has_effect: false if it is accepted
-    for compatibility only.
+    Attributes:
+        default: The default, as text.
+        flag: The long option without dashes, if it does not follow from the key.
+        env: The variable's name after ``RINGWARD_``, if it does not follow from the flag.
+        choices: The accepted texts in lower case; empty to accept any.
+        least: The smallest accepted number.
+        most: The largest accepted number.
+        has_effect: False if the setting is accepted only for compatibility.
     """
 
     key: str
@@ -84,9 +89,10 @@ class Setting:
         return self.parse(self.default)
 
     def parse(self, text: str | tuple[str, ...]) -> Value:
-        """The value of a text, or of a list's items; blanks around it do not count.
+        """Parse a text or the items of a list, ignoring surrounding blanks.
 
-        Raises ValueError saying what is accepted.
+        Raises:
+            ValueError: The value is invalid. The message says what is accepted.
         """
         if isinstance(text, tuple):
             if self.kind is not ValueKind.LIST:
@@ -108,7 +114,7 @@ class Setting:
         return text.lower()
 
     def print(self, value: Value) -> str:
-        """The text form of a value, which parses to the same value."""
+        """Return the text form of a value, which parses to the same value."""
         if isinstance(value, bool):
             return str(value).lower()
         if isinstance(value, tuple):
@@ -120,14 +126,14 @@ class Setting:
         return str(value)
 
     def show(self, value: Value) -> str:
-        """The text form for people to see; of a secret no more than its first and last character."""
+        """Return the text form for display, in which a secret shows at most its first and last character."""
         text = self.print(value)
         is_hidden = self.secrecy is Secrecy.WHOLE or (self.secrecy is Secrecy.ADDRESS and _may_hold_secret(text))
         return mask(text) if is_hidden else text
 
 
 def mask(secret: str) -> str:
-    """First and last character around four stars, whatever the length; only stars for what is shorter than eight."""
+    """Return four stars, between the first and the last character if the secret has at least eight."""
     if not secret:
         return ""
     return f"{secret[0]}****{secret[-1]}" if len(secret) >= 8 else "****"

@@ -1,6 +1,6 @@
 """Reads settings as text from flags, environment variables and configuration files.
 
-Values are parsed later, in ``config``, once it is known which source wins.
+Values are parsed later, in ``loading.py``, once it is known which source wins.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class SourceSettings:
 
 
 def from_flags(flags: Mapping[str, Sequence[str]]) -> SourceSettings:
-    """Settings by key as given on the command line; a list's flag may be repeated."""
+    """Return the settings on the command line; a repeated flag adds to a list, and replaces any other value."""
     given: dict[str, RawSetting] = {}
     for key, texts in flags.items():
         if texts:
@@ -65,13 +65,15 @@ def from_flags(flags: Mapping[str, Sequence[str]]) -> SourceSettings:
 
 
 def from_environment(environment: Mapping[str, str]) -> SourceSettings:
-    """Settings from ``RINGWARD_…``, else ``PERMIFY_…``. An empty variable counts as not set.
+    """Return the settings in ``RINGWARD_…`` variables, or else in ``PERMIFY_…`` ones.
 
-    Unknown RINGWARD_ names are problems, unknown PERMIFY_ names warnings: those may be meant for the other program.
-    What Kubernetes sets in each container for the Services of its namespace is ignored.
+    An empty variable counts as not set. Unknown RINGWARD_ names are problems. Unknown PERMIFY_ names are only warnings,
+    since
+    they may be meant for Permify. The variables that Kubernetes sets for the Services of a namespace are ignored.
     """
     readings = SourceSettings()
     key_of = {setting.env_suffix: setting.key for setting in SETTINGS}
+    # RINGWARD_ comes last, so that it overwrites PERMIFY_.
     for prefix in (COMPATIBLE_ENV_PREFIX, ENV_PREFIX):
         for name in sorted(environment):
             suffix = name.removeprefix(prefix)
@@ -87,7 +89,10 @@ def from_environment(environment: Mapping[str, str]) -> SourceSettings:
 
 
 def _suggested_variable(prefix: str, suffix: str) -> str:
-    """Names are compared without their prefix, which would make any two short ones similar."""
+    """Return a "did you mean" hint for an unknown variable, or an empty string.
+
+    Names are compared without their prefix, which would make any two short ones similar.
+    """
     of_commands = [name.removeprefix(prefix) for name in _CLIENT_VARIABLES if name.startswith(prefix)]
     known = [*of_commands, *(setting.env_suffix for setting in SETTINGS)]
     closest = closest_name(suffix.upper(), known, cutoff=0.5)
@@ -102,7 +107,7 @@ _SERVICE_ADDRESS = re.compile(r"(tcp|udp|sctp)://")
 
 
 def _is_service_link(suffix: str, text: str) -> bool:
-    """True for the variables that Kubernetes sets for each Service, such as RINGWARD_PORT=tcp://10.0.0.1:3478.
+    """Return whether Kubernetes set this variable for a Service, such as RINGWARD_PORT=tcp://10.0.0.1:3478.
 
     A Service called ringward-http has RINGWARD_HTTP_PORT, which is a setting too: the value tells them apart.
     """
@@ -112,7 +117,7 @@ def _is_service_link(suffix: str, text: str) -> bool:
 
 
 def default_file(folder: Path = Path()) -> Path | None:
-    """The file that is read where no other is named: config/config.yaml below a folder; None if it is not there."""
+    """Return config/config.yaml below a folder, the default configuration file, or None if it does not exist."""
     path = folder / _DEFAULT_FILE
     try:
         return path if stat.S_ISREG(path.stat().st_mode) else None  # is_file() hides all errors since Python 3.14
@@ -123,7 +128,10 @@ def default_file(folder: Path = Path()) -> Path | None:
 
 
 def from_file(path: Path) -> SourceSettings:
-    """Settings from a YAML file with nested keys, in any case. A file that cannot be read is one problem."""
+    """Return the settings in a YAML file, whose nested keys may be in any case.
+
+    A file that cannot be read is reported as one problem.
+    """
     try:
         root = read_yaml(decode_text(read_limited(path)), name=str(path))
     except InvalidRequest as error:
@@ -179,7 +187,10 @@ class _ConfigFileReader:
                 self._complain(line, f"{key}: expected a value, not a section")
 
     def _store(self, key: str, setting: RawSetting) -> None:
-        """YAML refuses a repeated key, but not one that is repeated in another case or with dots."""
+        """Store a setting, and warn if the file has set it before.
+
+        YAML refuses a repeated key, but not one that is repeated in another case or with dots.
+        """
         if earlier := self.readings.given.get(key):
             self.readings.warnings.append(f"{earlier.place}: {key}: ignored, since {setting.place} sets it again")
         self.readings.given[key] = setting
@@ -193,7 +204,7 @@ def _is_empty(node: YamlNode) -> bool:
 
 
 def _suggested_key(key: str) -> str:
-    """A suggestion from the keys of the same section; else from all keys and flags."""
+    """Return a "did you mean" hint from the keys of the same section, or else from all keys and flags."""
     depth = key.count(".") + 1
     section = key.rpartition(".")[0]
     beside = {".".join(known.split(".")[:depth]) for known in SETTINGS_BY_KEY if known.startswith(section)}

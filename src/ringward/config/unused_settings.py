@@ -17,7 +17,7 @@ class _Dependency(NamedTuple):
     value: Value = True
 
 
-# Left out are the settings of which ``checks`` and ``security_checks`` warn in their own words.
+# Settings for which checks.py and security_checks.py have specific warnings are not listed here.
 _DEPENDENCIES = (
     _Dependency(
         ("server.http.port", "server.http.cors_", "server.http.public_url", "server.http.console"),
@@ -43,10 +43,15 @@ _DEPENDENCIES = (
 
 
 def unused_setting_warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
-    """One warning for each feature that is off but has settings. places: where each given value comes from."""
+    """Yield one warning for each feature that is off but has settings.
+
+    Args:
+        places: The flag, variable or ``file:line`` of each given value, by key.
+    """
     changed = [key for key in places if values[key] != SETTINGS_BY_KEY[key].default_value]
     for prefixes, needed, value in _DEPENDENCIES:
         keys = [key for key in changed if key.startswith(prefixes)]
         if keys and values[needed] != value:
             yield f"{places[keys[0]]}: {', '.join(keys)}: ignored, since {needed} is {str(values[needed]).lower()}"
+            # A setting may depend on two others. Name it only once.
             changed = [key for key in changed if key not in keys]

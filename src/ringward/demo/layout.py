@@ -28,7 +28,11 @@ class NodePorts:
 
 @dataclass(frozen=True, slots=True)
 class NodeLayout:
-    """One node. name: also of its files."""
+    """The name, zone and ports of one node.
+
+    Attributes:
+        name: Also the base name of the node's configuration and log files.
+    """
 
     name: str
     zone: str
@@ -42,7 +46,13 @@ class NodeLayout:
 
 @dataclass(frozen=True, slots=True)
 class ClusterLayout:
-    """The whole cluster, in one folder. grpc, rest, page: ports of the load balancer; page shows its statistics."""
+    """The folder and the ports of the whole cluster.
+
+    Attributes:
+        grpc: The load balancer's port for gRPC.
+        rest: The load balancer's port for REST.
+        page: The port of the load balancer's statistics page.
+    """
 
     folder: Path
     nodes: Sequence[NodeLayout]
@@ -54,7 +64,7 @@ class ClusterLayout:
 
     @classmethod
     def of(cls, folder: Path) -> ClusterLayout:
-        """A layout with the usual ports if these are free."""
+        """Choose free ports for a cluster, preferring the usual ones for the load balancer."""
         front = [port if is_port_free(port) else free_port() for port in USUAL_PORTS]
         nodes = [
             NodeLayout(f"node-{number}", zone, NodePorts(*free_ports(5))) for number, zone in enumerate(_ZONES, start=1)
@@ -62,7 +72,7 @@ class ClusterLayout:
         return cls(folder, nodes, *free_ports(2), *front)
 
     def file_of(self, node: NodeLayout) -> Path:
-        """The configuration a node is started with."""
+        """Return the path of a node's configuration file."""
         return self.folder / f"{node.name}.yaml"
 
     @property
@@ -71,7 +81,11 @@ class ClusterLayout:
         return self.folder / "haproxy.cfg"
 
     def write(self, serf: str) -> None:
-        """Write the configurations of nodes and balancer. serf: the program."""
+        """Write the configuration files of the nodes and the load balancer.
+
+        Args:
+            serf: The path of the serf program.
+        """
         key = secrets.token_hex(16)
         for node in self.nodes:
             file = self.file_of(node)
@@ -105,7 +119,7 @@ class ClusterLayout:
         }
 
     def _balancer(self) -> str:
-        """Each call of a connection goes to the next node that says by /healthz that it is ready."""
+        """Return HAProxy's configuration, which balances single calls over the nodes whose /healthz reports ready."""
         checks = "check check-proto h1 inter 500ms fall 1 rise 1"
         by_grpc = "\n".join(
             f"  server {node.name} {_HOST}:{node.ports.grpc} proto h2 port {node.ports.rest} {checks}"

@@ -20,7 +20,11 @@ _LAST_LINES = 5
 
 
 class ChildProcess:
-    """A process that was started. log: where its output goes."""
+    """A running program.
+
+    Attributes:
+        log: The file that receives its output.
+    """
 
     def __init__(self, name: str, process: asyncio.subprocess.Process, log: Path) -> None:
         self.name = name
@@ -32,14 +36,14 @@ class ChildProcess:
         return f"<ChildProcess {self.name}, process {self.process.pid}>"
 
     def tell_to_stop(self) -> None:
-        """Interrupt it once; a second interrupt would end it at once."""
+        """Send SIGINT unless it was sent already, since a second one would end the process at once."""
         if not self._is_told:
             self._is_told = True
             with suppress(ProcessLookupError):
                 self.process.send_signal(signal.SIGINT)
 
     async def stop(self) -> None:
-        """Tell it to stop, and kill it if that takes too long, or if this is cancelled."""
+        """Ask the process to stop, and kill it if that takes too long or if this call is cancelled."""
         self.tell_to_stop()
         try:
             async with asyncio.timeout(_STOPPING_S):
@@ -52,7 +56,11 @@ class ChildProcess:
         await self.process.wait()
 
     async def wait_until_listening(self, port: int, *, within_s: float) -> None:
-        """Wait until a port accepts connections. Raises Unavailable, with the end of the log, if it does not."""
+        """Wait until a port accepts connections.
+
+        Raises:
+            Unavailable: The process has ended or the time is up. The message has the end of the log.
+        """
         try:
             async with asyncio.timeout(within_s):
                 while not await _is_listening(port):
@@ -63,7 +71,7 @@ class ChildProcess:
             raise Unavailable(f"{self.name} is not there after {within_s:g} s: {self.last_lines()}") from None
 
     def last_lines(self) -> str:
-        """The end of its output, in one line."""
+        """Return the end of the process's output, as one line."""
         lines = self.log.read_text(encoding="utf-8", errors="replace").splitlines()
         return " | ".join(lines[-_LAST_LINES:]) or "it has said nothing"
 
@@ -72,10 +80,14 @@ class ChildProcess:
 async def running(
     name: str, command: Sequence[str], folder: Path, *, through: Sequence[str] = ()
 ) -> AsyncIterator[ChildProcess]:
-    """A process while the context lasts; at its end it is asked to stop (SIGINT), and killed if that takes too long.
+    """Run a process for the duration of the block, then stop it with SIGINT, or kill it if that takes too long.
 
-    It does not outlive this process, however that ends. through: the start of its command, in the process itself.
-    Raises Unavailable if it cannot be started.
+    The process does not outlive this one, however this one ends.
+
+    Args:
+        name: For messages and for the log file.
+        folder: The working folder, which also gets the log file.
+        through: A prefix that executes the command in the same process, such as that of ``as_plain_user``.
     """
     log = folder / f"{name}.log"
     with log.open("ab") as output:
@@ -85,7 +97,7 @@ async def running(
             stdout=output,
             stderr=output,
             cwd=folder,
-            start_new_session=True,  # an interrupt from the terminal is for us, and they stop in order
+            start_new_session=True,  # Ctrl-C must reach only this process, which stops the children in order
         )
     started = ChildProcess(name, process, log)
     try:
@@ -95,7 +107,11 @@ async def running(
 
 
 async def run_to_end(name: str, command: Sequence[str], folder: Path, *, through: Sequence[str] = ()) -> None:
-    """Run a command that ends by itself. Raises Unavailable, with the end of its log, if it fails."""
+    """Run a command that ends by itself.
+
+    Raises:
+        Unavailable: The command fails. The message has the end of its log.
+    """
     async with running(name, command, folder, through=through) as started:
         if await started.process.wait() != 0:
             raise Unavailable(f"{name} has failed: {started.last_lines()}")
@@ -128,7 +144,11 @@ class Programs:
 
     @classmethod
     def found(cls) -> Programs:
-        """The programs of this machine. Raises Misconfigured, naming all that are missing."""
+        """Find the programs on this machine.
+
+        Raises:
+            Misconfigured: Programs are missing. The message names them all.
+        """
         newest = max(_POSTGRES_FOLDERS.glob("*/bin"), key=lambda folder: int(folder.parent.name), default=Path())
         places = {
             "initdb": _place_of("initdb", newest),
@@ -147,13 +167,14 @@ class Programs:
 
 
 def as_plain_user() -> Sequence[str]:
-    """A prefix that runs a command as nobody, since it refuses root; it ends with this process."""
+    """Return a prefix that runs a command as the user nobody if this is root, since PostgreSQL refuses root."""
     if os.geteuid() != 0:
         return ()
     import pwd  # noqa: PLC0415 - not there on Windows
 
     nobody = pwd.getpwnam("nobody")
     ids = (f"--reuid={nobody.pw_uid}", f"--regid={nobody.pw_gid}", "--clear-groups")
+    # Changing the user clears the parent-death signal, so set it again.
     return (shutil.which("setpriv") or "setpriv", *ids, "--pdeathsig=INT")
 
 

@@ -34,7 +34,11 @@ class SchemaDiagnostic(NamedTuple):
 
 
 class SchemaChecker:
-    """Compiles only the schemas that changed since its last run. schemas: that run's files for each open URI."""
+    """Checks the schemas of the open files, compiling only those that changed since the last run.
+
+    Attributes:
+        schemas: The files of each open URI's schema, as of the last run.
+    """
 
     def __init__(self) -> None:
         self.schemas: Mapping[str, Files] = {}
@@ -53,7 +57,8 @@ class SchemaChecker:
         self.schemas = schemas
         earlier = self._results
         self._results = {}
-        parsed = {file: file for key in earlier for file in key}  # these have their syntax trees already
+        # Reuse the earlier object for an unchanged file, since it has cached its syntax tree.
+        parsed = {file: file for key in earlier for file in key}
         for files in schemas.values():
             uris = {parsed.get(file, file): uri for uri, file in files.items()}
             key = frozenset(uris)
@@ -96,7 +101,7 @@ def _unreadable(file: SchemaFile) -> SchemaDiagnostic | None:
 
 
 def _advice(files: Sequence[SchemaFile], error: InvalidSchema) -> str:
-    """Name the override where an error may come from the choice of files."""
+    """Return a hint about the marker file if the error may come from which files were taken as one schema."""
     if len(files) > 1:
         is_duplicate = error.message.startswith("duplication")
         return f"If these files are separate schemas, list those of one in {MARKER}." if is_duplicate else ""

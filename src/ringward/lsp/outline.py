@@ -24,7 +24,14 @@ _NEXT_DEFINITION = re.compile(r"(?:entity|rule) +\w+ *[({]|extend +entity\b")
 
 
 class OutlineEntry(NamedTuple):
-    """An entity, extension, rule or member. keyword: its first word. owner: a member's entity, else empty."""
+    """The declaration of an entity, an extension, a rule or a member.
+
+    Attributes:
+        keyword: Its first word.
+        owner: The entity of a member; empty for all others.
+        start: The offset of the keyword.
+        name_start: The offset of the name.
+    """
 
     outline: Outline
     keyword: str
@@ -43,12 +50,15 @@ class OutlineEntry(NamedTuple):
 
     @property
     def name_span(self) -> TextSpan:
-        """Its name."""
+        """The span of its name."""
         return TextSpan(self.name_start, self.name_start + len(self.name))
 
     @property
     def span(self) -> TextSpan:
-        """All of it, including an entity's members. An entity without its closing brace ends with the last member."""
+        """The span of the whole declaration, including an entity's members.
+
+        An entity without its closing brace ends with its last member.
+        """
         if self.keyword not in {"entity", "extend"}:
             return TextSpan(self.start, self.start + len(self.code))
         last = (self.members or [self])[-1]
@@ -58,7 +68,7 @@ class OutlineEntry(NamedTuple):
 
     @property
     def members(self) -> list[OutlineEntry]:
-        """Those that an entity or extension declares."""
+        """The members that an entity or an extension declares."""
         declarations = self.outline.declarations
         first = bisect_right(declarations, self.start, key=lambda each: each.start)
         following = (declarations[number] for number in range(first, len(declarations)))
@@ -66,7 +76,13 @@ class OutlineEntry(NamedTuple):
 
 
 class Outline:
-    """A file's declarations. text: as ``SchemaText.text``. code: the same, with blanks for comments and rule bodies."""
+    """The declarations of a file.
+
+    Attributes:
+        original: The text as it was given.
+        text: The text as in ``SchemaText.text``, without a byte-order mark and with line feeds as line ends.
+        code: ``text`` with comments and rule bodies replaced by blanks, so that offsets are the same.
+    """
 
     def __init__(self, uri: str, text: str) -> None:
         self.uri = uri
@@ -87,7 +103,7 @@ class Outline:
         return self.declarations[number - 1] if number else None
 
     def is_comment(self, offset: int) -> bool:
-        """Whether what is typed at the offset becomes a part of a comment or a rule's body."""
+        """Return whether text typed at the offset would be part of a comment or of a rule's body."""
         if not (number := bisect_left(self._skipped, offset, key=lambda span: span.start)):
             return False
         start, end = self._skipped[number - 1]
@@ -100,6 +116,7 @@ class Outline:
         for span in reversed(self._skipped[: bisect_right(self._skipped, (top,))]):
             gap = self.text[span.end : top]
             before = self.code[self.code.rfind("\n", 0, span.start) + 1 : span.start]
+            # Stop at code, at a blank line, and at a comment that trails the code of an earlier line.
             if gap.strip() or gap.count("\n") > 1 or before.strip():
                 break
             spans.insert(0, span)

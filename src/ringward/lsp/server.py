@@ -50,7 +50,7 @@ _SYMBOL_KINDS = {"extend": types.SymbolKind.Class} | {
 
 
 def serve() -> int:
-    """Serve one editor until it exits. Return the protocol's exit code: 0 after a shutdown request, else 1."""
+    """Serve one editor until it exits, and return the protocol's exit code: 0 after a shutdown request, else 1."""
     logging.basicConfig(level=logging.ERROR)
     server = _SchemaServer()
     server.feature(types.INITIALIZED)(_start)
@@ -64,7 +64,8 @@ def serve() -> int:
     server.feature(types.TEXT_DOCUMENT_DOCUMENT_SYMBOL)(_document_symbols)
     server.feature(types.TEXT_DOCUMENT_HOVER)(_hover)
     server.feature(types.TEXT_DOCUMENT_FORMATTING)(_format)
-    with open(sys.stdout.fileno(), "wb", closefd=False) as output:  # pygls closes it, and the command flushes stdout
+    # Give pygls a file object of its own: it closes its output, and the command still flushes stdout afterwards.
+    with open(sys.stdout.fileno(), "wb", closefd=False) as output:
         server.start_io(stdout=output)
     return server.exit_code
 
@@ -101,15 +102,20 @@ class _SchemaServer(LanguageServer):
         return _Positions(text, self.workspace.position_encoding or "utf-16")
 
     def locate(self, uri: str, position: types.Position) -> tuple[SymbolTable, Outline, int]:
-        """Return the symbols of a file's schema, its outline, and the offset. A file that is not open is empty."""
+        """Return the symbols of a file's schema, the file's outline, and the position as an offset.
+
+        A file that is not open counts as empty.
+        """
         uri = canonical_uri(uri)
         files = self._checker.schemas.get(uri)
+        # The checker may not have run since the file was opened.
         if not files and uri in self.buffers:
             with suppress(UnusableFile):  # reported as a diagnostic
                 files = SchemaReader(self.buffers).schema_of(uri)
         earlier = self._outlines
         self._outlines = {}
         for key, file in (files or {uri: SchemaFile(uri, "")}).items():
+            # The checker's copy may be out of date, so prefer the editor's buffer.
             text = self.buffers.get(key, file).text
             known = earlier.get(key)
             self._outlines[key] = known if known and known.original == text else Outline(key, text)
@@ -117,6 +123,7 @@ class _SchemaServer(LanguageServer):
         return SymbolTable(self._outlines.values()), outline, self.positions(outline.original).offset(position)
 
     async def keep_checking(self) -> None:
+        """Check the schemas after edits and at intervals, and publish the diagnostics that have changed."""
         published: dict[str, list[SchemaDiagnostic]] = {}
         while True:
             with suppress(TimeoutError):
@@ -132,9 +139,11 @@ class _SchemaServer(LanguageServer):
                 self.warn(f"checking failed: {error!r}")
                 await self.changed.wait()
                 continue
+            # After another edit the result is stale, and its positions may be wrong. The next round replaces it.
             if not self.changed.is_set():
                 found = {self._spellings.get(uri, uri): each for uri, each in found.items()}
-                for uri in [*published.keys() - found.keys(), *found]:  # clear first: it may be another spelling
+                # Clear the dropped URIs first: one may be another spelling of a file that gets diagnostics now.
+                for uri in [*published.keys() - found.keys(), *found]:
                     if found.get(uri) != published.get(uri):
                         self._publish(uri, found.get(uri, []))
                 published = found
@@ -244,7 +253,7 @@ def _hover(ls: _SchemaServer, params: types.HoverParams) -> types.Hover | None:
 
 
 def _markdown(declaration: OutlineEntry) -> str:
-    """Return one code block, in which a comment cannot become a link or an image."""
+    """Render a declaration and its comments as one code block, in which a comment cannot become a link or an image."""
     outline = declaration.outline
     start, end = declaration.span
     margin = outline.text[outline.text.rfind("\n", 0, start) + 1 : start]
@@ -253,6 +262,7 @@ def _markdown(declaration: OutlineEntry) -> str:
     if len(lines) > _MAX_HOVER_LINES:
         lines[_MAX_HOVER_LINES:] = ["  …"]
     text = "\n".join([*(f"// {line}" for line in outline.comment_of(declaration).splitlines()), *lines])
+    # The fence must be longer than any run of backticks in the text.
     fence = "`" + max(["``", *re.findall("`+", text)])
     return f"{fence}perm\n{text}\n{fence}"
 
@@ -267,6 +277,7 @@ async def _format(ls: _SchemaServer, params: types.DocumentFormattingParams) -> 
     except AuthzError as error:
         ls.warn(f"{file.name}: {error}")
         return None
-    if text == file.text or ls.buffer(params.text_document.uri) != file:  # an edit would undo what was typed
+    # If the buffer has changed while it was formatted, the edit would undo what was typed.
+    if text == file.text or ls.buffer(params.text_document.uri) != file:
         return []
     return [types.TextEdit(types.Range(types.Position(0, 0), ls.positions(file.text).position(len(file.text))), text)]

@@ -1,4 +1,7 @@
-"""Finds what may stand at a position. Completion lists these names; the other requests pick the one that is there."""
+"""Finds the names and keywords that are valid at a position in a schema.
+
+Completion lists them all. The other requests pick the one that matches the word at the position.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,11 @@ def word_at(outline: Outline, offset: int) -> TextSpan:
 
 
 class SymbolTable:
-    """The declarations in all files of a schema. only: leave out the entities and rules of other names."""
+    """The declarations in all files of a schema.
+
+    Args:
+        only: Leave out the entities and rules that have any other name; empty to keep all.
+    """
 
     def __init__(self, outlines: Iterable[Outline], *, only: str = "") -> None:
         self._outlines = list(outlines)
@@ -44,7 +51,7 @@ class SymbolTable:
                 self._by_owner.setdefault(each.owner, []).append(each)
 
     def definitions(self, outline: Outline, offset: int) -> list[OutlineEntry]:
-        """Return what the word at the offset names: several if a relation leads to several types."""
+        """Return the declarations that the word at the offset refers to: several if a relation has several types."""
         start, end = word_at(outline, offset)
         own = outline.declaration_before(start)
         if own and own.name and own.name_start == start and own.keyword != "extend":
@@ -57,7 +64,7 @@ class SymbolTable:
     def references(
         self, outline: Outline, offset: int, *, with_declarations: bool
     ) -> Iterator[tuple[Outline, TextSpan]]:
-        """Yield the words in all files that name the same as the word at the offset."""
+        """Yield the words in all files that refer to the same declaration as the word at the offset."""
         if not (targets := set(self.definitions(outline, offset))):
             return
         name = next(iter(targets)).name
@@ -72,16 +79,19 @@ class SymbolTable:
                     yield other, TextSpan(*word.span())
 
     def candidates(self, outline: Outline, offset: int) -> Candidates:
-        """Return what may replace the word at the offset, whichever letters it has."""
+        """Return the names and keywords that may replace the word at the offset, whatever has been typed of it."""
         if outline.is_comment(offset):
             return ()
         start = word_at(outline, offset).start
         current = outline.declaration_before(start)
+        # The tokens from the start of the declaration up to the word. A semicolon ends a statement, like a line break.
         tokens = _TOKEN.findall(outline.code[current.start if current else 0 : start].replace(";", "\n"))
         if not current or "}" in tokens:
             return ("entity",) if tokens[-1:] == ["extend"] else _TOP_LEVEL
         if current.keyword == "rule":
+            # In a rule's head only a parameter's type is completed, which follows "(" or "," and the parameter's name.
             return _KINDS if len(tokens) > 3 and tokens[-2] in {"(", ","} and tokens[-1].isidentifier() else ()
+        # After an operator, "=" or "(", the expression continues on the next line.
         if tokens[-1] == "\n" and tokens[-2] in _BEFORE_OPERAND:
             tokens.pop()
         if tokens[-1] in {"\n", "{"}:

@@ -19,7 +19,7 @@ from ringward.validation.schema_files import schema_paths
 
 MARKER = ".ringward-schema"
 MAX_ENTRIES = 10_000
-"""The most files and folders, of any kind, that are searched for one schema."""
+"""The maximum number of files and folders, of any kind, that are searched for one schema."""
 
 Files = Mapping[str, SchemaFile]
 """Files by ``canonical_uri``. The name of each is its absolute path, or its URI if it has none."""
@@ -29,7 +29,10 @@ _DRIVE = re.compile(rb"^/[A-Z]:")
 
 
 def canonical_uri(uri: str) -> str:
-    """Return one spelling for all URIs of a file. Editors differ in what they escape, and in the case of a drive."""
+    """Return one spelling for all URIs of a file.
+
+    Editors differ in what they escape, and in the case of a drive letter.
+    """
     if not (found := _FILE_URI.fullmatch(uri)):
         return uri
     path = _DRIVE.sub(lambda drive: drive[0].lower(), unquote_to_bytes(found[2]))
@@ -37,7 +40,11 @@ def canonical_uri(uri: str) -> str:
 
 
 class SchemaReader:
-    """Reads schemas at one moment, each only once. buffers: the open files, which count instead of the disk."""
+    """Reads schemas as they are at one moment, each only once.
+
+    Args:
+        buffers: The open files, which take precedence over the disk.
+    """
 
     def __init__(self, buffers: Files) -> None:
         self._buffers = buffers
@@ -45,7 +52,11 @@ class SchemaReader:
         self._schemas: dict[tuple[Path, ...], Files] = {}
 
     def schema_of(self, uri: str) -> Files:
-        """Return the files of an open file's schema, including itself. Raises UnusableFile."""
+        """Return the files of an open file's schema, including the file itself.
+
+        Raises:
+            UnusableFile: The schema's files cannot be found or read.
+        """
         sources = _sources(Path(self._buffers[uri].name))
         if sources not in self._schemas:
             self._schemas[sources] = self._read(sources)
@@ -87,7 +98,7 @@ def _listed_in(marker: Path) -> tuple[Path, ...]:
 
 
 def _includes(source: Path, name: str) -> bool:
-    """Whether the commands would find a file below the source once it is saved."""
+    """Return whether the commands would find a file below the source once it is saved."""
     if not Path(name).is_relative_to(source) or not name.lower().endswith(".perm"):
         return False
     return not any(part.startswith(".") for part in Path(name).relative_to(source).parts)
@@ -98,7 +109,11 @@ def _contains_home(folder: Path) -> bool:
 
 
 def _has_schema_files(source: Path) -> bool:
-    """Raises UnusableFile for a folder that is too large to search while the user types."""
+    """Return whether there is any .perm file below a folder.
+
+    Raises:
+        UnusableFile: The folder cannot be read, or is too large to search while the user types.
+    """
     visited: set[str] = set()
     count = 0
     found = False
@@ -108,6 +123,7 @@ def _has_schema_files(source: Path) -> bool:
             problem = f"more than {MAX_ENTRIES} entries" if count > MAX_ENTRIES else "a link to the home folder"
             raise UnusableFile(f"{source} has {problem}; list the schema's files and folders in {MARKER}")
         real = os.path.realpath(folder)
+        # Don't descend from a folder that was visited before: symbolic links may form a cycle.
         folders[:] = [name for name in folders if not name.startswith(".") and real not in visited]
         visited.add(real)
         found = found or any(name.lower().endswith(".perm") and not name.startswith(".") for name in names)

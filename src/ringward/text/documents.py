@@ -25,7 +25,11 @@ _PIECE_BYTES = 64 * 1024
 
 
 class UnusableFile(InvalidRequest):
-    """A file that cannot be read or says what it must not; ``problems`` are one line each."""
+    """A file cannot be read or has invalid content.
+
+    Attributes:
+        problems: One line for each problem.
+    """
 
     def __init__(self, *problems: str) -> None:
         super().__init__("\n".join(problems))
@@ -41,10 +45,13 @@ class SourceDocument:
 
 
 def read_document(source: str) -> SourceDocument:
-    """The document at a path or address, or on standard input; pages of gist.github.com are read in raw form.
+    """Read the document at a path or URL, or on standard input.
 
-    Raises UnusableFile if it cannot be read, is no text or larger than 64 MiB, and for a web address also if it is
-    not all there within 20 seconds or leads away from the web.
+    Pages of gist.github.com are read in their raw form.
+
+    Raises:
+        UnusableFile: It cannot be read, is not text, or is larger than 64 MiB. For a web address also if the download
+            takes over 20 seconds, or is redirected to another scheme than http(s).
     """
     if is_web_address(source):
         return SourceDocument(source, _decode(_fetch(source), source))
@@ -59,24 +66,31 @@ def read_document(source: str) -> SourceDocument:
 
 
 def read_beside(document: SourceDocument, relative: str) -> SourceDocument:
-    """The document at a path relative to another's place or, if it is not there, to the working folder.
+    """Read a file that a document names, relative to the document's folder or else to the working folder.
 
-    Raises UnusableFile, also for paths that leave these folders.
+    Raises:
+        UnusableFile: The file cannot be read, or the path leaves these folders.
     """
     return read_document(place_beside(document, relative))
 
 
 def place_beside(document: SourceDocument, relative: str) -> str:
-    """Return the path or address that ``read_beside`` reads. Raises UnusableFile for paths that it refuses.
+    """Return the path or address that ``read_beside`` reads.
 
-    Every file that a document names is found here. The document may be a stranger's, and what it names may be sent to a
-    node, so a path stays below the document's folder or the working folder, and a web document names no local file.
+    Every file that a document names is resolved here. The document may be untrusted, and the file's content may be sent
+    to a
+    node. So a path must stay below the document's folder or the working folder, and a web document cannot name a local
+    file.
+
+    Raises:
+        UnusableFile: The path is not allowed.
     """
     path = PurePosixPath(relative)
     if path.is_absolute() or "://" in relative or "\0" in relative:
         raise UnusableFile(f"{document.place}: {relative!r} must be a relative path")
     if is_web_address(document.place):
-        if ".." in path.parts or ":" in relative.partition("/")[0]:  # urljoin takes `file:/x` for a whole address
+        # Refuse a scheme too: urljoin takes `file:/x` for a whole address.
+        if ".." in path.parts or ":" in relative.partition("/")[0]:
             raise UnusableFile(f"{document.place}: {relative!r} must be a relative path without '..'")
         return urljoin(_raw_address(document.place), relative)
     folder = Path(document.place).parent
@@ -89,6 +103,7 @@ def place_beside(document: SourceDocument, relative: str) -> str:
             raise UnusableFile(f"{document.place}: {problem}")
     elif not os.path.exists(found) and os.path.exists(relative):
         found = Path(relative)
+    # A file named "-" must not be taken for standard input.
     return str(found.absolute() if str(found) == STANDARD_INPUT else found)
 
 
@@ -97,12 +112,12 @@ def _read_standard_input() -> bytes:
 
 
 def is_web_address(source: str) -> bool:
-    """True for http:// and https:// addresses."""
+    """Return whether a source is an http:// or https:// address."""
     return source.lower().startswith(("http://", "https://"))
 
 
 def _path_of(source: str) -> Path:
-    """The path that is, or that a file address names."""
+    """Return the path for a plain path or a ``file://`` address."""
     if not source.lower().startswith("file://"):
         return Path(source)
     parts = urlsplit(source)
@@ -112,9 +127,11 @@ def _path_of(source: str) -> Path:
 
 
 def _raw_address(address: str) -> str:
-    """Where the text is that an address shows: for a page of a gist its first file, else the address itself.
+    """Return the address of the raw text for the page of a gist, and any other address unchanged.
 
-    The files of a gist lie below ``/owner/id/raw/``, those of an older revision below ``/owner/id/raw/revision/``.
+    A gist's page stands for its first file. The files of a gist lie below ``/owner/id/raw/``, those of an older
+    revision
+    below ``/owner/id/raw/revision/``.
     """
     parts = urlsplit(address)
     if parts.hostname != "gist.github.com":
@@ -138,7 +155,7 @@ def _fetch(address: str) -> bytes:
 
 
 def _web() -> urllib.request.OpenerDirector:
-    """Opens http and https addresses only, also after a redirect."""
+    """Return an opener that accepts only http and https addresses, also after a redirect."""
     opener = urllib.request.OpenerDirector()
     for handler in (
         urllib.request.ProxyHandler(),
@@ -154,7 +171,10 @@ def _web() -> urllib.request.OpenerDirector:
 
 
 def _read_in_time(answer: http.client.HTTPResponse) -> bytes:
-    """The body, up to one byte above the limit. The time limit holds for all of it; a socket's is for each read."""
+    """Read the body within the time limit, stopping once it exceeds the size limit.
+
+    The socket's timeout is not enough, since it applies to each read separately.
+    """
     end = time.monotonic() + _FETCH_TIMEOUT_S
     content = bytearray()
     while piece := answer.read1(_PIECE_BYTES):
@@ -163,6 +183,7 @@ def _read_in_time(answer: http.client.HTTPResponse) -> bytes:
             return bytes(content)
         if time.monotonic() > end:
             raise TimeoutError
+    # read1() returns no error if the connection ends before Content-Length bytes have arrived.
     if answer.length:
         raise http.client.IncompleteRead(b"", answer.length)
     return bytes(content)

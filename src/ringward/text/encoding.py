@@ -5,7 +5,8 @@ from __future__ import annotations
 import codecs
 import re
 
-_BOMS = (  # that of UTF-32 begins like that of UTF-16
+# The order matters: the little-endian mark of UTF-32 begins with that of UTF-16.
+_BOMS = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),
     (codecs.BOM_UTF32_BE, "utf-32-be"),
@@ -20,10 +21,11 @@ LINE_BREAK = re.compile(r"\r\n?|\n")
 
 
 def encoding_of(head: bytes) -> str:
-    """Python's name for the encoding of a file that begins so; reading by it takes the BOM away.
+    """Return Python's codec for a file that begins with these bytes; decoding with it removes the BOM.
 
-    Raises ValueError for UTF-16 without a BOM, and for a NUL in the first line, as binary formats have it. A later
-    NUL concerns only its row.
+    Raises:
+        ValueError: The file is UTF-16 without a BOM, or has a NUL in its first line, as binary formats do. A later NUL
+            affects only its own row.
     """
     bom, encoding = _bom_of(head)
     _refuse_nul(LINE_BREAK.split(head[len(bom) :].decode(encoding, "replace"), maxsplit=1)[0])
@@ -31,7 +33,11 @@ def encoding_of(head: bytes) -> str:
 
 
 def decode_text(content: bytes) -> str:
-    """The text without its BOM. Raises ValueError, naming the line, for a NUL or bytes invalid in its encoding."""
+    """Decode a text, and remove its BOM.
+
+    Raises:
+        ValueError: It has a NUL, or bytes that are invalid in its encoding. The message names the line.
+    """
     bom, encoding = _bom_of(content)
     if b"\0" in content:
         _refuse_nul(content[len(bom) :].decode(encoding, "replace"))
@@ -44,7 +50,7 @@ def decode_text(content: bytes) -> str:
 
 
 def _bom_of(content: bytes) -> tuple[bytes, str]:
-    """The BOM a text begins with, if any, and the encoding."""
+    """Return the BOM with which the content begins, empty if there is none, and the encoding."""
     bom, encoding = next(((bom, name) for bom, name in _BOMS if content.startswith(bom)), (b"", "utf-8"))
     if not bom and _UTF16_WITHOUT_BOM.match(content):
         raise ValueError("not UTF-8 text, but UTF-16 without a byte-order mark, it seems; save the file as UTF-8")
@@ -52,7 +58,10 @@ def _bom_of(content: bytes) -> tuple[bytes, str]:
 
 
 def _refuse_nul(text: str) -> None:
-    """Raise ValueError with the place of the first NUL. The line is not quoted, since it may hold a secret."""
+    """Raise ValueError with the position of the first NUL, if there is one.
+
+    The line is not quoted, since it may hold a secret.
+    """
     before, nul, _ = text.partition("\0")
     if nul:
         lines = LINE_BREAK.split(before)
@@ -60,8 +69,8 @@ def _refuse_nul(text: str) -> None:
 
 
 def in_plain_utf8(content: bytes) -> bytes:
-    """The same text in UTF-8 without a BOM, as most libraries want it. Bytes without a BOM stay as they are.
+    """Convert a text with a BOM to UTF-8 without one, as most libraries expect it.
 
-    Raises ValueError as ``decode_text`` does.
+    Content without a BOM is returned unchanged. Raises ValueError as ``decode_text`` does.
     """
     return decode_text(content).encode() if content.startswith(_BOM_BYTES) else content

@@ -11,7 +11,7 @@ from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, 
 
 T = TypeVar("T")
 
-_MAX_QUOTED = 100  # characters of a value: one of several lines would hide the message
+_MAX_QUOTED = 100  # characters of a value in a message, which a longer one would hide
 
 
 class Field(NamedTuple):
@@ -22,9 +22,16 @@ class Field(NamedTuple):
 
 
 class FieldReader:
-    """Reads fields of one file. Everything wrong is added to ``problems``; what cannot be read is left out.
+    """Reads the fields of one file, recording errors instead of raising them.
 
-    warnings: keys that nothing reads, and that do not look like one misspelt.
+    A field that cannot be read yields an empty value or None.
+
+    Args:
+        place: The file's name, for messages.
+
+    Attributes:
+        problems: The errors so far, each with its line and path.
+        warnings: Unknown keys that do not look like a misspelt known one.
     """
 
     def __init__(self, place: str) -> None:
@@ -33,11 +40,11 @@ class FieldReader:
         self._place = place
 
     def place_of(self, field: Field) -> str:
-        """Where the field stands, ``file:line``."""
+        """Return a field's location as ``file:line``."""
         return f"{self._place}:{field.node.line}"
 
     def complain(self, field: Field, complaint: str) -> None:
-        """Add a problem that stands at a field."""
+        """Record a problem at a field's location."""
         self.problems.append(self._located(field, complaint))
 
     def _located(self, field: Field, complaint: str) -> str:
@@ -48,9 +55,9 @@ class FieldReader:
         )
 
     def section(self, field: Field, known: Collection[str]) -> Mapping[str, Field]:
-        """The fields of a map that have a value, by key. Nothing there is the empty map.
+        """Return the fields of a map that are known and have a value, by key.
 
-        An unknown key is a problem if it is near to a known one, else a warning.
+        A null counts as an empty map. An unknown key is a problem if it resembles a known one, else a warning.
         """
         fields = self.entries(field)
         for key in fields:
@@ -63,7 +70,7 @@ class FieldReader:
         return {key: entry for key, entry in fields.items() if key in known and not _is_absent(entry.node)}
 
     def entries(self, field: Field) -> Mapping[str, Field]:
-        """The fields of a map with free keys, by key, those without a value too. Nothing there is the empty map."""
+        """Return all fields of a map with arbitrary keys, including those without a value; a null counts as empty."""
         if _is_absent(field.node):
             return {}
         if not isinstance(field.node, YamlMap):
@@ -73,7 +80,7 @@ class FieldReader:
         return {key: Field(prefix + key, node) for key, node in field.node.entries.items()}
 
     def items(self, field: Field | None) -> list[Field]:
-        """The items of a list; nothing there is the empty list."""
+        """Return the items of a list; a missing field or a null counts as empty."""
         if field is None or _is_absent(field.node):
             return []
         if not isinstance(field.node, YamlList):
@@ -82,14 +89,14 @@ class FieldReader:
         return [Field(f"{field.path}[{index}]", node) for index, node in enumerate(field.node.items)]
 
     def text(self, field: Field) -> str:
-        """A text as written."""
+        """Return a scalar's text as it is written."""
         if isinstance(field.node, YamlScalar) and not _is_absent(field.node):
             return field.node.text
         self.complain(field, f"expected a text, got {_describe(field.node)}")
         return ""
 
     def parsed(self, field: Field, parse: Callable[[str], T]) -> T | None:
-        """What ``parse`` makes of a text; its InvalidRequest becomes a problem."""
+        """Parse a field's text, or record the InvalidRequest of ``parse`` as a problem and return None."""
         if not (text := self.text(field)):
             return None
         try:
@@ -99,21 +106,21 @@ class FieldReader:
             return None
 
     def required(self, section: Field, field: Field | None, name: str, parse: Callable[[str], T]) -> T | None:
-        """As ``parsed``; a field that is not there is a problem of its section."""
+        """Parse a field like ``parsed``, and record a problem at its section if it is missing."""
         if field is None:
             self.complain(section, f"{name} is missing")
             return None
         return self.parsed(field, parse)
 
     def truth(self, field: Field) -> bool | None:
-        """True or false."""
+        """Return a boolean, or record a problem and return None."""
         if isinstance(field.node, YamlScalar) and isinstance(field.node.value, bool):
             return field.node.value
         self.complain(field, f"expected true or false, got {_describe(field.node)}")
         return None
 
     def integer(self, field: Field) -> int | None:
-        """A whole number."""
+        """Return an integer, or record a problem and return None."""
         value = field.node.value if isinstance(field.node, YamlScalar) else None
         if isinstance(value, int) and not isinstance(value, bool):
             return value

@@ -1,4 +1,4 @@
-"""Reads files and parses JSON within limits of size and depth, which YAML shares."""
+"""Defines limits of size and depth for JSON and YAML, and reads files and JSON within them."""
 
 from __future__ import annotations
 
@@ -11,10 +11,13 @@ from typing import Any
 
 MAX_DOCUMENT_BYTES = 64 << 20
 MAX_CHARACTERS = 256 << 20
-"""Of a text that is held in memory: a line, an imported YAML file, or YAML with its aliases expanded."""
+"""The longest text that is held in memory: a line, an imported YAML file, or YAML with its aliases expanded."""
 
 MAX_DEPTH = 400
-"""Of lists and maps. Code that walks them may use two of Python's 1000 frames for each level."""
+"""The deepest nesting of lists and maps.
+
+Code that walks them may use two of Python's 1000 frames for each level.
+"""
 
 TOO_DEEP = f"nested deeper than {MAX_DEPTH} levels"
 
@@ -23,7 +26,11 @@ _STRING_OR_BRACKET = re.compile(r'"(?:[^"\\]++|\\.)*+"?|([\[{])|([\]}])')
 
 
 def read_limited(path: Path) -> bytes:
-    """Return the content of a file or device. Raises OSError, also above ``MAX_DOCUMENT_BYTES``."""
+    """Return the content of a file or device.
+
+    Raises:
+        OSError: It cannot be read, or is larger than ``MAX_DOCUMENT_BYTES``.
+    """
     with path.open("rb") as file:
         content = file.read(MAX_DOCUMENT_BYTES + 1)
     if len(content) > MAX_DOCUMENT_BYTES:
@@ -32,7 +39,11 @@ def read_limited(path: Path) -> bytes:
 
 
 def parse_json(text: str, decode: Callable[[str], Any] = json.loads) -> Any:
-    """Return the value of a JSON text. Raises ValueError; for excessive depth a JSONDecodeError, which has the line."""
+    """Parse a JSON text, after checking its depth and its number of brackets.
+
+    Raises:
+        ValueError: The text is invalid. If it exceeds a limit, this is a JSONDecodeError, which has the line.
+    """
     # Skip the scan for a text that has too few characters or brackets to be nested too deeply.
     brackets = text.count("[") + text.count("{") if len(text) > MAX_DEPTH else 0
     if brackets > MAX_DEPTH:
@@ -40,6 +51,7 @@ def parse_json(text: str, decode: Callable[[str], Any] = json.loads) -> Any:
             raise json.JSONDecodeError(f"more than {_MAX_BRACKETS} opening brackets", text, 0)
         depth = 0
         for found in _STRING_OR_BRACKET.finditer(text):
+            # A string matches no group, so the brackets inside it don't count.
             if found.lastindex:
                 depth += 1 if found[1] else -1
                 if depth > MAX_DEPTH:

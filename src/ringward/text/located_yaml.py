@@ -30,7 +30,12 @@ _Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # the C parser, ten tim
 
 @dataclass(frozen=True, slots=True)
 class YamlScalar:
-    """One value. text: as written, without quotes. value: as YAML reads it; None if it is empty or null."""
+    """A scalar value.
+
+    Attributes:
+        text: The value as it is written, without quotes.
+        value: The value as YAML interprets it; None if it is empty or null.
+    """
 
     text: str
     value: str | int | float | bool | None
@@ -39,7 +44,7 @@ class YamlScalar:
 
 @dataclass(frozen=True, slots=True)
 class YamlList:
-    """Items in order."""
+    """A list, with its items in order."""
 
     items: tuple[YamlNode, ...]
     line: int
@@ -47,7 +52,11 @@ class YamlList:
 
 @dataclass(frozen=True, slots=True)
 class YamlMap:
-    """Entries in order, keys as written; lines: the line of each key."""
+    """A map, with its entries in order and its keys as they are written.
+
+    Attributes:
+        lines: The line of each key.
+    """
 
     entries: Mapping[str, YamlNode]
     lines: Mapping[str, int]
@@ -58,10 +67,11 @@ YamlNode = YamlScalar | YamlList | YamlMap
 
 
 def read_yaml(text: str, *, name: str) -> YamlNode:
-    """The tree of one document; an empty document is an empty scalar.
+    """Parse one YAML document into a tree; an empty document is an empty scalar.
 
-    Raises InvalidRequest, starting with ``name:line:``, for text that is not YAML, for a key given twice, for a
-    value that contains itself and for a document that exceeds a limit once its aliases are expanded.
+    Raises:
+        InvalidRequest: The text is not YAML, repeats a key, has a value that contains itself, or exceeds a limit once
+            its aliases are expanded. The message starts with ``name:line:``.
     """
     if found := Reader.NON_PRINTABLE.search(text):  # the parser's error has only an offset
         line = text.count("\n", 0, found.start()) + 1
@@ -85,10 +95,14 @@ def _check_limits(text: str, name: str) -> None:
 
     This has to come first: PyYAML builds the tree by recursion in C, and a stack overflow there ends the process.
     """
-    values = characters = deepest = 0  # deepest: the greatest depth within the innermost open collection
-    enclosing: list[tuple[str | None, int, int, int]] = []  # the anchor, and those three before the collection
-    sizes: dict[str | None, tuple[int, int, int]] = {}  # values, characters and levels, by anchor
-    is_key: list[bool | None] = [None]  # whether a key is next in each open map; None for a list
+    # The running totals, and the greatest depth within the innermost open collection.
+    values = characters = deepest = 0
+    # For each open collection: its anchor, and those three numbers at its start.
+    enclosing: list[tuple[str | None, int, int, int]] = []
+    # For each anchor: the values, characters and levels that an alias to it adds.
+    sizes: dict[str | None, tuple[int, int, int]] = {}
+    # For each open map: whether its next node is a key. None for a list, and for the document itself.
+    is_key: list[bool | None] = [None]
     for event in yaml.parse(text, _Loader):
         problem = ""
         if isinstance(event, yaml.CollectionEndEvent):
@@ -98,7 +112,8 @@ def _check_limits(text: str, name: str) -> None:
             is_key.pop()
             continue
         if is_key[-1] is not None:
-            values -= is_key[-1]  # keys do not count
+            # Keys don't count as values, so cancel the 1 that is added below.
+            values -= is_key[-1]
             is_key[-1] = not is_key[-1]
         if isinstance(event, yaml.ScalarEvent):
             length = len(event.value)
@@ -113,7 +128,8 @@ def _check_limits(text: str, name: str) -> None:
             values = values + 1
             deepest = len(enclosing)
         elif isinstance(event, yaml.AliasEvent):
-            count, length, levels = sizes.get(event.anchor, (1, 0, 0))  # undefined or recursive: refused later
+            # An unknown anchor is undefined or recursive. Either is refused when the tree is built.
+            count, length, levels = sizes.get(event.anchor, (1, 0, 0))
             values = values + count
             characters = characters + length
             deepest = max(deepest, len(enclosing) + levels)
@@ -135,7 +151,7 @@ def _exceeded_limit(*, values: int, characters: int, depth: int) -> str:
 
 
 def _likely_cause(text: str, line: int) -> str:
-    """A hint at a common mistake in a line or before it that the parser's message does not name; else empty."""
+    """Return a hint at a common mistake up to this line that the parser's message does not name, if there is one."""
     lines = text.split("\n")[:line]
     if re.match(r" *\t", lines[-1]):
         return "; the line begins with a tab, indent with blanks"
@@ -148,7 +164,7 @@ def _likely_cause(text: str, line: int) -> str:
 
 
 def plain(node: YamlNode) -> Plain:
-    """The tree as ordinary lists, dicts and scalars."""
+    """Convert a tree to ordinary lists, dicts and scalars."""
     match node:
         case YamlScalar():
             return node.value
@@ -159,7 +175,7 @@ def plain(node: YamlNode) -> Plain:
 
 
 class _NodeConverter:
-    """Converts the parser's nodes. Aliases share one collection, which is None while it is being read."""
+    """Converts PyYAML's nodes to ours, so that all aliases of a collection share one object."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -171,6 +187,7 @@ class _NodeConverter:
         if isinstance(node, yaml.ScalarNode):
             return YamlScalar(node.value, node.value if node.tag == _STRING else self._value(node), line)
         if node not in self._collections:
+            # None marks a collection that is being read, so that an alias inside it is detected as a cycle.
             self._collections[node] = None
             self._collections[node] = self._collection(node, line)
         if (collection := self._collections[node]) is None:
@@ -195,13 +212,14 @@ class _NodeConverter:
             entries[key_node.value] = self.read(value_node)
             lines[key_node.value] = key_line
         if merged:
+            # A map's own entry wins over a merged one, and an earlier merged map over a later one.
             sources = [*self._maps_in(merged)][::-1]
             entries = {key: value for source in sources for key, value in source.entries.items()} | entries
             lines = {key: number for source in sources for key, number in source.lines.items()} | lines
         return YamlMap(entries, lines, line)
 
     def _maps_in(self, merged: Sequence[YamlNode]) -> Iterator[YamlMap]:
-        """The maps that ``<<`` names, one or a list; an entry of the map itself or of an earlier one counts."""
+        """Yield the maps that ``<<`` names, alone or in a list."""
         for node in merged:
             match node:
                 case YamlMap():

@@ -12,7 +12,7 @@ _WRAPPED_JSON = re.compile(
 
 
 def why_not_json(text: str) -> str:
-    """Return what to do about the comment or fence with which a text begins; empty if it begins with neither."""
+    """Return advice if a text begins with a comment or a Markdown fence, else an empty string."""
     if text.startswith(_FENCES):
         return f"remove the Markdown fence ({text[:3]}) around the JSON"
     return "JSON cannot have comments, so remove them" if text.startswith(_COMMENTS) else ""

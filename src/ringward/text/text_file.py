@@ -24,7 +24,7 @@ from ringward.text.limits import MAX_CHARACTERS
 _GZIP = b"\x1f\x8b"
 _BUFFER_BYTES = 1 << 18
 _HEAD_BYTES = 4096
-_SPOOL_BYTES = 1 << 25  # of a stream that is read ahead stay in memory; more go to a temporary file
+_SPOOL_BYTES = 1 << 25  # how much of a stream that is read ahead stays in memory; more goes to a temporary file
 
 Emit = Callable[[str], None]
 """Writes text."""
@@ -33,7 +33,7 @@ NO_TEXT = "is no text in the file's encoding; --encoding says which it has"
 
 
 def is_text(characters: str) -> bool:
-    """False if there are lone surrogates, as ``TextFile`` has them for bytes that are none in its encoding."""
+    """Return whether the characters are free of lone surrogates, which ``TextFile`` uses for undecodable bytes."""
     return characters.isascii() or not any("\ud800" <= character <= "\udfff" for character in characters)
 
 
@@ -47,9 +47,15 @@ def is_stream(path: Path) -> bool:
 
 
 class TextFile:
-    """A file that can be read again and again, or a stream, once. encoding: empty to find it out.
+    """A file that can be read repeatedly, or a stream that can be read once.
 
-    path: None for a stream, such as standard input or a pipe.
+    Args:
+        place: A path, or ``-`` for standard input.
+        encoding: Empty to detect it.
+
+    Attributes:
+        path: None for a stream, such as standard input or a pipe.
+        place: The name for messages.
     """
 
     def __init__(self, place: str, encoding: str = "") -> None:
@@ -71,16 +77,21 @@ class TextFile:
             self._is_reading_ahead = False
 
     def head(self) -> str:
-        """The first characters. Raises UnusableFile if it cannot be read."""
+        """Return the first characters, without consuming a stream.
+
+        Raises:
+            UnusableFile: The file cannot be read.
+        """
         with self.reading_ahead(), self._bytes() as content:
             head = content.peek(_HEAD_BYTES)[:_HEAD_BYTES]
             return head.decode(self._encoding_of(head), "ignore")
 
     @contextmanager
     def opened(self) -> Iterator[TextIO]:
-        """The text, its line ends as they are. Bytes that are none in the encoding are lone surrogates.
+        """Open the text, with line ends unchanged and undecodable bytes as lone surrogates.
 
-        Raises UnusableFile if it cannot be read, also while the context lasts.
+        Raises:
+            UnusableFile: The file cannot be read, on opening or later inside the block.
         """
         with self._bytes() as content:
             encoding = self._encoding_of(content.peek(_HEAD_BYTES)[:_HEAD_BYTES])
@@ -88,14 +99,22 @@ class TextFile:
                 yield text
 
     def lines(self, text: TextIO) -> Iterator[str]:
-        """Yield the lines of the opened text. Raises UnusableFile for one that is too long to hold in memory."""
+        """Yield the lines of the opened text.
+
+        Raises:
+            UnusableFile: A line is too long to hold in memory.
+        """
         for number, line in enumerate(iter(partial(text.readline, MAX_CHARACTERS + 1), ""), 1):
             if len(line) > MAX_CHARACTERS:
                 raise UnusableFile(f"{self.place}:{number}: the line is longer than {MAX_CHARACTERS >> 20} MiB")
             yield line
 
     def read(self) -> str:
-        """Return the whole text. Raises UnusableFile, also if it is too large to hold in memory."""
+        """Return the whole text.
+
+        Raises:
+            UnusableFile: The file cannot be read, or is too large to hold in memory.
+        """
         with self.opened() as text:
             pieces = list(islice(iter(partial(text.read, 1 << 20), ""), MAX_CHARACTERS >> 20))
             if text.read(1):
@@ -103,7 +122,7 @@ class TextFile:
         return "".join(pieces)
 
     def share_read(self) -> float | None:
-        """How much has been read, from 0 to 1; None for a stream."""
+        """Return the fraction that has been read, from 0 to 1, or None if it is unknown, as for a stream."""
         if self._reader is None or not self._size_bytes:
             return None
         return 1.0 if self._reader.closed else min(self._reader.tell() / self._size_bytes, 1.0)
@@ -121,7 +140,7 @@ class TextFile:
 
     @contextmanager
     def _bytes(self) -> Iterator[io.BufferedReader]:
-        """The content, unpacked."""
+        """Open the content as bytes, decompressing gzip."""
         try:
             if self.path is None:
                 stream = _SpooledStream(*self._stream, keeps=self._is_reading_ahead)
@@ -146,7 +165,11 @@ class TextFile:
 
 
 class _SpooledStream(io.RawIOBase):
-    """Reads a spool from its start, and then further chunks. keeps: they are appended to the spool."""
+    """Reads a spool from its start, and then further chunks.
+
+    Args:
+        keeps: Append those chunks to the spool, so that they can be read again.
+    """
 
     def __init__(self, chunks: Iterator[bytes], spool: IO[bytes], *, keeps: bool) -> None:
         self._chunks = chunks
@@ -181,7 +204,10 @@ def _unpacked(content: io.BufferedReader) -> io.BufferedReader:
 
 @contextmanager
 def written_text(place: str) -> Iterator[Emit]:
-    """What writes text to a file, which gets its name when it is whole, or to standard output for ``-``."""
+    """Yield a function that writes text to a file, or to standard output for ``-``.
+
+    A regular file is written as ``NAME.part``, and renamed only if the block succeeds. A name in ``.gz`` is compressed.
+    """
     if place == STANDARD_INPUT:
         yield lambda line: cast("None", sys.stdout.buffer.write(line.encode()))
         return

@@ -54,7 +54,7 @@ def parse_boolean(text: str) -> bool:
 
 
 def parse_duration(text: str) -> float:
-    """Seconds from Go's form, such as ``200h``, ``15m0s`` or ``1.5s``; only 0 may stand without a unit."""
+    """Parse a Go duration, such as ``200h``, ``15m0s`` or ``1.5s``, into seconds; only 0 needs no unit."""
     if text in ("0", "+0"):
         return 0.0
     if not _DURATION.fullmatch(text):
@@ -67,7 +67,7 @@ def parse_duration(text: str) -> float:
 
 
 def print_duration(seconds: float) -> str:
-    """Go's form, ``15m0s``; parsing it gives the same duration to the nanosecond."""
+    """Format a duration as Go does, such as ``15m0s``, exact to the nanosecond."""
     whole_minutes, rest = divmod(Decimal(repr(seconds)).quantize(Decimal("1e-9")), 60)
     hours, minutes = divmod(int(whole_minutes), 60)
     rest_text = f"{rest.normalize():f}s"
@@ -77,9 +77,9 @@ def print_duration(seconds: float) -> str:
 
 
 def parse_size(text: str) -> int:
-    """Bytes from ``10MiB``, ``512kB`` or ``1048576``; units are read in any case, kB is 1000 and KiB 1024.
+    """Parse a size, such as ``10MiB``, ``512kB`` or ``1048576``, into bytes.
 
-    ``5%`` is a share of the memory that this process may use.
+    Units are read in any case; kB is 1000 and KiB 1024. ``5%`` is a share of the memory that this process may use.
     """
     if share := _SHARE.fullmatch(text):
         return int(usable_memory_bytes() * Decimal(share[1]) / 100)
@@ -93,7 +93,7 @@ def parse_size(text: str) -> int:
 
 
 def print_size(size_bytes: int) -> str:
-    """The shortest exact form with binary units: ``10MiB``, ``1536B``."""
+    """Format a size with the largest binary unit in which it is exact, such as ``10MiB`` or ``1536B``."""
     for unit in ("TiB", "GiB", "MiB", "KiB"):
         factor = _BYTES_PER_UNIT[unit.lower()]
         if size_bytes and size_bytes % factor == 0:
@@ -102,14 +102,14 @@ def print_size(size_bytes: int) -> str:
 
 
 def parse_integer(text: str) -> int:
-    """A whole number in decimal; underscores may group its digits."""
+    """Parse a decimal integer, whose digits may be grouped by underscores."""
     if re.fullmatch(r"[+-]?\d+(_\d+)*", text, re.ASCII) and len(text) <= 30 and abs(int(text)) <= _MAX_INTEGER:
         return int(text)
     raise ValueError("expected a whole number of at most 64 bits")
 
 
 def parse_number(text: str) -> float:
-    """A finite decimal number."""
+    """Parse a finite decimal number."""
     try:
         number = float(text)
     except ValueError:
@@ -120,14 +120,14 @@ def parse_number(text: str) -> float:
 
 
 def parse_port(text: str) -> int:
-    """A TCP port; 0 lets the system pick a free one."""
+    """Parse a TCP port; 0 lets the system pick a free one."""
     if re.fullmatch(r"\d{1,5}", text, re.ASCII) and int(text) <= 65535:
         return int(text)
     raise ValueError("expected a port from 0 to 65535")
 
 
 def parse_list(text: str) -> tuple[str, ...]:
-    """The items between commas, blanks around them dropped; an empty text is the empty list."""
+    """Split a text at commas and strip the items; a blank text is the empty list."""
     return tuple(item.strip() for item in text.split(",")) if text.strip() else ()
 
 
@@ -137,7 +137,7 @@ _OWN_CGROUPS = Path("/proc/self/cgroup")
 
 
 def usable_memory_bytes(cgroups: Path = _CGROUPS, own: Path = _OWN_CGROUPS) -> int:
-    """The least of the machine's memory and of the limits of this process's cgroup and all above it."""
+    """Return the machine's memory, or the lowest limit of this process's cgroup and its ancestors if that is less."""
     if not hasattr(os, "sysconf"):
         return _ASSUMED_MEMORY_BYTES
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
@@ -145,9 +145,9 @@ def usable_memory_bytes(cgroups: Path = _CGROUPS, own: Path = _OWN_CGROUPS) -> i
 
 
 def _limits(cgroups: Path, own: Path) -> Iterator[int]:
-    """Limits by either version of cgroups; in a container its own cgroup may be mounted as the root.
+    """Yield the memory limits that cgroups v1 and v2 set for this process.
 
-    Above ``memory.high`` the kernel does not kill a process, but throttles it until it is of no use.
+    ``memory.high`` counts too: above it the kernel does not kill a process, but throttles it until it is of no use.
     """
     files = ((cgroups, "memory.max"), (cgroups, "memory.high"), (cgroups / "memory", "memory.limit_in_bytes"))
     for folder, name in files:
@@ -161,11 +161,12 @@ def _limits(cgroups: Path, own: Path) -> Iterator[int]:
 
 
 def _places(own: Path) -> Iterator[Path]:
-    """The cgroup of this process and all above it, relative to the root."""
+    """Yield the cgroup of this process and its ancestors, relative to the root."""
     try:
         lines = own.read_text(encoding="utf-8").splitlines()
     except OSError:
         lines = []
+    # In a container, the process's own cgroup may be mounted as the root.
     yield Path()
     for line in lines:
         _, controllers, path = line.split(":", 2)
