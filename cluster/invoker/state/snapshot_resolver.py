@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Any, TypeVar
 
 from ringward.cluster.invoker.state.head_tracker import HeadReading, HeadTracker, TenantHead
