@@ -47,8 +47,8 @@ class Evaluator:
     """Evaluates checks with the engine, and records what each evaluation costs.
 
     Attributes:
-        rounds: The rounds of reads in each evaluation.
-        reads: The reads in each evaluation.
+        rounds: The rounds of each evaluation.
+        reads: The batches of reads in each evaluation.
         entities_read: The entities read in each evaluation.
     """
 

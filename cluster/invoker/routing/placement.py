@@ -118,7 +118,7 @@ class Placement:
         if parts == EVERYWHERE or len(ring.members) <= PLACEMENT_KEYS:
             return ()
         if ring is not self._cached_ring:
-            # Warm-up asks about a ring that is not the current one, which must not replace the cache.
+            # Warm-up and admin calls ask about other rings, which must not displace the cache of this one.
             if ring is not self._rings.ring:
                 return _placement_owners(ring, tenant, parts)
             self._cache_for(ring)

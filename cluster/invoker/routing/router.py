@@ -105,7 +105,7 @@ class Router:
         return not self._forwards_all and at.tenant is not None and self._indexes.is_complete(at.tenant)
 
     def should_forward(self, owner: str, request: CheckRequest) -> bool:
-        """Return whether to forward a request: not if the owner is slow, or the question is hot enough to cache here."""
+        """Return whether to forward a request: not if the owner is slow, or the question is hot."""
         return not self._avoids(owner) and (len(request.questions) > 1 or not self._is_hot(request))
 
     def holder_of(self, tenant: str, about: SubjectRef | EntityRef, context: Context) -> str | None:

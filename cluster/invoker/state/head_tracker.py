@@ -487,7 +487,7 @@ class HeadTracker:
         old = self._tenants.get(name)
         self._drop([old] if old else [])
         tenant = self._tenants[name] = TenantHead(name, self.database, reading, reading.head.snapshot, reading.read_at)
-        # The new head may have missed a write's timestamp, so assume the last write to any tenant.
+        # The tenant may have been written while it was not tracked, so assume the node's last write to any tenant.
         tenant.written_at = self._written_at
         tenant.serves_stale = old is not None and old.serves_stale
         tenant.lineage = reading.head.lineage, self._setbacks
