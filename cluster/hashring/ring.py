@@ -206,8 +206,12 @@ class _Sweep:
         while stack and stack[-1].weight <= weight:
             stack.pop()
         overtaken_at = _NEVER
-        while stack and (overtaken_at := _overtaking(position, weight, stack[-1])) <= stack[-1].overtaken_at:
-            stack.pop()  # it would be overtaken before it overtakes
+        while stack:
+            overtaken_at = _overtaking(position, weight, stack[-1])
+            if overtaken_at > stack[-1].overtaken_at:
+                break
+            # That claim would itself be overtaken before it overtakes the new one, so it never owns anything.
+            stack.pop()
         stack.append(_Claim(position, weight, owner, overtaken_at if stack else _NEVER))
         self._end(position)
 

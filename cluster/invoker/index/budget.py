@@ -78,7 +78,8 @@ class IndexBudget:
 
     def add(self, loaded: LoadedTenant) -> None:
         """Add a tenant that is still empty."""
-        self.tenants[loaded.head.name], self._sizes[loaded] = loaded, _Size()
+        self.tenants[loaded.head.name] = loaded
+        self._sizes[loaded] = _Size()
 
     def update(self, loaded: LoadedTenant) -> bool:
         """Count the present size of a tenant, and drop types of it until it fits. Returns whether it is still held."""
@@ -86,7 +87,9 @@ class IndexBudget:
             self._count(loaded, _Size(loaded.size_bytes, sum([part.index.size_bytes for part in loaded.parts])))
             if self.make_room(0, loaded.head.name):
                 break
-            self.evictions += not loaded.missing
+            # Losing further types of an incomplete tenant is not another eviction.
+            if not loaded.missing:
+                self.evictions += 1
             if (largest := loaded.largest_type) is None:
                 self.drop(loaded)
             else:
@@ -126,7 +129,8 @@ class IndexBudget:
         return max(self.used_bytes + more_bytes - self.max_bytes, -self._free_index_bytes)
 
     def _count(self, loaded: LoadedTenant, size: _Size) -> None:
-        before, self._sizes[loaded] = self._sizes[loaded], size
+        before = self._sizes[loaded]
+        self._sizes[loaded] = size
         self.used_bytes += size.used_bytes - before.used_bytes
         self._index_bytes += size.index_bytes - before.index_bytes
 

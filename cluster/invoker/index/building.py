@@ -97,7 +97,10 @@ def on_thread(work: Callable[[], T]) -> asyncio.Future[T]:
 
 async def _next_batch(pages: AsyncIterator[VersionPage], size_bytes: int) -> Sequence[VersionPage]:
     batch = []
-    while size_bytes > 0 and (page := await anext(pages, None)):
+    while size_bytes > 0:
+        page = await anext(pages, None)
+        if page is None:
+            break
         batch.append(page)
         size_bytes -= page.size_bytes
     return batch

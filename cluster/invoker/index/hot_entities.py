@@ -74,14 +74,17 @@ class HotEntities:
         """Evict the entities of a tenant, in short steps."""
         keys = list(dict.keys(self._entries))  # much faster than in order of use
         while keys:
-            if (key := keys.pop())[0] is log and key in self._entries:
+            key = keys.pop()
+            # The entry may have been evicted during a pause.
+            if key[0] is log and key in self._entries:
                 self._remove(key)
             if len(keys) % _KEYS_PER_STEP == 0:
                 yield
 
     def _remove(self, key: tuple[InvalidationLog, EntityKey]) -> None:
         self.size_bytes -= self._entries.pop(key).size_bytes
-        self.tenants[log := key[0]] -= 1
+        log = key[0]
+        self.tenants[log] -= 1
         if not self.tenants[log]:
             del self.tenants[log]
 

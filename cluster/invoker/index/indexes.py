@@ -133,7 +133,8 @@ class Indexes:
 
     def is_complete(self, tenant: TenantHead) -> bool:
         """Whether memory can answer for all types of the tenant, at its head."""
-        return (loaded := self.find(tenant)) is not None and not loaded.missing and not loaded.unread
+        loaded = self.find(tenant)
+        return loaded is not None and not loaded.missing and not loaded.unread
 
     def before_gap(self, tenant: TenantHead) -> HeadReading | None:
         """If the tenant is loaded but has unread gaps, the reading before the oldest, up to which memory has it."""
@@ -153,7 +154,10 @@ class Indexes:
     async def catch_up_in_outage(self, tenant: TenantHead) -> bool:
         """While the writer is lost, wait until the fetched changes of a tenant are applied. False if there are none."""
         has_waited = False
-        while self._heads.outage.is_lost and (loaded := self._loaded.get(tenant.name)) and loaded.is_catching_up:
+        while self._heads.outage.is_lost:
+            loaded = self._loaded.get(tenant.name)
+            if loaded is None or not loaded.is_catching_up:
+                break
             has_waited = True
             await asyncio.sleep(_POLL_S)
         return has_waited
@@ -189,7 +193,10 @@ class Indexes:
                 is_kept = loaded.resume(tenant)
                 for unread in tenant.unread_gaps:
                     self._gaps.start(tenant, unread)
-            (self._update if is_kept else self._budget.drop)(loaded)
+            if is_kept:
+                self._update(loaded)
+            else:
+                self._budget.drop(loaded)
         if isinstance(changes, UnreadGap):
             self._gaps.start(tenant, changes)
 

@@ -191,7 +191,9 @@ class LoadedTenant:
 
     def drop_outdated(self, gap: UnreadGap, types: Collection[str]) -> None:
         """Stop holding or loading types whose rows in a gap are not read. They may be loaded again at once."""
-        for entity_type in filter(self.follows, types) if self.awaits(gap) else ():
+        if not self.awaits(gap):
+            return
+        for entity_type in filter(self.follows, types):
             if entity_type not in self.missing:
                 self.missing[entity_type] = MissingType(self._rows_of(entity_type) or 0)
             self.missing[entity_type].lacks_room = False
@@ -270,8 +272,9 @@ class LoadedTenant:
     def _estimate_to_return(self, entity_type: str) -> MemoryEstimate | None:
         """A packed type returns only if its merges fit too, or it would be loaded and dropped in turns."""
         packed = self.packed.get(entity_type)
-        if packed is None or not isinstance(index := packed.index, PackedIndex):
+        if packed is None or not isinstance(packed.index, PackedIndex):
             return self._estimate_of(entity_type)
+        index = packed.index
         held_bytes = index.packed_bytes * (1 + 1 / DECODED_SHARE)
         peak_bytes = held_bytes + part.merged_bytes(index) + building.merge_bytes(index, 0)
         return _packed_estimate(index, peak_bytes, packed.horizon)

@@ -37,7 +37,8 @@ _RETRY_S = 1.0
 _REPACK_PAUSE_S = 60.0  # after a merge has failed, or found no room
 _MIN_RECLAIMED_SHARE = 1 / 10  # of the budget; for less, a tenant is not loaded anew
 _MAX_NAMED_TYPES = 20  # in a warning
-_MAX_COUNTED_ROWS, _MAX_REPORTED_ROWS = 10_000_000, 100_000_000  # seconds of work for the database
+_MAX_COUNTED_ROWS = 10_000_000  # counting so many is seconds of work for the database
+_MAX_REPORTED_ROWS = 100_000_000
 _WARNING_INTERVAL_S = 3_600.0
 
 
@@ -149,7 +150,9 @@ class Loader:
         missing_rows = sum(each.rows for each in missing.values())
         loaded = LoadedTenant(head, rows - missing_rows, missing, chores=self._chores, now=self._heads.now())
         holds_some = form is PACKED or len(missing) < len(types)
-        if not missing or rows * form.min_bytes <= room_bytes or (holds_some and budget.is_placed_here(name)):
+        may_fit_whole = not missing or rows * form.min_bytes <= room_bytes
+        # A tenant that is placed elsewhere only fills spare room, and is not loaded in part.
+        if may_fit_whole or (holds_some and budget.is_placed_here(name)):
             await self._fill(attempt, loaded)
             loaded.recount(counts)
         return loaded
@@ -270,7 +273,10 @@ class Loader:
             if self._builder.holds(loaded, changed) and changed.needs_merge(self._budget.unmerged_bytes):
                 await self._builder.merge(loaded, changed)
                 is_done = changed.index is not old
-            elif changed is loaded.shared and loaded in self._budget and (moved := loaded.outgrown_type) is not None:
+            elif changed is loaded.shared and loaded in self._budget:
+                moved = loaded.outgrown_type
+                if moved is None:
+                    return
                 is_done = await self._builder.pack(loaded, moved, loaded.records.types[moved].rows)
             else:
                 return

@@ -69,7 +69,10 @@ class Part:
         is_applied = is_current and len(changes.tuples) + len(changes.attributes) <= ROWS_PER_TURN
         if is_applied:
             self.index.apply(changes)
-        for page in VersionPage.split(changes, ROWS_PER_TURN) if journal.keeps_applied or not is_applied else ():
+        # The journal of a packed part needs applied changes too, for the next merge.
+        if is_applied and not journal.keeps_applied:
+            return
+        for page in VersionPage.split(changes, ROWS_PER_TURN):
             self.add(page)
             if is_applied:
                 journal.take()

@@ -24,7 +24,9 @@ from ringward.model.errors import Unavailable
 from ringward.model.turns import give_way
 from ringward.storage.versions import TypeRange, VersionReader
 
-_MIN_PAGE_ROWS, _MAX_PAGE_ROWS, _PAGES_PER_SCAN = 1_000, 20_000, 250  # a page takes a small share of the memory
+_MIN_PAGE_ROWS = 1_000
+_MAX_PAGE_ROWS = 20_000
+_PAGES_PER_SCAN = 250  # so that a page takes a small share of the memory
 
 
 class PartBuilder:

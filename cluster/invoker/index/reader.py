@@ -152,7 +152,9 @@ class IndexReader:
 
     def _record(self, loaded: LoadedTenant, peeks: dict[str, Peek], entity: EntityKey) -> Record | None:
         """peeks: by entity type, for those that were asked about since the last await."""
-        if (peek := peeks.get(entity_type := entity.partition(":")[0])) is None:
+        entity_type = entity.partition(":")[0]
+        peek = peeks.get(entity_type)
+        if peek is None:
             peek = peeks[entity_type] = self._records_in(loaded.part_of(entity_type, self._at.snapshot))
         return peek(entity)
 

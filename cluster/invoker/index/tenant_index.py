@@ -37,7 +37,9 @@ _ENTRY_BYTES = 90  # a string without its characters, and its place in a dict
 _LIST_BYTES = 150  # a short list, and the copy of the subject's key in it
 _TABLE_BYTES = 400
 _NO_TYPES: frozenset[str] = frozenset()
-_HAS_VALUE, _IS_TRUE = "", "true"  # stand for subjects in the reverse index of attributes
+# These stand for subjects in the reverse index of attributes.
+_HAS_VALUE = ""
+_IS_TRUE = "true"
 _TYPE = itemgetter(0)
 _ID = itemgetter(1)
 
@@ -59,7 +61,8 @@ class Smallest(Generic[T]):
         self._items.update(run if self.bound is None else run[: bisect_left(run, self.bound)])
         if len(self._items) > 2 * self._limit:
             kept = self.sorted()
-            self._items, self.bound = set(kept), kept[-1]
+            self._items = set(kept)
+            self.bound = kept[-1]
 
     def sorted(self) -> list[T]:
         """Return the smallest so far."""
@@ -151,12 +154,14 @@ class TenantIndex:
             if isinstance(listing, SubjectsHeld):
                 held = self.record(f"{listing.entity_type}:{listing.entity_id}").get(slot, ())
                 ordered = held.ordered if isinstance(held, WideSlot) else sorted(held)
-                yield ordered[(start := bisect_right(ordered, beyond)) : start + limit]
+                start = bisect_right(ordered, beyond)
+                yield ordered[start : start + limit]
                 return
             subjects = map(f"{listing.subject_type}:".__add__, listing.subject_ids)
         for subject in subjects:
             run, first = self._run_of_holders(listing.entity_type, slot, subject)
-            yield run[(start := bisect_right(run, beyond, first)) : start + limit]
+            start = bisect_right(run, beyond, first)
+            yield run[start : start + limit]
 
     def apply(self, versions: Versions) -> None:
         """Apply row versions. Those of one scan or one update may come in any order and in any number of calls."""
@@ -183,7 +188,8 @@ class TenantIndex:
             keys = list(shard)
             prefix = f"{entity_type}:"
             while keys:
-                if (key := keys.pop()).startswith(prefix):
+                key = keys.pop()
+                if key.startswith(prefix):
                     shard.pop(key, None)
                 if not len(keys) % _FREED_PER_STEP:
                     yield

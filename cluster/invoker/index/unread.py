@@ -93,11 +93,14 @@ class UnreadChanges:
     def fill(self, gap: UnreadGap, pages: Iterable[VersionPage], types: Collection[str] | None = None) -> None:
         """Give a gap the pages of some of its known types, by default of all. The others are still awaited."""
         change = self.change_of(gap)
-        if types is not None and change.types is not None and (others := change.types - set(types)):
-            rest = HeldChange(change.step, gap, others)
-            self.narrow(gap, types)
-            self.changes.insert(self.changes.index(change) + 1, rest)
-            self._count(rest, 1)
+        if types is not None and change.types is not None:
+            others = change.types - set(types)
+            if others:
+                # Split the change, so that the types that are read can move while the others wait.
+                rest = HeldChange(change.step, gap, others)
+                self.narrow(gap, types)
+                self.changes.insert(self.changes.index(change) + 1, rest)
+                self._count(rest, 1)
         change.pages = deque(pages)
         self.size_bytes += sum(page.size_bytes for page in change.pages)
 

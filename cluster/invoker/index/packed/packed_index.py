@@ -76,7 +76,10 @@ class PackedIndex:
 
     def record_at(self, snapshot: Snapshot, entity: EntityKey) -> Record | None:
         """See ``TenantIndex``."""
-        if self.rows.arrays.dropped >= snapshot.xmin or (changed := self.changes.record_at(snapshot, entity)) is None:
+        if self.rows.arrays.dropped >= snapshot.xmin:
+            return None
+        changed = self.changes.record_at(snapshot, entity)
+        if changed is None:
             return None
         entry = self._decoded[hash(entity) % len(self._decoded)]
         entry = entry if entry and entry[0] == entity else self._decode(entity)
@@ -149,21 +152,30 @@ class PackedIndex:
 
     def _remove_tuple(self, row: TupleVersion) -> bool:
         """Evict the row's entity. Returns whether the version was the expiry of a packed row."""
-        self._evict(entity := f"{row[0]}:{row[1]}")
-        return row[7] > 0 and self.rows.remove(entity, slot_of(row[2], row[3], row[5]), f"{row[3]}:{row[4]}", *row[6:])
+        entity = f"{row[0]}:{row[1]}"
+        self._evict(entity)
+        if not row[7]:  # not an expiry
+            return False
+        return self.rows.remove(entity, slot_of(row[2], row[3], row[5]), f"{row[3]}:{row[4]}", *row[6:])
 
     def _remove_attribute(self, row: AttributeVersion) -> bool:
-        self._evict(entity := f"{row[0]}:{row[1]}")
-        return row[5] > 0 and self.rows.remove(entity, row[2], None, *row[4:])
+        entity = f"{row[0]}:{row[1]}"
+        self._evict(entity)
+        if not row[5]:  # not an expiry
+            return False
+        return self.rows.remove(entity, row[2], None, *row[4:])
 
     def _decode(self, entity: EntityKey) -> _Decoded:
-        record, size = self.rows.record(number := self.rows.keys.number(entity))
+        number = self.rows.keys.number(entity)
+        record, size = self.rows.record(number)
         size += _ENTRY_BYTES + len(entity)
         if changed := self.changes.record(entity):
             record = merge_records(record, changed)
         entry = [entity, record, number, size, None]
         hashed = hash(entity)
-        if self._missed[place := hashed % len(self._decoded)] != hashed:
+        place = hashed % len(self._decoded)
+        # Cache a record only at its second miss, so that entities that are read once evict nothing.
+        if self._missed[place] != hashed:
             self._missed[place] = hashed
             return entry
         self._evict(entity)

@@ -67,8 +67,13 @@ class PackedKeys:
         """Return the number of a key, or MISSING."""
         kind, _, name = key.partition(":")
         wanted = name.encode("utf-8", "surrogatepass")
-        run = self._by_width.get((kind, width := width_of(len(wanted))))
-        if run is None or "\0" in name or not (end := bisect_right(run.fences, wanted) * KEYS_PER_BLOCK):
+        width = width_of(len(wanted))
+        run = self._by_width.get((kind, width))
+        # No stored id has a NUL, but one could match the padding of a shorter id.
+        if run is None or "\0" in name:
+            return MISSING
+        end = bisect_right(run.fences, wanted) * KEYS_PER_BLOCK
+        if not end:
             return MISSING
         block = run.text[(end - KEYS_PER_BLOCK) * width : end * width]
         wanted = wanted.ljust(width, b"\0")
@@ -86,7 +91,9 @@ class PackedKeys:
 @lru_cache(1024)
 def width_of(length: int) -> int:
     """Return the width to which an id of so many bytes is padded: by up to three bytes, or an eighth of a long one."""
-    return length + -length % (4 if length < 64 else 1 << length.bit_length() - 4) or 4
+    step = 4 if length < 64 else 1 << (length.bit_length() - 4)
+    padding = -length % step
+    return (length + padding) or 4
 
 
 def zeroed(size_bytes: int) -> mmap.mmap:

@@ -51,17 +51,24 @@ class LiveRows:
 
     def present(self, start: int, end: int) -> Iterator[range]:
         """Yield the places that are not removed. A million removed ones are skipped in microseconds."""
-        while start < end and (start := self.removed.find(b"\0", start, end)) >= 0:
+        while start < end:
+            start = self.removed.find(b"\0", start, end)
+            if start < 0:
+                return
             limit = min(end, start + _ROWS_AT_ONCE)
             stop = self.removed.find(b"\1", start, limit)
-            yield range(start, start := limit if stop < 0 else stop)
+            if stop < 0:
+                stop = limit
+            yield range(start, stop)
+            start = stop
 
     def first_edges(self, key: int, low: int, high: int, limit: int) -> list[int]:
         """Return up to ``limit`` edges of what ``find`` finds, without the removed ones."""
         start, end = self.find(key, low, high)
         if start == end:
             return []
-        if self.removed.find(b"\1", start, stop := min(end, start + limit)) < 0:
+        stop = min(end, start + limit)
+        if self.removed.find(b"\1", start, stop) < 0:
             return self.edges[start:stop].tolist()
         found: list[int] = []
         for places in self.present(start, end):
@@ -145,7 +152,8 @@ class PackedRows:
             slot = slots[number]
             if place + narrow < last and edges[place + narrow] // keys.count == number:
                 end = bisect_left(edges, (number + 1) * keys.count, place, last)
-                record[slot], place = _PackedSlot(self, range(place, end), number * keys.count, snapshot), end
+                record[slot] = _PackedSlot(self, range(place, end), number * keys.count, snapshot)
+                place = end
                 continue
             if self.is_visible(place, snapshot) if snapshot else not rows.removed[place]:
                 key = keys.key(subject)
@@ -162,12 +170,14 @@ class PackedRows:
         """As ``record``, with the expired rows that the snapshot sees; None if those are many."""
         rows = self.arrays.expired_by_entity
         former = dict[str, Any]()
-        if (places := () if entity == MISSING else rows.since(entity, snapshot)) is None:
+        places = () if entity == MISSING else rows.since(entity, snapshot)
+        if places is None:
             return None
         for place in places:
             if snapshot.sees(rows.created[place]) and not snapshot.sees(rows.expired[place]):
                 number, subject = divmod(rows.edges[place], self.keys.count)
-                if "@" in (slot := self.arrays.slots[number]):
+                slot = self.arrays.slots[number]
+                if "@" in slot:
                     former.setdefault(slot, []).append(self.keys.key(subject))
                 else:
                     former[slot] = value_of_text(self.keys.key(subject)[1:])
@@ -182,7 +192,9 @@ class PackedRows:
         """Return a transaction id at or above all that created or expired rows of an entity."""
         if entity == MISSING:
             return 0
-        (start, end), former = self.arrays.by_entity.offsets[entity : entity + 2], self.arrays.expired_by_entity
+        start, end = self.arrays.by_entity.offsets[entity : entity + 2]
+        former = self.arrays.expired_by_entity
+        # For an entity with many rows or with flagged ones, the bound for all entities is cheaper.
         if end - start > _ROWS_AT_ONCE or 1 in self.arrays.by_entity.removed[start:end]:
             return max(self.arrays.newest, self.last_removal)
         expired = former.expired[former.offsets[entity] : former.offsets[entity + 1]]
@@ -192,7 +204,10 @@ class PackedRows:
         """Return up to ``limit`` entities that hold a subject in a slot."""
         runs = self.keys.by_type.get(entity_type)
         first = self._first_edges.get(slot)
-        if not runs or first is None or (number := self.subject_number(subject)) == MISSING:
+        if not runs or first is None:
+            return []
+        number = self.subject_number(subject)
+        if number == MISSING:
             return []
         edges = self.arrays.by_subject.first_edges(number, first + runs[0].first, first + runs[-1].end, limit)
         return [self.keys.key(edge - first) for edge in edges]
@@ -203,13 +218,18 @@ class PackedRows:
         """As ``holders``, with those whose loss of the subject a snapshot may not see; None if these are many."""
         runs = self.keys.by_type.get(entity_type)
         first = self._first_edges.get(slot)
-        if not runs or first is None or (number := self.subject_number(subject)) == MISSING:
+        if not runs or first is None:
+            return []
+        number = self.subject_number(subject)
+        if number == MISSING:
             return []
         live = self.arrays.by_subject
         former = self.arrays.expired_by_subject
         if (places := former.since(number, snapshot)) is None:
             return None
-        start, end = live.find(number, low := first + runs[0].first, high := first + runs[-1].end)
+        low = first + runs[0].first
+        high = first + runs[-1].end
+        start, end = live.find(number, low, high)
         edges = chain(live.edges[start:end][:limit], former.edges[places.start : places.stop])  # removed ones too
         return [self.keys.key(edge - first) for edge in edges if low <= edge < high]
 
@@ -246,11 +266,17 @@ class PackedRows:
         place, end = by_entity.find(number, first + other, first + (self.keys.count if subject is None else other + 1))
         if place == end or by_entity.removed[place] or self.arrays.created[place] != created:
             return False
-        if subject is None and (other := by_entity.edges[place] - first) != self.subject_number(TRUE):
-            other = self.subject_number(OTHER_VALUE)
-        by_entity.removed[place] = by_subject.removed[by_subject.find(other, first + number, first + number)[0]] = 1
+        if subject is None:
+            # By subject, an attribute is listed under TRUE or OTHER_VALUE, not under its value.
+            other = by_entity.edges[place] - first
+            if other != self.subject_number(TRUE):
+                other = self.subject_number(OTHER_VALUE)
+        by_entity.removed[place] = 1
+        reverse_place = by_subject.find(other, first + number, first + number)[0]
+        by_subject.removed[reverse_place] = 1
         self._expiries[place // _ROWS_PER_SHARD][place] = expired
-        self.removed, self.last_removal = self.removed + 1, max(self.last_removal, expired)
+        self.removed += 1
+        self.last_removal = max(self.last_removal, expired)
         return True
 
 

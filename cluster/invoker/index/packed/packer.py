@@ -123,7 +123,9 @@ class Packer:
         _keep_live(live, expired)
         newest = int(max(column.max(initial=0) for column in (live["created"], expired["created"], expired["expired"])))
         _select(expired, np.argsort(expired["expired"], kind="stable"))
-        if (surplus := len(expired["edge"]) - _max_expired(len(live["edge"]))) > 0:
+        # Keep only the most recently expired rows.
+        surplus = len(expired["edge"]) - _max_expired(len(live["edge"]))
+        if surplus > 0:
             self._dropped = max(self._dropped, int(expired["expired"][surplus - 1]))
             expired = {name: column[surplus:] for name, column in expired.items()}
         by_entity = LiveRows(order.offsets(live["item"]), live["edge"].data)

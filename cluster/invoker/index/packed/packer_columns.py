@@ -32,7 +32,8 @@ class KeyCollector:
 
     def add(self, kind: str, ids: Array) -> Array:
         """Return numbers for padded ids of one type and width."""
-        if (run := (kind, ids.itemsize)) not in self._ids:
+        run = (kind, ids.itemsize)
+        if run not in self._ids:
             self._ids[run] = GrowingArray(ids.dtype)
         self._ids[run].extend(ids)
         self._numbers[run].append((self.count, self.count + len(ids)))
@@ -65,12 +66,16 @@ class KeyCollector:
             ids = self._ids.pop((kind, width)).values
             first = runs[-1].end if runs else 0
             given = np.concatenate([np.arange(*each, dtype=np.uint32) for each in self._numbers[kind, width]])
-            order, text, count = np.argsort(ids, kind="stable"), zeroed(ids.nbytes), 0  # merges the sorted parts
+            # The ids were added in sorted parts, which a stable sort merges.
+            order = np.argsort(ids, kind="stable")
+            text = zeroed(ids.nbytes)
+            count = 0
             distinct = np.frombuffer(text, ids.dtype, len(ids))
             fences = list[bytes]()
             for block in blocks(len(ids), 8 * width):  # short, since selecting texts holds the lock
                 places = order[block][is_used[given[order[block]]]]
-                if not len(part := ids[places]):
+                part = ids[places]
+                if not len(part):
                     continue
                 is_new = np.concatenate([[count == 0 or part[0] != distinct[count - 1]], part[1:] != part[:-1]])
                 numbers[given[places]] = first + count - 1 + np.cumsum(is_new)
