@@ -29,20 +29,26 @@ from ringward.cluster.member import Member
 
 MAX_WEIGHT = 100
 SPACE = 1 << 64
-"""How many positions there are."""
+"""The number of positions on the ring."""
 
 _POINTS = 2_048
-"""Of each member; its share then deviates by 1/sqrt(points) = 2.2 %, so one of 2000 rings of 100 has one 10 % off."""
-_SORTED_AT_ONCE = 4_096  # points: sorting keeps all other threads waiting, for so many about a millisecond
+"""The number of points of each member.
+
+A member's share then deviates by 1/sqrt(points) = 2.2 %, so one in 2000 rings of 100 has a member that is 10 % off.
+"""
+_SORTED_AT_ONCE = 4_096  # points; sorting blocks all other threads, and this many take about a millisecond
 _STRIP_BITS = 52
 _STRIPS = SPACE >> _STRIP_BITS  # parts of the space with an index of their own: a lookup stays within few cache lines
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Ring:
-    """The owners of all keys. Immutable: each change of members makes a new ring. Rings of equal members are equal.
+    """An immutable assignment of all keys to members.
 
-    members: in order of address, never empty, no address twice.
+    Each change of members makes a new ring. Rings with equal members are equal.
+
+    Attributes:
+        members: Sorted by address. Never empty, and no address occurs twice.
     """
 
     members: tuple[Member, ...]
@@ -56,12 +62,16 @@ class Ring:
 
     @classmethod
     def of(cls, members: Iterable[Member], known: Ring | None = None) -> Ring:
-        """The ring of these members, in any order.
+        """Build the ring of these members, given in any order.
 
-        Raises ValueError if there is none, if two have one address, or if a weight is not from 1 to MAX_WEIGHT.
-        known: a ring whose members' points are used again. 100 members take some 0.35 s, a third of it if nearly all
-        are known, and at least twice as long if weights differ. So call it in a thread; each of its steps holds the
-        interpreter lock for about a millisecond.
+        100 members take about 0.35 s, a third of that if nearly all are known, and at least twice as long if weights
+        differ. So call it in a thread; each of its steps holds the interpreter lock for about a millisecond.
+
+        Args:
+            known: A ring whose members' points are reused.
+
+        Raises:
+            ValueError: If there is no member, two have one address, or a weight is not from 1 to MAX_WEIGHT.
         """
         ordered = tuple(sorted(members))
         _ensure_fit(ordered)
@@ -84,25 +94,28 @@ class Ring:
         return f"<Ring of {len(self.members)}: {', '.join(member.address for member in self.members[:3])}, …>"
 
     def owner(self, key: bytes) -> str:
-        """The address of the member that owns a key."""
+        """Return the address of the member that owns a key."""
         position = xxh3_64_intdigest(key)
         strip = position >> _STRIP_BITS
         return self._owners[bisect_left(self._ends, position, self._strips[strip], self._strips[strip + 1])]
 
     def fair_share(self, address: str) -> float:
-        """The part of all keys, 0 to 1, that a member should own by its weight."""
+        """Return the share of all keys, 0 to 1, that a member should own by its weight."""
         return self._fair_shares[address]
 
     def zone(self, address: str) -> str:
-        """The zone of a member."""
+        """Return the zone of a member."""
         return self._zones[address]
 
     def zone_share(self, zone: str) -> float:
-        """The sum of the fair shares of a zone's members."""
+        """Return the sum of the fair shares of a zone's members."""
         return self._zone_shares[zone]
 
     def shares(self) -> Mapping[str, float]:
-        """The part of the space, 0 to 1, that each member owns exactly. Goes through all arcs."""
+        """Return the exact share of the space, 0 to 1, that each member owns.
+
+        This visits all arcs.
+        """
         owned = dict.fromkeys((member.address for member in self.members), 0)
         first = 0
         for last, owner in zip(self._ends, self._owners, strict=True):
@@ -112,7 +125,10 @@ class Ring:
 
 
 def position_of(key: bytes) -> int:
-    """The position of a key: its 64-bit XXH3 without a seed, so equal on all machines and in all releases."""
+    """Return the position of a key.
+
+    It is the key's 64-bit XXH3 without a seed, and so the same on all machines and in all releases.
+    """
     return xxh3_64_intdigest(key)
 
 
@@ -128,13 +144,16 @@ def _ensure_fit(members: Sequence[Member]) -> None:
 
 
 def _points_of(address: str) -> Sequence[int]:
-    """The sorted positions of a member's points. Takes 1 to 2 ms."""
+    """Return the sorted positions of a member's points, in 1 to 2 ms."""
     continuum = HashRing([address], vnodes=_POINTS, hash_fn=lambda point: xxh3_64_intdigest(point.encode()))
     return array("Q", sorted(continuum.ring))
 
 
 def _arcs_of_equals(members: Sequence[Member], points: Mapping[str, Sequence[int]]) -> tuple[array[int], list[str]]:
-    """Ends and owners of the arcs. Each point ends an arc of its member; of equal points, the first address wins."""
+    """Return the ends and owners of the arcs, for members of equal weight.
+
+    Each point ends an arc of its member. Of equal points, the first address wins.
+    """
     ends = array("Q")
     owners = list[str]()
     for low, high in _parts(points):
@@ -144,15 +163,17 @@ def _arcs_of_equals(members: Sequence[Member], points: Mapping[str, Sequence[int
         ends_here = sorted(owner_at)
         ends.extend(ends_here)
         owners.extend(map(owner_at.__getitem__, ends_here))
+    # The ring wraps around: the keys after the last point belong to the owner of the first.
     ends.append(SPACE - 1)
     owners.append(owners[0])
     return ends, owners
 
 
 def _arcs_of_unequals(members: Sequence[Member], points: Mapping[str, Sequence[int]]) -> tuple[array[int], list[str]]:
-    """Ends and owners of the arcs, found by a sweep from the highest point to the lowest.
+    """Return the ends and owners of the arcs, found by a sweep from the highest point to the lowest.
 
-    It starts with the lowest point of each member, one circle further up, which decide who owns the end of the space.
+    The sweep starts with the lowest point of each member, one circle further up. Those points decide who owns the end
+    of the space.
     """
     sweep = _Sweep()
     for point in sorted(((points[m.address][0] + SPACE, m.weight, m.address) for m in members), reverse=True):
@@ -169,7 +190,11 @@ def _arcs_of_unequals(members: Sequence[Member], points: Mapping[str, Sequence[i
 
 
 class _Claim(NamedTuple):
-    """A point that owns, or may own, positions below it. overtaken_at: where the claim beneath it on the stack wins."""
+    """A point that owns, or may own, positions below it.
+
+    Attributes:
+        overtaken_at: The position from which on the claim beneath it on the stack wins.
+    """
 
     position: int
     weight: int
@@ -186,7 +211,10 @@ class _Sweep:
     The stack holds the claims that own the present position or may own a lower one. The owner is on top, and beneath
     each claim is the one that will overtake it. That one is heavier: with growing distance to both points, weight
     decides. A new point is at distance zero, so it owns at once, and claims that are not heavier are dropped.
-    ends and owners: of arcs, from high to low.
+
+    Attributes:
+        ends: The ends of the arcs, from high to low.
+        owners: The owners of those arcs.
     """
 
     def __init__(self) -> None:
@@ -223,9 +251,10 @@ class _Sweep:
             self._end(overtaken_at)
 
     def _end(self, position: int) -> None:
-        """Begin an arc of the top claim, downwards from here. An arc that began at the same position was empty."""
+        """Begin an arc of the top claim, downwards from this position."""
         if position >= SPACE:
             return
+        # An arc that began at the same position is empty.
         if self.ends and self.ends[-1] == position:
             self.ends.pop()
             self.owners.pop()
@@ -234,12 +263,12 @@ class _Sweep:
 
 
 def _overtaking(position: int, weight: int, heavier: _Claim) -> int:
-    """The highest position at which a heavier claim further up wins against this one, by distance over weight."""
+    """Return the highest position at which a heavier claim further up wins against a point."""
     return (position * heavier.weight - heavier.position * weight - 1) // (heavier.weight - weight)
 
 
 def _parts(points: Mapping[str, Sequence[int]]) -> Sequence[tuple[int, int]]:
-    """Divides the space, in ascending order, into parts with few enough points to sort at once."""
+    """Divide the space, in ascending order, into parts with few enough points to sort at once."""
     many = sum(map(len, points.values())) // _SORTED_AT_ONCE + 1
     bounds = [SPACE * part // many for part in range(many + 1)]
     return tuple(pairwise(bounds))
@@ -250,5 +279,5 @@ def _between(points: Sequence[int], low: int, high: int) -> Sequence[int]:
 
 
 def _index(ends: array[int]) -> array[int]:
-    """For each strip the first arc that ends in it or later; one more, past the last arc, for the end of the last."""
+    """Return for each strip the first arc that ends in it or later, plus one entry past the last arc."""
     return array("Q", (bisect_left(ends, strip << _STRIP_BITS) for strip in range(_STRIPS + 1)))

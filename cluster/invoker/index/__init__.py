@@ -1,1 +1,13 @@
-"""The tenant index: relationships and attributes in memory, as a copy of the store at a known snapshot."""
+"""Holds the relationships and attributes of tenants in memory, as a copy of the store at a known snapshot.
+
+The index never changes an answer: what it cannot show at a request's snapshot is read from the store. It stays within
+one memory budget, and holds the entity types of a tenant that fit (docs/adr/0018, 0031, 0032, 0033). Start at
+indexes.py.
+
+    reading    reader.py reads for one request; hot_entities.py caches entities of types that are not loaded
+    tenants    indexes.py has all tenants, loaded_tenant.py one of them, and part.py some of its types
+    rows       tenant_index.py, versioned_records.py and former_holders.py as Python objects; packed/ as arrays
+    loading    loader.py decides what to load, part_builder.py scans it, and building.py packs it on a thread
+    changes    gaps.py fetches large ones, unread.py keeps them in order, and journal.py queues them for a part
+    resources  budget.py and estimates.py account for memory; lanes.py runs the background jobs
+"""

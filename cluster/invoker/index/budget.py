@@ -12,23 +12,27 @@ from ringward.cluster.invoker.index.hot_entities import HotEntities
 from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 
 _INDEX_SHARE = 0.9  # of the budget; hot entities have the rest, except while changes or packing need it
-_SPARE_SHARE = 0.8  # of that; a fuller index takes no tenant that is placed elsewhere
+_SPARE_SHARE = 0.8  # of the index's share; a fuller index takes no tenant that is placed elsewhere
 _ROOMY_SHARE = 1 / 3  # of the budget; with no more in use, even the largest type has room for its merge
 _UNMERGED_SHARE = 1 / 32
-_HEADROOM = 1.1  # of the budget that operators are told to set
+_HEADROOM = 1.1  # the margin in the budget that is recommended to operators
 
 
 class _Size(NamedTuple):
-    """The memory of a tenant: all of it, and that of its indexes without journals and packing."""
+    """The memory of a tenant: in total, and of its indexes without journals and packing."""
 
     used_bytes: int = 0
     index_bytes: int = 0
 
 
 class IndexBudget:
-    """The loaded tenants by id, and the hot entities of types that are not loaded. used_bytes: of those tenants.
+    """Accounts for the memory of loaded tenants and hot entities, and evicts what exceeds the budget.
 
-    evictions: how often a tenant was dropped, or ceased to be complete, for lack of room.
+    Attributes:
+        tenants: The loaded tenants by id.
+        hot: Recently used entities of the types that are not loaded.
+        used_bytes: The memory of the loaded tenants, without the hot entities.
+        evictions: How often a tenant was dropped, or ceased to be complete, for lack of room.
     """
 
     def __init__(
@@ -60,14 +64,16 @@ class IndexBudget:
         return int(self.max_bytes * _UNMERGED_SHARE) if self.used_bytes < self.max_bytes * _ROOMY_SHARE else 0
 
     def needed_for(self, size_bytes: float) -> float:
-        """Return the budget that has room for so much beside the tenants in use."""
+        """Return the budget that would have room for ``size_bytes`` beside the tenants in use."""
         idle_bytes = sum(self._sizes[one].used_bytes for one in self._evictable())
         return (self.used_bytes - idle_bytes + size_bytes) / _INDEX_SHARE * _HEADROOM
 
     def room_bytes(self, name: str, wanted_bytes: int, *, is_lasting: bool = False) -> int:
-        """Return by how much a tenant can grow. Idle ones count only if less than ``wanted_bytes`` is free.
+        """Return by how many bytes a tenant can grow.
 
-        is_lasting: its index grows, which must leave the share of the hot entities.
+        Args:
+            wanted_bytes: If less than this is free, the memory of evictable tenants counts as room too.
+            is_lasting: Whether the memory is for the index itself, which must leave the hot entities their share.
         """
         free_bytes = self.max_bytes - self.used_bytes
         if is_lasting:
@@ -82,7 +88,7 @@ class IndexBudget:
         self._sizes[loaded] = _Size()
 
     def update(self, loaded: LoadedTenant) -> bool:
-        """Count the present size of a tenant, and drop types of it until it fits. Returns whether it is still held."""
+        """Account for a tenant's current size, drop types of it until it fits, and return whether it is still held."""
         while loaded in self._sizes:
             self._count(loaded, _Size(loaded.size_bytes, sum([part.index.size_bytes for part in loaded.parts])))
             if self.make_room(0, loaded.head.name):
@@ -98,7 +104,10 @@ class IndexBudget:
         return loaded in self._sizes
 
     def make_room(self, size_bytes: int, name: str) -> bool:
-        """Evict idle tenants, least recently used first, if that makes enough room for one that is placed here."""
+        """Return whether a tenant can grow by ``size_bytes``, evicting idle tenants if that is enough.
+
+        The least recently used are evicted first, and only for a tenant that is placed on this node.
+        """
         if (excess_bytes := self._excess_bytes(size_bytes)) <= 0:
             return True
         idle = self._evictable_for(name)
@@ -126,6 +135,7 @@ class IndexBudget:
         return int(self.max_bytes * _INDEX_SHARE) - self._index_bytes
 
     def _excess_bytes(self, more_bytes: int) -> int:
+        """Return by how much the budget would be exceeded with ``more_bytes``, or the index's share is already."""
         return max(self.used_bytes + more_bytes - self.max_bytes, -self._free_index_bytes)
 
     def _count(self, loaded: LoadedTenant, size: _Size) -> None:

@@ -28,7 +28,11 @@ _BATCH_COPIES = 5  # the memory for parsing a batch while the next one is read
 
 
 class Overflow(NamedTuple):
-    """How far a scan had come when it ran out of room. size_bytes: what it needed for those rows."""
+    """How far a scan had come when it ran out of room.
+
+    Attributes:
+        size_bytes: The memory that the rows so far needed.
+    """
 
     size_bytes: int
     live_rows: int
@@ -38,9 +42,12 @@ class Overflow(NamedTuple):
 async def pack_scan(
     pages: AsyncIterator[VersionPage], *, expected_rows: int, reserve: Callable[[int], bool]
 ) -> PackedIndex | Overflow:
-    """Pack the pages of a scan, which goes on while they are parsed. Raises as the scan and ``on_thread``.
+    """Pack the pages of a scan, reading each batch while a thread parses the previous one.
 
-    reserve: gets the memory that is needed so far, and returns whether there is room for it.
+    Raises as the scan and ``on_thread``.
+
+    Args:
+        reserve: Called with the memory that is needed so far. Returns whether there is room for it.
     """
     packer = await on_thread(partial(_new_packer, expected_rows))
     batch = await _next_batch(pages, _MIN_BATCH_BYTES)
@@ -54,24 +61,30 @@ async def pack_scan(
             parsing.cancel()
         size_bytes = packer.peak_bytes + _BATCH_COPIES * sum(page.size_bytes for page in batch)
         if not reserve(size_bytes):
-            # The batches of a whole scan take a fixed share, while the first ones would distort the size of a row.
+            # Estimate with the share that batches take in a whole scan. The first ones are relatively larger, and
+            # would distort the size of a row.
             usual_bytes = round(packer.peak_bytes * (1 + _BATCH_COPIES / _BATCHES))
             return Overflow(usual_bytes, packer.live_rows, packer.expired_rows)
     return await on_thread(lambda: PackedIndex(packer.finish()))
 
 
 def merge_bytes(index: PackedIndex, page_bytes: int) -> int:
-    """Return about how much further memory a merge takes."""
+    """Return about how much additional memory a merge takes."""
     return index.packed_bytes + _SORTING_BYTES * index.packed_rows + page_bytes
 
 
 def merged(index: PackedIndex, pages: Sequence[VersionPage], *, horizon: int) -> asyncio.Future[PackedIndex]:
-    """Pack an index's rows with all changes since. Packed rows that expired below the id ``horizon`` are left out."""
+    """Start packing an index's rows together with all changes since they were packed.
+
+    Args:
+        horizon: Packed rows that expired below this transaction id are left out.
+    """
     arrays = index.rows.arrays
 
     def merge() -> PackedIndex:
         packer = _new_packer(None)
         packer.add_arrays(arrays, horizon)
+        # Parse the pages in batches of about _MIN_BATCH_BYTES, grouped by their running total.
         ends = accumulate(page.size_bytes for page in pages)
         for _, batch in groupby(pages, lambda _: next(ends) // _MIN_BATCH_BYTES):
             packer.add_pages(list(batch))
@@ -81,14 +94,18 @@ def merged(index: PackedIndex, pages: Sequence[VersionPage], *, horizon: int) ->
 
 
 def on_thread(work: Callable[[], T]) -> asyncio.Future[T]:
-    """Start work on a thread that does not delay the end of the process. Any failure becomes LimitExceeded."""
+    """Start work on a daemon thread, which does not delay the end of the process.
+
+    Any failure becomes LimitExceeded.
+    """
     result: Future[T] = Future()
 
     def run() -> None:
         if result.set_running_or_notify_cancel():
             try:
                 result.set_result(work())
-            except Exception as error:  # no memory, or no NumPy for this processor; the database can still answer
+            except Exception as error:
+                # No memory, or no NumPy for this processor. The database can still answer.
                 result.set_exception(LimitExceeded(f"packing failed: {error!r}"))
 
     Thread(target=run, name="index-packer", daemon=True).start()
@@ -107,7 +124,8 @@ async def _next_batch(pages: AsyncIterator[VersionPage], size_bytes: int) -> Seq
 
 
 def _new_packer(expected_rows: int | None) -> Packer:
-    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # or it starts a thread for each core of the host
+    # Otherwise importing NumPy starts a thread for each core of the host.
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     from ringward.cluster.invoker.index.packed.packer import Packer  # noqa: PLC0415
 
     return Packer(expected_rows)

@@ -15,11 +15,16 @@ from ringward.model.snapshot import Snapshot
 LIFETIME_S = 6 * 3_600.0
 
 EXPIRED_WEIGHT = 2
-"""An expired row takes about so many times the memory of a live one."""
+"""An expired row takes about this many times the memory of a live one."""
 
 
 class FormCost(NamedTuple):
-    """The memory for a row in records, or packed and while packing: with the shortest ids, and with UUIDs."""
+    """The memory for one row in one form: as records, or packed, including the peak while packing.
+
+    Attributes:
+        min_bytes: With the shortest ids.
+        usual_bytes: With UUIDs.
+    """
 
     min_bytes: int
     usual_bytes: int
@@ -30,12 +35,12 @@ PACKED = FormCost(50, 120)
 
 
 class MemoryEstimate(NamedTuple):
-    """What the rows of a type have turned out to take.
+    """The measured memory of a type's rows.
 
     Attributes:
-        row_bytes: For each live row.
-        expired_bytes: For all expired rows that were seen.
-        horizon: The one at which the store had those.
+        row_bytes: The memory of each live row.
+        expired_bytes: The memory of all expired rows that were seen.
+        horizon: The horizon at which the store had those expired rows.
     """
 
     form: FormCost
@@ -56,17 +61,17 @@ class MemoryEstimate(NamedTuple):
         return self if horizon == self.horizon else self._replace(expired_bytes=0)
 
     def bytes_for(self, rows: int) -> int:
-        """Return the memory with so many live rows."""
+        """Return the memory that the type needs with this many live rows."""
         return round(rows * self.row_bytes + self.expired_bytes)
 
 
 @dataclass(slots=True)
 class MissingType:
-    """A type that is not held.
+    """An entity type that is not in memory.
 
     Attributes:
-        estimated_at: When an attempt first found the estimate; None before that.
-        lacks_room: False if it was dropped for another reason, and no attempt has looked at it since.
+        estimated_at: When a load attempt first saw the estimate; None before that.
+        lacks_room: False if the type was dropped for another reason, and no attempt has considered it since.
     """
 
     rows: int
@@ -75,7 +80,7 @@ class MissingType:
     lacks_room: bool = True
 
     def min_bytes(self, form: FormCost) -> int:
-        """Return the room below which loading it is not tried."""
+        """Return the least room for which a load is attempted."""
         return self._bytes(form, form.min_bytes)
 
     def usual_bytes(self, form: FormCost) -> int:
@@ -83,7 +88,10 @@ class MissingType:
         return self._bytes(form, form.usual_bytes)
 
     def review(self, *, horizon: Snapshot, now: float) -> None:
-        """Forget what may no longer be true. Call it at the start of each attempt."""
+        """Discard the parts of the estimate that may no longer be true.
+
+        Call it at the start of each load attempt.
+        """
         self.lacks_room = True
         if self.estimate is None:
             return

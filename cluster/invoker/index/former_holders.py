@@ -16,9 +16,10 @@ _KEYS_PER_STEP = 500
 
 
 class FormerHolders(OrderedDict[str, dict[EntityKey, int]]):
-    """By ``holders_key``: the entities that lost the subject, each with the last transaction that removed it.
+    """Maps a ``holders_key`` to the entities that lost its subject, each with the last transaction that removed it.
 
-    sizes: the bytes of each entity type, which it keeps up to date. A type that is not among them is not counted.
+    Args:
+        sizes: The bytes of each entity type, which this keeps up to date. A type that is missing there is not counted.
     """
 
     def __init__(self, sizes: dict[str, int]) -> None:
@@ -28,7 +29,7 @@ class FormerHolders(OrderedDict[str, dict[EntityKey, int]]):
         self._dropped = -1  # the newest transaction of any evicted key
 
     def since(self, snapshot: Snapshot, key: str) -> Sequence[EntityKey] | None:
-        """The entities whose loss a snapshot may not see; None if some of them were dropped."""
+        """Return the entities whose loss of the subject a snapshot may not see; None if some were dropped."""
         if self._dropped >= snapshot.xmin:
             return None
         if key not in self:
@@ -37,10 +38,12 @@ class FormerHolders(OrderedDict[str, dict[EntityKey, int]]):
         return None if _DROPPED in entities else entities
 
     def add(self, key: str, entity: EntityKey, expired: int, *, max_rows: int) -> None:
-        """Add a row, and evict the keys that were changed longest ago."""
+        """Add a row, and evict the least recently changed keys beyond ``max_rows``."""
+        # Remove the key and insert it again, which moves it to the end of the eviction order.
         rows = self._remove(key)
         rows[entity] = max(expired, rows.get(entity, 0))
         if len(rows) > MAX_EXPIRED:
+            # Fold the oldest row into the _DROPPED marker, so that snapshots that need it get "unknown".
             oldest = min(filter(None, rows), key=rows.__getitem__)
             rows[_DROPPED] = max(rows.pop(oldest), rows.get(_DROPPED, 0))
         untrack(rows)

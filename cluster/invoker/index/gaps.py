@@ -1,7 +1,7 @@
-"""Reads the changes that were too many for a head read, behind the checks.
+"""Fetches in the background the changes that were too many for a head read.
 
-At first it is unknown what a *gap* touches. So the tenant's index answers nothing, and no earlier cached answer holds.
-Checks wait a moment (``evaluator.py``), and then read the store. The steps are ordered by urgency:
+At first it is unknown what such a *gap* touches. So the tenant's index answers nothing, and no earlier cached answer
+holds. Checks wait a moment (``../evaluator.py``), and then read the store. The steps are ordered by urgency:
 
     1. one statement reads the gap if it is small, as the batches of an import are; then steps 2 and 3 are skipped
     2. a statement counts its rows by entity type; from then on, the index answers for the other types (``unread.py``)
@@ -36,7 +36,7 @@ SMALL_GAP_ROWS = 5_000
 """A gap up to this size is read at once: counting it first would take a good part of that time."""
 
 MIN_GAP_ROWS = 200_000
-"""After a gap with more rows than this and than the tenant had, loading its types again costs less."""
+"""If a gap has more rows than this, and more than the tenant had, reloading its types costs less than reading it."""
 
 _MAX_READ_ROWS = 5_000_000  # half of what a statement reads within its usual time limit
 _MAX_COUNTED_ROWS = 4 * _MAX_READ_ROWS
@@ -56,7 +56,7 @@ class _GapRows(NamedTuple):
 
     Attributes:
         pages: None if the gap is known to be too large for the invalidation log.
-        other_types: Those whose rows are not among the pages; None for all.
+        other_types: The types whose rows are not among the pages; None for all types.
     """
 
     pages: _Pages | None = ()
@@ -64,9 +64,11 @@ class _GapRows(NamedTuple):
 
 
 class GapReader:
-    """Reads gaps in its lane, two at a time, so that a huge one delays no other tenant.
+    """Reads gaps, two at a time, so that a huge one delays no other tenant.
 
-    on_change: called for an index that has taken changes. chores: the lane for work that can wait.
+    Args:
+        chores: The lane for work that can wait.
+        on_change: Called for a tenant whose index has taken changes.
     """
 
     def __init__(
@@ -90,6 +92,7 @@ class GapReader:
         self.lane.add(unread, partial(self._follow, tenant, unread))
 
     async def _follow(self, tenant: TenantHead, unread: UnreadGap) -> None:
+        """Read a gap for the index, which checks are waiting for, and then for the invalidation log."""
         read = await self._read_for_index(tenant, unread)
         tenant.end_gap(unread)
         pages = await self._read_for_log(tenant, unread, read)
@@ -101,7 +104,10 @@ class GapReader:
     # --- the index ---
 
     async def _read_for_index(self, tenant: TenantHead, unread: UnreadGap) -> _GapRows:
-        """Give the index the rows that it needs. It is not given up for an outage or a busy moment."""
+        """Give the index the rows of a gap that it needs.
+
+        Failed reads are retried, so that neither an outage nor a busy database makes the node drop the index.
+        """
         loaded = self._budget.tenants.get(tenant.name)
         attempts = _ATTEMPTS
         # A tenant that was loaded after the gap has its rows from the scan. One whose head was replaced resumes with
@@ -114,6 +120,7 @@ class GapReader:
                 attempts -= 1
                 if attempts and not isinstance(error, SnapshotExpired):
                     await asyncio.sleep(_RETRY_S)
+                # Give up, unless the head read has replaced the tenant: the index then resumes with the new head.
                 elif not tenant.log.is_closed:
                     if not attempts:
                         log.warning(_UNREADABLE, tenant=tenant.name, reason=str(error))
@@ -121,9 +128,11 @@ class GapReader:
         return _GapRows()
 
     async def _attempt(self, loaded: LoadedTenant, unread: UnreadGap) -> _GapRows:
+        """Run steps 1 to 4 of the module's docstring once."""
         name = loaded.head.name
         gap = unread.gap
-        with as_check(name):  # its checks wait for this, so it must not queue behind long work
+        # The tenant's checks wait for this, so it must not queue behind long work.
+        with as_check(name):
             room_bytes = self._room_bytes(loaded, SMALL_GAP_ROWS)
             pages = await self._store.read_changes(name, gap, max_rows=SMALL_GAP_ROWS, max_bytes=room_bytes)
             if pages is not None:
@@ -140,7 +149,8 @@ class GapReader:
             awaited = sorted(loaded.types_of(unread) or (), key=counts.__getitem__)
             smaller = await self._read_types(loaded, unread, awaited[:-1], counts)
         largest = await self._read_types(loaded, unread, awaited[-1:], counts)
-        await self._fill(loaded, unread, ())  # for a gap that has none of its types
+        # A gap that touches none of the held types has not been filled above, and must still leave the queue.
+        await self._fill(loaded, unread, ())
         if sum(counts.values()) > invalidation_log.MAX_GAP_ROWS:
             return _GapRows(None)
         pages = [*smaller, *largest]
@@ -149,7 +159,11 @@ class GapReader:
     async def _read_types(
         self, loaded: LoadedTenant, unread: UnreadGap, wanted: Sequence[str], counts: Mapping[str, int]
     ) -> _Pages:
-        """Give the index the rows of some types, which are sorted by their counts. Drop the last until they fit."""
+        """Give the index a gap's rows of some types, dropping the largest types until the rest fits.
+
+        Args:
+            wanted: The types, in ascending order of their counts.
+        """
         max_rows = min(max(loaded.rows, MIN_GAP_ROWS), _MAX_READ_ROWS)
         types = list(wanted)
         pages = None
@@ -167,7 +181,7 @@ class GapReader:
         return pages or ()
 
     async def _give_up(self, loaded: LoadedTenant, unread: UnreadGap) -> None:
-        """Drop whatever the gap may touch."""
+        """Drop the types that the gap may touch, or the whole tenant if they are unknown."""
         if not loaded.awaits(unread):
             return
         types = loaded.types_of(unread)
@@ -184,6 +198,7 @@ class GapReader:
         await self._hand_on(loaded)
 
     async def _hand_on(self, loaded: LoadedTenant) -> None:
+        """Move the pages that are ready into the journals, yielding in between."""
         while self._budget.update(loaded) and loaded.take_unread(_PAGES_PER_TURN):
             await give_way()
         self._on_change(loaded)
@@ -192,7 +207,10 @@ class GapReader:
         return self._budget.room_bytes(loaded.head.name, rows * _USUAL_ROW_BYTES)
 
     async def _read_head(self, name: str) -> None:
-        """Wait out an outage. After a failover, this read replaces the tenant's head, and the index resumes with it."""
+        """Read a tenant's head, retrying for as long as an outage lasts.
+
+        After a failover, this read replaces the tenant's head, and the index resumes with the new one.
+        """
         while True:
             with suppress(AuthzError):
                 await self._heads.read([name])
@@ -210,6 +228,7 @@ class GapReader:
             return None
         if read.other_types is not None and not read.other_types:
             return read.pages
+        # The index has fetched only the types that it holds, but cached answers may depend on any type.
         with suppress(AuthzError):
             others = await self._store.read_changes(
                 tenant.name, unread.gap, max_rows=max_rows, max_bytes=_MAX_LOGGED_BYTES, types=read.other_types

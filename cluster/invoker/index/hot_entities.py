@@ -18,7 +18,12 @@ _SUBJECT_BYTES = 56  # a key without its characters
 
 
 class _HotEntity(NamedTuple):
-    """record: None for an entity with too many rows. step: of the tenant's log, at which it was read."""
+    """A cached entity.
+
+    Attributes:
+        record: None if the entity has too many rows to be kept.
+        step: The step of the tenant's log at which it was read.
+    """
 
     record: Record | None
     step: int
@@ -26,7 +31,13 @@ class _HotEntity(NamedTuple):
 
 
 class HotEntities:
-    """Whole entities of all tenants, least recently used first. A tenant is identified by its invalidation log."""
+    """An LRU cache of whole entities, for all tenants.
+
+    A tenant is identified by its invalidation log.
+
+    Attributes:
+        tenants: The number of entries of each tenant.
+    """
 
     def __init__(self) -> None:
         self.size_bytes = 0
@@ -34,16 +45,17 @@ class HotEntities:
         self._entries: OrderedDict[tuple[InvalidationLog, EntityKey], _HotEntity] = OrderedDict()
 
     def record(self, log: InvalidationLog, step: int, entity: EntityKey) -> Record | None:
-        """The record at a step of the log; None unless it is kept and was not changed in between."""
+        """Return an entity's record at a step of the log; None if it is not cached, or may differ at that step."""
         key = (log, entity)
         entry = self._entries.get(key)
         if entry is None:
             return None
         self._entries.move_to_end(key)
+        # The request may be at an earlier or a later step than the entry. No change may lie after either.
         return entry.record if entry.step == step or log.last_change(entity) <= min(step, entry.step) else None
 
     def is_wide(self, log: InvalidationLog, entity: EntityKey) -> bool:
-        """True if the entity had too many rows to be kept."""
+        """Return whether the entity had too many rows to be kept."""
         entry = self._entries.get((log, entity))
         return entry is not None and entry.record is None
 
@@ -67,7 +79,7 @@ class HotEntities:
             self._remove(next(iter(self._entries)))
 
     def has_many_of(self, log: InvalidationLog) -> bool:
-        """Whether a tenant has enough entities here to be worth ``forget``, which visits all."""
+        """Return whether a tenant has enough entities here to be worth ``forget``, which visits all entries."""
         return self.tenants.get(log, 0) >= max(_KEYS_PER_STEP, len(self._entries) // 10)
 
     def forget(self, log: InvalidationLog) -> Iterator[None]:

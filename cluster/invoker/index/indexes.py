@@ -1,4 +1,4 @@
-"""The tenants that a node has in memory: finds them for requests, and keeps them at the newest head.
+"""Finds the tenants that a node has in memory for requests, and keeps them at the newest head.
 
 A tenant is loaded after its first use, with as many of its entity types as fit (``loaded_tenant.py``, ``loader.py``).
 Background work runs in four lanes, each with one or two statements at a time, so that a rollout doesn't overload
@@ -38,10 +38,16 @@ _RELOAD_S = 3_600.0  # for an index that is full of expired rows, once garbage c
 
 
 class Indexes:
-    """The indexes of a node within one memory budget. Tenants are loaded while ``run`` is running.
+    """The indexes of a node, within one memory budget.
 
-    is_placed_here: whether a tenant should be loaded on this node. fills_room: other tenants in use are loaded too, as
-    long as there is free room. hot: entities of the types that are not loaded.
+    Tenants are loaded only while ``run`` is running.
+
+    Args:
+        is_placed_here: Returns whether a tenant should be loaded on this node.
+        fills_room: Whether to load other tenants in use too, as long as there is free room.
+
+    Attributes:
+        hot: Recently used entities of the types that are not loaded.
     """
 
     def __init__(
@@ -78,7 +84,7 @@ class Indexes:
 
     @property
     def needed_bytes(self) -> int:
-        """About the budget that would hold the loaded tenants in use completely; 0 if none of them lacks a type."""
+        """The approximate budget that would hold all loaded tenants in use completely; 0 if none lacks a type."""
         missing_bytes = sum(one.missing_bytes for one in self._loaded.values() if not self._is_idle(one))
         return missing_bytes and round(self._budget.needed_for(missing_bytes))
 
@@ -104,7 +110,7 @@ class Indexes:
 
     @property
     def tenants(self) -> dict[str, int]:
-        """The number of tenants that are loading, complete, and held in part: only some types, or hot entities."""
+        """The number of tenants that are loading, complete, and partial: with only some types, or hot entities."""
         names = self._wanted.union(self._loaded)
         logs = {head.log for head in map(self._heads.known, names) if head}
         only_hot = sum(not (one.is_closed or one in logs) for one in self.hot.tenants)
@@ -123,7 +129,10 @@ class Indexes:
         return [head.name for head in sorted(heads, key=lambda head: -head.used_at)]
 
     def find(self, tenant: TenantHead) -> LoadedTenant | None:
-        """The tenant, if its parts with their journals and unread changes are at its head. Loads what is missing."""
+        """Return a tenant if it is loaded and follows this head, and start loading whatever it lacks.
+
+        It may still have changes in its journals, or unread ones.
+        """
         loaded = self._loaded.get(tenant.name)
         if loaded is None or loaded.missing:
             self._loader.want(tenant)
@@ -132,27 +141,30 @@ class Indexes:
         return loaded
 
     def is_complete(self, tenant: TenantHead) -> bool:
-        """Whether memory can answer for all types of the tenant, at its head."""
+        """Return whether memory can answer for all types of the tenant, at its head."""
         loaded = self.find(tenant)
         return loaded is not None and not loaded.missing and not loaded.unread
 
     def before_gap(self, tenant: TenantHead) -> HeadReading | None:
-        """If the tenant is loaded but has unread gaps, the reading before the oldest, up to which memory has it."""
+        """Return the last reading before a loaded tenant's oldest unread gap; None if there is no such gap.
+
+        Memory has the tenant's data up to that reading.
+        """
         loaded = self.find(tenant)
         gap = loaded.unread.first_gap if loaded is not None and loaded.unread else None
         return None if gap is None else gap.before
 
     def is_behind(self, tenant: TenantHead) -> bool:
-        """Whether the tenant is loaded, but has a gap that is not read yet."""
+        """Return whether the tenant is loaded, but has a gap that is not read yet."""
         loaded = self._loaded.get(tenant.name)
         return loaded is not None and loaded.shared.horizon is not None and bool(loaded.unread)
 
     def is_loading(self, name: str) -> bool:
-        """Whether a tenant is being loaded, or waits for that."""
+        """Return whether a tenant is being loaded, or is queued for that."""
         return name in self._wanted
 
     async def catch_up_in_outage(self, tenant: TenantHead) -> bool:
-        """While the writer is lost, wait until the fetched changes of a tenant are applied. False if there are none."""
+        """While the writer is lost, wait until a tenant's fetched changes are applied; return whether it waited."""
         has_waited = False
         while self._heads.outage.is_lost:
             loaded = self._loaded.get(tenant.name)
@@ -164,23 +176,25 @@ class Indexes:
 
     async def settled(self) -> None:
         """Wait until the background work that is queued now, and what follows from it, is done."""
+        # Twice, since a job can queue work in a lane that has been joined already.
         for lane in (*self._lanes, *self._lanes):
             await lane.jobs.join()
 
     async def run(self) -> None:
-        """Do the background work. Never ends."""
+        """Do the background work until cancelled."""
         async with asyncio.TaskGroup() as group:
             for lane in self._lanes:
                 lane.start(group)
 
     def _is_idle(self, loaded: LoadedTenant) -> bool:
-        """A long load counts as use, since other nodes may answer the tenant's calls meanwhile."""
+        """Return whether a tenant has been unused for ``IDLE_S``."""
+        # A long load counts as use, since other nodes may answer the tenant's calls meanwhile.
         return loaded.head.name not in self._wanted and loaded.head.used_at <= self._heads.now() - IDLE_S
 
-    # --- following ---
+    # --- following changes ---
 
     def follow(self, tenant: TenantHead, changes: Versions | UnreadGap | None) -> None:
-        """Take what a head read has found; see ``on_change`` of ``HeadTracker``."""
+        """Apply what a head read has found; this is the ``on_change`` callback of ``HeadTracker``."""
         if tenant.log.is_closed:
             self._release_hot(tenant)
         if (loaded := self._loaded.get(tenant.name)) is not None:
@@ -188,8 +202,10 @@ class Indexes:
                 loaded.follow(changes)
                 is_kept = not self._needs_reload(loaded)
             elif tenant.log.is_closed:
+                # The tracker has dropped this head. Keep a large index, which may resume with the next one.
                 is_kept = loaded.rows >= MIN_RESUMED_ROWS
             else:
+                # A new head for a tenant that is still loaded. The changes between the two heads become gaps.
                 is_kept = loaded.resume(tenant)
                 for unread in tenant.unread_gaps:
                     self._gaps.start(tenant, unread)
@@ -197,10 +213,15 @@ class Indexes:
                 self._update(loaded)
             else:
                 self._budget.drop(loaded)
+        # Also for a tenant that is not loaded: its invalidation log needs the gap too.
         if isinstance(changes, UnreadGap):
             self._gaps.start(tenant, changes)
 
     def _needs_reload(self, loaded: LoadedTenant) -> bool:
+        """Return whether to reload a small tenant that has run out of room for expired rows.
+
+        That helps only after garbage collection has moved the horizon, and is done at most every ``_RELOAD_S``.
+        """
         is_full = loaded.records.dropped and not loaded.packed
         is_collected = is_full and loaded.shared.horizon not in (None, loaded.head.reading.head.horizon)
         return bool(is_collected) and self._heads.now() - loaded.loaded_at > _RELOAD_S
@@ -215,6 +236,7 @@ class Indexes:
             is_current = is_current and part.horizon is not None and not part.journal.pending
             if part.can_catch_up:
                 self._chores.add(part, partial(self._catch_up, loaded, part))
+        # The index now answers for every entity, so the tenant's hot entities only take up memory.
         if is_current:
             self._release_hot(loaded.head)
 
@@ -224,6 +246,7 @@ class Indexes:
 
     async def _catch_up(self, loaded: LoadedTenant, part: Part) -> None:
         for _ in range(_PAGES_PER_CHORE):
+            # Test again for each page: the tenant or the part may have been dropped during the pause.
             if loaded in self._budget and part in loaded.parts and part.can_catch_up:
                 part.index.apply(part.journal.take().versions())
                 self._update(loaded)

@@ -14,14 +14,21 @@ from ringward.cluster.invoker.index.packed.packed_keys import zeroed
 from ringward.storage.versions import VersionPage
 
 AS_SUBJECT = "@"
-"""Precedes the key of a subject. Alone with a colon, it stands for the value of any attribute."""
+"""The prefix of a subject's key.
+
+Followed by only a colon, it stands for the value of any attribute.
+"""
 
 _ROWS_PER_STAMP = 3
 _MIN_STAMPS = 64
 
 
 class Journal:
-    """Pages of row versions in order of arrival. keeps_applied: applied pages stay until the next ``rebase``."""
+    """Holds pages of row versions in order of arrival.
+
+    Args:
+        keeps_applied: Whether applied pages stay until the next ``rebase``, for a merge.
+    """
 
     def __init__(self, *, keeps_applied: bool = False) -> None:
         self.pending: deque[VersionPage] = deque()
@@ -42,8 +49,12 @@ class Journal:
         return [*self._kept, *self.pending]
 
     def make_room(self, rows: int) -> None:
-        """Size the table for a part. Call it before the first ``add``, and never between ``pages`` and ``rebase``."""
+        """Size the table of stamps for a part with this many rows.
+
+        Call it before the first ``add``, and never between ``pages`` and ``rebase``.
+        """
         stamps = max(_MIN_STAMPS, rows // _ROWS_PER_STAMP)
+        # A new table has no stamps, so it can replace the old one only while nothing is pending.
         if not self.pending and stamps > 2 * len(self._stamps):
             self._stamps = memoryview(zeroed(8 * stamps)).cast("Q")
 
@@ -61,14 +72,17 @@ class Journal:
             stamps[hashed % count] = stamps[hashed // count % count] = number
 
     def touches(self, key: str) -> bool:
-        """Whether pending pages, of which there must be some, may change an entity or a subject."""
+        """Return whether pending pages may change an entity or a subject.
+
+        Call it only while there are pending pages.
+        """
         stamps = self._stamps
         hashed = hash(key)
         count = len(self._stamps)
         return stamps[hashed % count] > self._applied and stamps[hashed // count % count] > self._applied
 
     def take(self) -> VersionPage:
-        """Return the oldest pending page, which the caller applies before its next await."""
+        """Remove and return the oldest pending page, which the caller must apply before its next await."""
         page = self.pending.popleft()
         self._applied += 1
         if self.keeps_applied:
@@ -78,7 +92,10 @@ class Journal:
         return page
 
     def rebase(self, packed: int) -> None:
-        """Go on with a new index, which has the first ``packed`` of the pages. All others are pending for it."""
+        """Continue with a new index that contains the first ``packed`` of ``pages``.
+
+        All other pages become pending for it.
+        """
         self._applied += packed - len(self._kept)
         self.pending = deque(self.pages[packed:])
         self._kept = []

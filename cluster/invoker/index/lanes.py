@@ -13,7 +13,11 @@ from ringward.model.turns import give_way
 
 
 class Lane:
-    """A queue of jobs. A job is not added while another with its key waits. workers: how many run at a time."""
+    """A queue of background jobs.
+
+    Args:
+        workers: The number of jobs that run at a time.
+    """
 
     def __init__(self, workers: int = 1) -> None:
         self.jobs: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
@@ -21,7 +25,7 @@ class Lane:
         self._keys: set[Hashable] = set()
 
     def add(self, key: Hashable, job: Callable[[], Awaitable[None]]) -> None:
-        """Queue a job."""
+        """Queue a job, unless one with the same key is still waiting."""
 
         def start() -> Awaitable[None]:
             self._keys.remove(key)
@@ -38,6 +42,7 @@ class Lane:
 
     async def _work(self) -> None:
         while True:
+            # The job is not kept in a local, which would keep its index alive while the lane is idle.
             await (await self.jobs.get())()
             self.jobs.task_done()
 
@@ -46,7 +51,7 @@ class Chores(Lane):
     """The lane for work that can wait."""
 
     def add_steps(self, key: Hashable, steps: Iterator[None]) -> None:
-        """Queue work that pauses after each step."""
+        """Queue work that yields to the event loop after each step."""
         self.add(key, partial(_in_turns, steps))
 
     def free(self, index: TenantIndex | PackedIndex) -> None:

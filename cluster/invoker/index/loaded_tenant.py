@@ -1,4 +1,4 @@
-"""Says which part of a tenant has an entity type, and hands each part the changes of its types.
+"""Tracks which part of a tenant has each entity type, and passes each part the changes of its types.
 
     shared     records of every type that is not excluded from them; a small tenant has nothing else
     packed     for a large tenant, a part for each larger type that fits
@@ -8,8 +8,8 @@ The shared part is defined by what it excludes. So it may answer "absent" for a 
 wrong count can cost memory or time, but never an answer. An excluded type does not return to it.
 
 The changes of a type must be applied in order. So those that come after a gap wait until it is read (``unread.py``).
-After a failover, the tracker starts a new ``TenantHead``. If the history proves that nothing was lost, the tenant goes
-on with that one, and what lies between the two is a gap too.
+After a failover, the tracker starts a new ``TenantHead``. If the history proves that nothing was lost, the tenant
+resumes with the new head, and the changes between the two heads are a gap too.
 """
 
 from __future__ import annotations
@@ -34,11 +34,18 @@ MIN_PACKED_ROWS = 200_000
 """Smaller tenants keep a record for each entity, which is faster to read and needs no NumPy."""
 
 SHARED_SHARE = 1 / 10
-"""The smallest types of a large tenant stay in records, up to this share of MIN_PACKED_ROWS. They may then double."""
+"""The smallest types of a large tenant stay in records, up to this share of MIN_PACKED_ROWS.
+
+They may grow to twice that before one of them is packed.
+"""
 
 
 class TypeReport(NamedTuple):
-    """An entity type, for operators. size_bytes: what it takes if it is held, and otherwise what it would need."""
+    """The state of an entity type, for operators.
+
+    Attributes:
+        size_bytes: The memory that it takes if it is held, and otherwise what it would need.
+    """
 
     name: str
     state: Literal["held", "loading", "missing"]
@@ -47,12 +54,13 @@ class TypeReport(NamedTuple):
 
 
 class LoadedTenant:
-    """The parts of a tenant.
+    """The parts of one tenant in memory.
 
     Attributes:
-        head: The one that they follow.
+        head: The head that the parts follow.
         records: The index of the shared part.
-        step: How many changes it has followed.
+        packed: The packed parts, by entity type.
+        step: The number of changes that it has followed.
         unread: The changes that are in no journal yet; None if there are none.
     """
 
@@ -73,7 +81,7 @@ class LoadedTenant:
 
     @property
     def parts(self) -> Sequence[Part]:
-        """All that are loaded or loading."""
+        """All parts that are loaded or loading."""
         return (self.shared, *self.packed.values())
 
     @property
@@ -88,7 +96,7 @@ class LoadedTenant:
 
     @property
     def relationships(self) -> int:
-        """How many are in memory."""
+        """The number of relationships in memory."""
         return sum([each.index.relationships for each in self.parts])
 
     @property
@@ -103,12 +111,12 @@ class LoadedTenant:
 
     @property
     def lacks_room(self) -> bool:
-        """Whether room is all that its missing types lack, so that another attempt now would be in vain."""
+        """Whether all missing types are missing for lack of room, so that another attempt now would fail too."""
         return all(missing.lacks_room for missing in self.missing.values())
 
     @property
     def is_catching_up(self) -> bool:
-        """Whether it has fetched changes that are not applied yet. Applying them needs no store."""
+        """Whether it has fetched changes that are not applied yet, which needs no store."""
         has_movable = self.unread is not None and self.unread.next_movable() is not None
         return has_movable or any(each.journal.pending and each.horizon for each in self.parts)
 
@@ -121,7 +129,8 @@ class LoadedTenant:
     @property
     def outgrown_type(self) -> str | None:
         """The type that should leave the shared part for a packed one, if any."""
-        if self.packed:  # to reload it because of its expired rows would take too long
+        if self.packed:
+            # A small tenant is reloaded when it is full of expired rows. For a large one that would take too long.
             is_outgrown = self.shared.rows > 2 * SHARED_SHARE * MIN_PACKED_ROWS or self.records.is_full_of_expired
         else:
             is_outgrown = self.shared.rows >= MIN_PACKED_ROWS
@@ -130,7 +139,7 @@ class LoadedTenant:
         return max(self.records.types, key=self.records.types.__getitem__, default=None)
 
     def follows(self, entity_type: str) -> bool:
-        """Whether a part has a type, or is loading it."""
+        """Return whether a part has a type, or is loading it."""
         return entity_type in self.packed or entity_type not in self.records.excluded
 
     def part_of(self, entity_type: str, snapshot: Snapshot | None = None) -> Part | None:
@@ -143,7 +152,7 @@ class LoadedTenant:
         return found
 
     def part_before_gap(self, entity_type: str, snapshot: Snapshot) -> Part | None:
-        """Return the part of a type, if the snapshot is the one before the oldest gap, and it has no later rows."""
+        """Return the part of a type if it shows exactly the snapshot before the oldest gap; else None."""
         unread = self.unread
         found = self.part_of(entity_type, snapshot)
         if unread is None or unread.first_gap is None or found is None:
@@ -152,7 +161,7 @@ class LoadedTenant:
         return found if is_before and unread.is_untouched_since_first(entity_type) else None
 
     def report(self) -> list[TypeReport]:
-        """Return its types by name."""
+        """Return the state of each type, sorted by name."""
         state: Literal["held", "loading"] = "held" if self.shared.horizon else "loading"
         held = {name: size.rows for name, size in self.records.types.items() if size.rows}
         types = {name: TypeReport(name, state, rows, self.records.bytes_of(name)) for name, rows in held.items()}
@@ -163,15 +172,18 @@ class LoadedTenant:
             types.setdefault(name, TypeReport(name, "held", packed.rows, packed.size_bytes))
         return sorted(types.values())
 
-    # --- types that come and go ---
+    # --- adding and dropping types ---
 
     def recount(self, counts: Mapping[str, int]) -> None:
-        """Note how many rows the missing types have."""
+        """Update the row counts of the missing types."""
         for entity_type, missing in self.missing.items():
             missing.rows = counts.get(entity_type, 0)
 
     def note_overflow(self, entity_type: str, estimate: MemoryEstimate) -> None:
-        """Note what a type would need, after packing it has run out of room. One in the shared part stays there."""
+        """Record what a missing type would need, after packing it ran out of room.
+
+        A type that is in the shared part just stays there.
+        """
         if (missing := self.missing.get(entity_type)) is not None:
             missing.estimate = estimate
             missing.estimated_at = None
@@ -182,7 +194,7 @@ class LoadedTenant:
             self._chores.add_steps((self, entity_type), self.records.exclude(entity_type))
 
     def drop_type(self, entity_type: str) -> None:
-        """Stop holding or loading a type for lack of room, and note what it would need to return."""
+        """Stop holding or loading a type for lack of room, and record how much room it needs to be loaded again."""
         rows = self._rows_of(entity_type)
         if rows is not None:
             self.missing[entity_type] = MissingType(rows, self._estimate_to_return(entity_type))
@@ -190,7 +202,10 @@ class LoadedTenant:
         self._remove(entity_type)
 
     def drop_outdated(self, gap: UnreadGap, types: Collection[str]) -> None:
-        """Stop holding or loading types whose rows in a gap are not read. They may be loaded again at once."""
+        """Stop holding or loading types whose rows in a gap will not be read.
+
+        They may be loaded again at once.
+        """
         if not self.awaits(gap):
             return
         for entity_type in filter(self.follows, types):
@@ -201,10 +216,10 @@ class LoadedTenant:
             self.head.next_load_at = -inf
 
     def reclaimable_bytes(self, rows: int) -> int:
-        """Return how much more room a missing type with so many rows would find if the tenant were loaded anew.
+        """Return how much more room a missing type with this many rows would find if the tenant were reloaded.
 
-        Types with more rows would come after it, and those that take more memory would be dropped before it.
-        Smaller ones would be without their collected rows and unmerged changes.
+        Types with more rows would be loaded after it, and types that take more memory would be dropped before it.
+        Smaller ones would no longer have their collected rows and unmerged changes.
         """
         horizon = self.head.reading.head.horizon
         is_repacked = self.form is PACKED and self.shared.rows > SHARED_SHARE * MIN_PACKED_ROWS
@@ -230,15 +245,19 @@ class LoadedTenant:
         cache_bytes = sum(index.packed_bytes for index in indexes) // DECODED_SHARE
         for index in indexes:
             steps = index.resize_cache(cache_bytes // len(indexes))
+            # A new key each time, so that the job is queued even while an earlier one is waiting.
             self._chores.add_steps(object(), steps)
 
     def free(self) -> None:
-        """Free all parts. A load that is still running finds none of them afterwards."""
+        """Free all parts.
+
+        A load that is still running finds none of them afterwards.
+        """
         for each in self.parts:
             self._chores.free(each.index)
         self.packed.clear()
         self.unread = None
-        self.head.next_load_at = -inf  # the pause was for this attempt to hold it
+        self.head.next_load_at = -inf  # a pause before the next load ends when the tenant is dropped
 
     def _remove(self, entity_type: str) -> None:
         self.exclude(entity_type)
@@ -270,7 +289,10 @@ class LoadedTenant:
         return _packed_estimate(packed.index, packed.index.packed_bytes * (1 + 1 / DECODED_SHARE), packed.horizon)
 
     def _estimate_to_return(self, entity_type: str) -> MemoryEstimate | None:
-        """A packed type returns only if its merges fit too, or it would be loaded and dropped in turns."""
+        """Return the room that a type needs to be loaded again after it is dropped.
+
+        For a packed type that includes its merges, or it would be loaded and dropped again and again.
+        """
         packed = self.packed.get(entity_type)
         if packed is None or not isinstance(packed.index, PackedIndex):
             return self._estimate_of(entity_type)
@@ -279,10 +301,10 @@ class LoadedTenant:
         peak_bytes = held_bytes + part.merged_bytes(index) + building.merge_bytes(index, 0)
         return _packed_estimate(index, peak_bytes, packed.horizon)
 
-    # --- following ---
+    # --- following changes ---
 
     def follow(self, changes: Versions | UnreadGap) -> None:
-        """Take the changes of a head read."""
+        """Pass the changes of a head read to the parts, or hold them back behind an unread gap."""
         self.step += 1
         if isinstance(changes, UnreadGap):
             self.unread = self.unread or UnreadChanges()
@@ -294,7 +316,7 @@ class LoadedTenant:
             follower.follow(changes.of_types(has_type))
 
     def awaits(self, gap: UnreadGap) -> bool:
-        """Whether it has followed a gap, and still needs its rows."""
+        """Return whether it has followed a gap, and still needs its rows."""
         return self.unread is not None and gap in self.unread.gaps
 
     def types_of(self, gap: UnreadGap) -> Set[str] | None:
@@ -302,7 +324,7 @@ class LoadedTenant:
         return self.unread.change_of(gap).types if self.unread and self.awaits(gap) else frozenset()
 
     def narrow(self, gap: UnreadGap, types: Collection[str]) -> None:
-        """Say which of the types that it follows a gap touches, if that is still awaited."""
+        """Record which of the followed types a gap touches, if the gap is still awaited."""
         if self.unread and self.awaits(gap):
             self.unread.narrow(gap, types)
 
@@ -312,7 +334,7 @@ class LoadedTenant:
             self.unread.fill(gap, pages, types)
 
     def take_unread(self, count: int) -> bool:
-        """Move up to so many pages to the journals, as far as their order allows. Returns whether more may move."""
+        """Move up to ``count`` pages to the journals, as far as their order allows; return whether more may move."""
         for _ in range(count):
             change = self.unread.next_movable() if self.unread else None
             if self.unread is None or change is None:
@@ -324,20 +346,24 @@ class LoadedTenant:
         return True
 
     def resume(self, head: TenantHead) -> bool:
-        """Follow a head that has replaced the last one, and give it the gaps up to it; False if they may be incomplete.
+        """Switch to a head that has replaced the last one, and add the changes between the two to it as gaps.
 
-        The gaps that are unread keep their places, since some types may have got later changes already.
+        Returns False if those changes may be incomplete, so that the tenant must be dropped.
         """
         before = self.head.reading
         new = head.reading.head
         old = before.head
         unread_gaps = self.unread.gaps if self.unread else []
         since = unread_gaps[0].gap.since if unread_gaps else old.snapshot
+        # No row may have been rewritten by a repair, lost by a failover, or removed since the oldest missing change.
         if head.lineage != self.head.lineage or not new.includes(old.snapshot) or head.expiry_of(since):
             return False
+        # Only an epoch proves that another timeline has all writes. And an unfinished scan may have pages of both.
         if new.timeline != old.timeline and not (old.snapshot.epoch and self.shared.horizon):
             return False
         self.head = head
+        # Unread gaps are read again through the new head. They keep their places in the queue, since some types may
+        # have got later changes already.
         for each in unread_gaps:
             again = UnreadGap(Gap(each.gap.since, new._replace(snapshot=each.gap.until.snapshot)), 0, each.before)
             assert self.unread is not None, "it has these gaps"
@@ -358,7 +384,11 @@ class LoadedTenant:
         return changes.of_types((types - waiting).__contains__)
 
     def _hand_on(self, page: VersionPage, change: HeldChange) -> Set[str]:
-        """Give each part its rows of a page, unless its scan has them. Returns the types of the rows that count."""
+        """Give each part its rows of a page, unless its scan has them already.
+
+        Returns:
+            The types of the page that belong to the change.
+        """
         in_page = page.types()
         types = in_page if change.types is None else in_page & change.types
         for follower, has_type in self._followers():
@@ -368,7 +398,10 @@ class LoadedTenant:
         return types
 
     def _followers(self) -> Iterator[tuple[Part, Callable[[str], bool]]]:
-        """A type that is moving to a packed part is in both, since the shared one answers until the other is loaded."""
+        """Yield each part with a test for its entity types.
+
+        A type that is moving to a packed part is in two, since the shared part answers until the packed one is loaded.
+        """
         yield self.shared, lambda entity_type: entity_type not in self.records.excluded
         for entity_type, packed in self.packed.items():
             yield packed, entity_type.__eq__

@@ -1,7 +1,10 @@
 """Decides which entity types of a tenant are loaded, smallest first, and when changes are merged into packed ones.
 
+A load *attempt* has two steps. The ``loading`` lane counts the tenant's rows and scans its shared part, which is all
+that a small tenant has. For a large tenant, the ``packing`` lane then packs each other type that fits.
+
 Types that don't fit are counted again after a pause, and loaded if there is room by then (``estimates.py``). If only
-the tenant's own parts are in the way, it is loaded anew. So a node comes to hold what it would hold after a restart.
+the tenant's own parts take up that room, it is reloaded. So a node eventually holds what it would hold after a restart.
 """
 
 from __future__ import annotations
@@ -31,11 +34,11 @@ log = structlog.get_logger(__name__)
 NO_ROOM_S = 60.0
 """The shortest pause after an attempt that found no room."""
 
-_NO_ROOM_PAUSE = 100  # times what attempts spend in vain, so that such work takes 1 % of the time
+_NO_ROOM_PAUSE = 100  # times the time that an attempt wasted, so that such attempts take 1 % of the time
 _MAX_PAUSE_S = 3_600.0  # an attempt can also be slow because the database was
 _RETRY_S = 1.0
 _REPACK_PAUSE_S = 60.0  # after a merge has failed, or found no room
-_MIN_RECLAIMED_SHARE = 1 / 10  # of the budget; for less, a tenant is not loaded anew
+_MIN_RECLAIMED_SHARE = 1 / 10  # of the budget; a reload that frees less is not worth it
 _MAX_NAMED_TYPES = 20  # in a warning
 _MAX_COUNTED_ROWS = 10_000_000  # counting so many is seconds of work for the database
 _MAX_REPORTED_ROWS = 100_000_000
@@ -44,7 +47,11 @@ _WARNING_INTERVAL_S = 3_600.0
 
 @dataclass(slots=True)
 class _Attempt:
-    """An attempt to load what is missing of a tenant. useful_s: the time of its scans that found room."""
+    """An attempt to load what is missing of a tenant.
+
+    Attributes:
+        useful_s: The time spent in scans that found room. The rest counts as wasted.
+    """
 
     name: str
     began_at: float
@@ -52,10 +59,16 @@ class _Attempt:
 
 
 class Loader:
-    """Decides which parts are built, in its two lanes. wanted: the tenants that are being loaded, or wait for that.
+    """Decides which parts are built, and runs that work in its two lanes.
 
-    fills_room: see ``Indexes``. on_change: called for a tenant that has a new index. loads: how often a tenant has
-    become complete. merges: how often a type that was in memory has been packed.
+    Args:
+        fills_room: See ``Indexes``.
+        on_change: Called for a tenant that has a new index.
+
+    Attributes:
+        wanted: The tenants that are being loaded, or are queued for that.
+        loads: How often a tenant has become complete.
+        merges: How often a type that was in memory has been packed.
     """
 
     def __init__(
@@ -86,6 +99,7 @@ class Loader:
         budget = self._budget
         name = tenant.name
         if budget.max_bytes and name not in self.wanted and tenant.next_load_at <= self._heads.now():
+            # Every request for an incomplete tenant gets here, so look up its placement at most once a second.
             tenant.next_load_at = self._heads.now() + _RETRY_S
             if budget.is_placed_here(name) or (self._fills_room and budget.has_spare_room):
                 self.wanted.add(name)
@@ -94,6 +108,7 @@ class Loader:
     def queue_packing(self, loaded: LoadedTenant) -> None:
         """Queue the packing that a tenant needs after its changes."""
         now = self._heads.now
+        # Packing waits for the gaps. The gap reader calls ``on_change`` afterwards, which leads here again.
         if loaded.unread:
             return
         if loaded.outgrown_type is not None and loaded.shared.next_packing_at <= now():
@@ -105,45 +120,58 @@ class Loader:
     # --- choosing what to load ---
 
     async def _load_shared(self, name: str) -> None:
-        """The first step of an attempt. A large tenant goes on in the other lane."""
+        """Run the first step of an attempt: count the tenant's rows, and load its shared part."""
         attempt = _Attempt(name, self._heads.now())
         loaded = self._budget.tenants.get(name)
         if loaded is not None:
+            # Estimates expire, so that a wrong one cannot keep a type out for ever.
             for missing in loaded.missing.values():
                 missing.review(horizon=loaded.head.reading.head.horizon, now=attempt.began_at)
         try:
+            # A large tenant keeps its shared part: its missing types are counted and packed in the second step.
             if loaded is None or loaded.form is RECORDS:
+                # Counting this far is enough to tell a small tenant from a large one.
                 counts = await self._store.count_versions(name, loaded_tenant.MIN_PACKED_ROWS + 1)
                 loaded = await self._load_smallest(attempt, counts)
         except AuthzError as error:
             self._end(attempt, None, error)
             return
         if loaded is not None and loaded in self._budget and loaded.missing and loaded.form is PACKED:
+            # Packing can take minutes, so it has a lane of its own, where it delays no small tenant.
             self.packing.add(name, partial(self._load_packed, loaded))
         else:
             self._end(attempt, loaded)
 
     async def _load_smallest(self, attempt: _Attempt, counts: Mapping[str, int]) -> LoadedTenant | None:
-        """Load the types that stay in records. Returns the tenant, also if it found no room; None if it is gone."""
+        """Load the types that stay in records, and return the tenant.
+
+        The tenant is returned even if it found no room, and is then not in the budget. Returns None if it is no longer
+        tracked.
+        """
         budget = self._budget
         name = attempt.name
         if (head := self._heads.known(name)) is None:
             return None
         types = {entity_type: MissingType(rows) for entity_type, rows in counts.items()}
-        if (loaded := budget.tenants.get(name)) is not None:  # a small one with missing types
+        if (loaded := budget.tenants.get(name)) is not None:
+            # A small tenant that lacks some types.
             loaded.recount(counts)
+            # It has grown large, so the missing types can be packed without reloading the others.
             if loaded.form is PACKED:
                 return loaded
             if self._has_room_for_one(loaded):
-                types.update(loaded.missing)  # their estimates keep those out that still don't fit
+                # Keep the estimates, so that the types that still don't fit are not scanned again.
+                types.update(loaded.missing)
             elif not self._is_in_its_own_way(loaded):
                 return loaded
-            budget.drop(loaded)  # excluded types return only with a new shared part
+            # A shared part cannot take back a type that it has excluded, so start over with a new one.
+            budget.drop(loaded)
         rows = sum(counts.values())
         form = PACKED if rows >= loaded_tenant.MIN_PACKED_ROWS else RECORDS
         room_bytes = budget.room_bytes(name, rows * form.min_bytes, is_lasting=True)
         shared_bytes: float = room_bytes
         if form is PACKED:
+            # Records take much more memory than packed rows, so a large tenant has only its smallest types in them.
             shared_rows = loaded_tenant.SHARED_SHARE * loaded_tenant.MIN_PACKED_ROWS
             shared_bytes = min(room_bytes, shared_rows * RECORDS.min_bytes)
         missing = _beyond(types, shared_bytes)
@@ -154,10 +182,12 @@ class Loader:
         # A tenant that is placed elsewhere only fills spare room, and is not loaded in part.
         if may_fit_whole or (holds_some and budget.is_placed_here(name)):
             await self._fill(attempt, loaded)
+            # A type that was dropped during the scan is noted with only the rows scanned until then.
             loaded.recount(counts)
         return loaded
 
     async def _fill(self, attempt: _Attempt, loaded: LoadedTenant) -> None:
+        """Add a tenant to the budget, and scan its shared part."""
         missing_types = len(loaded.missing)
         self._budget.add(loaded)
         try:
@@ -165,23 +195,27 @@ class Loader:
         except AuthzError:
             self._budget.drop(loaded)
             raise
+        # A scan that had to drop a type counts as wasted, which lengthens the pause before the next attempt.
         if len(loaded.missing) == missing_types:
             attempt.useful_s += self._heads.now() - loaded.loaded_at
 
     async def _load_packed(self, loaded: LoadedTenant) -> None:
-        """The second step of an attempt: count the missing types, and pack those that fit."""
+        """Run the second step of an attempt: count the missing types, and pack those that fit, smallest first."""
         name = loaded.head.name
         now = self._heads.now
         attempt = _Attempt(name, now())
         try:
+            # A copy, since packing removes types from ``missing``.
             types = dict(loaded.missing)
             for entity_type, missing in types.items():
                 missing.lacks_room = True
                 missing.rows = await self._count(name, entity_type, _MAX_COUNTED_ROWS)
             for entity_type, missing in sorted(types.items(), key=lambda each: each[1].rows):
-                if missing.rows == _MAX_COUNTED_ROWS:  # only now, so that the smaller ones don't wait for this
+                # Finish the count of a huge type only now, so that the smaller ones don't wait for it.
+                if missing.rows == _MAX_COUNTED_ROWS:
                     with suppress(AuthzError):
                         missing.rows = await self._count(name, entity_type, _MAX_REPORTED_ROWS)
+                # The tenant may have been dropped at any await.
                 if loaded in self._budget and self._budget.make_room(missing.min_bytes(PACKED), name):
                     began_at = now()
                     if await self._builder.pack(loaded, entity_type, missing.rows):
@@ -190,6 +224,7 @@ class Loader:
             self._end(attempt, None, error)
             return
         if loaded in self._budget and self._is_in_its_own_way(loaded):
+            # Start over at once. The tenant stays in ``wanted``, so it counts as loading throughout.
             self._budget.drop(loaded)
             self.loading.add(name, partial(self._load_shared, name))
         else:
@@ -199,16 +234,18 @@ class Loader:
         return sum((await self._store.count_versions(name, limit, TypeRange.only(entity_type))).values())
 
     def _has_room_for_one(self, loaded: LoadedTenant) -> bool:
+        """Return whether the smallest missing type may fit now."""
         min_bytes = min((missing.min_bytes(loaded.form) for missing in loaded.missing.values()), default=0)
         return min_bytes <= self._budget.room_bytes(loaded.head.name, min_bytes, is_lasting=True)
 
     def _is_in_its_own_way(self, loaded: LoadedTenant) -> bool:
-        """Whether a missing type may fit after loading the tenant anew. That disturbs its checks, so it is rare."""
+        """Return whether a missing type may fit if the tenant were reloaded."""
         budget = self._budget
+        # A reload sends the tenant's checks to the database for a while, so it must be rare.
         if self._heads.now() - loaded.loaded_at < estimates.LIFETIME_S:
             return False
         for missing in loaded.missing.values():
-            # Not its estimate, which rests on the few rows that found room beside the other parts.
+            # Ignore the type's estimate, which rests on the few rows that found room beside the other parts.
             min_bytes = missing.rows * loaded.form.min_bytes
             reclaimable_bytes = loaded.reclaimable_bytes(missing.rows)
             room_bytes = budget.room_bytes(loaded.head.name, min_bytes, is_lasting=True)
@@ -222,6 +259,7 @@ class Loader:
         name = attempt.name
         now = self._heads.now()
         wasted_s = now - attempt.began_at - attempt.useful_s
+        # By default, as after an error, retry soon, but spend at most half of the time on failed attempts.
         pause_s = max(_RETRY_S, wasted_s)
         tenant = self._heads.known(name)
         self.wanted.discard(name)
@@ -231,11 +269,13 @@ class Loader:
             self.loads += 1
             pause_s = 0.0
         elif loaded is not None and loaded.lacks_room and not loaded.head.log.is_closed:
-            # One slow attempt says little of the next: the database may have stalled, or it made a first scan.
+            # Take the faster of the last two attempts. A single slow one says little about the next: the database
+            # may have stalled, or it was the first scan.
             usually_wasted_s = min(wasted_s, tenant.wasted_load_s) if tenant else 0.0
             pause_s = max(NO_ROOM_S, _NO_ROOM_PAUSE * usually_wasted_s)
             self._warn_of_size(loaded)
-            for other in self._budget.tenants.values():  # their unmerged changes may take the room
+            # Unmerged changes of any tenant may be taking up the room.
+            for other in self._budget.tenants.values():
                 self.queue_packing(other)
         if tenant is not None:
             tenant.next_load_at = now + min(pause_s, _MAX_PAUSE_S)
@@ -264,14 +304,20 @@ class Loader:
     # --- packing what is in memory ---
 
     async def _repack(self, loaded: LoadedTenant, changed: Part) -> None:
-        """Merge a packed part, or move a type out of the shared one. If that fails, records stay while they fit."""
+        """Merge a packed part, or move a type out of the shared part.
+
+        If that fails, the records stay for as long as they fit.
+        """
         old = changed.index
         is_done = False
-        if changed.next_packing_at > self._heads.now():  # queued again during an attempt that then failed
+        # The job may have been queued again during an attempt that then failed.
+        if changed.next_packing_at > self._heads.now():
             return
         try:
+            # Test again what ``queue_packing`` tested, since the job may have waited for minutes.
             if self._builder.holds(loaded, changed) and changed.needs_merge(self._budget.unmerged_bytes):
                 await self._builder.merge(loaded, changed)
+                # A merge that finds no room leaves the old index in place.
                 is_done = changed.index is not old
             elif changed is loaded.shared and loaded in self._budget:
                 moved = loaded.outgrown_type
@@ -288,7 +334,7 @@ class Loader:
 
 
 def _beyond(types: Mapping[str, MissingType], room_bytes: float) -> dict[str, MissingType]:
-    """Return the types that are left when the smallest are taken into records, as long as they fit."""
+    """Return the types that don't fit into the room as records, if the smallest are loaded first."""
     left = {}
     for entity_type, each in sorted(types.items(), key=lambda item: item[1].rows):
         if each.min_bytes(RECORDS) <= room_bytes:

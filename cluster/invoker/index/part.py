@@ -1,4 +1,4 @@
-"""One part of a tenant in memory: an index of some entity types, and the changes that it has not applied yet."""
+"""Defines a part of a tenant in memory: an index of some entity types, and its pending changes."""
 
 from __future__ import annotations
 
@@ -17,16 +17,19 @@ MERGED_SHARE = 1 / 4
 """Changes are merged once they take this share of the memory of the packed rows, and at least MIN_MERGED_BYTES."""
 
 ROOMY_MERGED_BYTES = 2**24
-"""Stands in for MIN_MERGED_BYTES while the budget has room to spare: a small type would be merged every 4 000 rows."""
+"""Replaces MIN_MERGED_BYTES while the budget has room to spare, or a small type would be merged every 4 000 rows."""
 
 
 @dataclass(slots=True, eq=False)
 class Part:
-    """An index and its state. counted_rows: how many it had before it was loaded.
+    """An index of some entity types, with its journal and its loading state.
 
-    horizon: versions that expired behind it may be missing. It is None while the part is loading, and answers nothing.
-    build_bytes: the memory for a new packed index; None unless one is being built. scanned_step: the last change of the
-    tenant that its scan shows.
+    Attributes:
+        counted_rows: The number of rows that was counted before loading.
+        horizon: Versions that expired behind it may be missing. None while the part is loading, and answers nothing.
+        build_bytes: The memory reserved for a new packed index; None unless one is being built.
+        next_packing_at: No merge or packing is attempted before this time.
+        scanned_step: The last change of the tenant that the part's scan shows.
     """
 
     index: TenantIndex | PackedIndex
@@ -48,7 +51,11 @@ class Part:
         return self.counted_rows if self.horizon is None else self.index.relationships + self.index.attributes
 
     def needs_merge(self, spare_bytes: int) -> bool:
-        """Whether it is packed, and has enough changes for a merge. spare_bytes: what they may take in any case."""
+        """Return whether the part is packed, and has enough changes for a merge.
+
+        Args:
+            spare_bytes: The memory that changes may take in any case, since the budget has it to spare.
+        """
         index = self.index
         if not isinstance(index, PackedIndex) or self.build_bytes is not None:
             return False
@@ -57,13 +64,14 @@ class Part:
 
     @property
     def can_catch_up(self) -> bool:
-        """Whether there is a page to apply. Records that a running merge would soon free are limited."""
+        """Whether there is a pending page that may be applied now."""
         index = self.index
+        # During a merge, limit the records of the old index, which is about to be freed.
         is_full = isinstance(index, PackedIndex) and index.changed_bytes > merged_bytes(index)
         return bool(self.journal.pending and self.horizon) and not (is_full and self.build_bytes is not None)
 
     def follow(self, changes: Versions) -> None:
-        """Take the changes of a head read. A few are applied at once, if none are before them."""
+        """Take the changes of a head read, and apply them at once if they are few and none are pending."""
         journal = self.journal
         is_current = self.horizon is not None and not journal.pending
         is_applied = is_current and len(changes.tuples) + len(changes.attributes) <= ROWS_PER_TURN
@@ -79,6 +87,7 @@ class Part:
 
     def add(self, page: VersionPage) -> None:
         """Take a page of changes, which is applied later."""
+        # A merge makes applied pages pending again, so their stamps must survive until it ends.
         if self.build_bytes is None:
             self.journal.make_room(self.rows)
         self.journal.add(page)

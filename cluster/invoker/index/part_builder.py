@@ -30,7 +30,13 @@ _PAGES_PER_SCAN = 250  # so that a page takes a small share of the memory
 
 
 class PartBuilder:
-    """Methods raise as the store and ``building.on_thread``. on_change: called for a tenant that has a new index."""
+    """Scans and merges the parts of tenants.
+
+    Its methods raise as the store and ``building.on_thread``.
+
+    Args:
+        on_change: Called for a tenant that has a new index.
+    """
 
     def __init__(
         self,
@@ -48,7 +54,10 @@ class PartBuilder:
         self._on_change = on_change
 
     async def fill_shared(self, loaded: LoadedTenant) -> None:
-        """Scan the shared part. Whenever it runs out of room it loses its largest type, and ignores that from then."""
+        """Scan the shared part.
+
+        Whenever it runs out of room, it drops its largest type and ignores the further rows of that type.
+        """
         name = loaded.head.name
         snapshot = loaded.head.reading.head.snapshot
         for types in TypeRange.all_but(loaded.missing):
@@ -60,18 +69,24 @@ class PartBuilder:
                         loaded.records.apply(versions)
                         self._budget.update(loaded)
                         await give_way()
-        await self._heads.read([name])  # drops the tenant if the pages may be of another timeline
+        # This read drops the tenant if the pages may be of another timeline.
+        await self._heads.read([name])
+        # Garbage collection may have run during the scan, so take the horizon from after it.
         loaded.shared.horizon = loaded.head.reading.head.horizon
         self._on_change(loaded)
 
     async def pack(self, loaded: LoadedTenant, entity_type: str, rows: int) -> bool:
-        """Scan a type into a packed part; False if there is no room for that. If the shared part has it, it moves."""
+        """Scan a type into a packed part, and return whether there was room for it.
+
+        If the shared part has the type, it is moved.
+        """
         name = loaded.head.name
         head = loaded.head.reading.head
         # The scan shows all changes so far, including those that are still unread, so the part must not get them.
         journal = Journal(keeps_applied=True)
         packed = Part(TenantIndex(0), rows, journal, build_bytes=0, scanned_step=loaded.step)
         journal.make_room(rows)
+        # Register the part before the scan, with an empty index, so that its journal gets all later changes.
         loaded.packed[entity_type] = packed
         try:
             size = min(max(rows // _PAGES_PER_SCAN, _MIN_PAGE_ROWS), _MAX_PAGE_ROWS)
@@ -79,6 +94,7 @@ class PartBuilder:
             async with aclosing(scan) as pages:
                 reserve = partial(self._reserve, loaded, packed)
                 index = await building.pack_scan(pages, expected_rows=rows, reserve=reserve)
+            # Only a head read after the scan proves that all pages were of one timeline.
             if (await self._heads.read([name]))[0].database.timeline != head.timeline:
                 raise Unavailable("the database was restarted or replaced meanwhile")
             if isinstance(index, building.Overflow):
@@ -99,7 +115,10 @@ class PartBuilder:
         return packed.horizon is not None
 
     async def merge(self, loaded: LoadedTenant, packed: Part) -> None:
-        """Pack a part again with its changes, if there is room. Its old index answers meanwhile."""
+        """Pack a part again together with its changes, if there is room.
+
+        Its old index answers meanwhile.
+        """
         old = packed.index
         journal = packed.journal
         assert isinstance(old, PackedIndex)
@@ -119,14 +138,15 @@ class PartBuilder:
             packed.build_bytes = None
 
     def _reserve(self, loaded: LoadedTenant, packed: Part, size_bytes: int) -> bool:
-        """Raise the memory for building a part's index; False if there is no room, or the part was dropped."""
+        """Increase the memory reserved for building an index; False if there is no room, or the part was dropped."""
         more_bytes = size_bytes - (packed.build_bytes or 0)
         if not (self.holds(loaded, packed) and self._budget.make_room(more_bytes, loaded.head.name)):
             return False
         packed.build_bytes = size_bytes
         self._budget.update(loaded)
+        # The update may have dropped this very part.
         return self.holds(loaded, packed)
 
     def holds(self, loaded: LoadedTenant, packed: Part) -> bool:
-        """Whether a packed part still belongs to a tenant that is held."""
+        """Return whether a packed part still belongs to a tenant that is in the budget."""
         return loaded in self._budget and packed in loaded.packed.values()

@@ -1,8 +1,8 @@
 """Reads facts for one request: from the part of the tenant index that has their entity type, else from the store.
 
 Only a part answers "absent". For a type that no part has, or that a gap may touch, the answer is None, "unknown".
-The index moves on while a request awaits. So the reader decides again after each await what the index can answer at the
-request's snapshot.
+The index may change while a request awaits. So after each await, the reader decides again what the index can answer at
+the request's snapshot.
 """
 
 from __future__ import annotations
@@ -43,11 +43,13 @@ class IndexReader:
     def records(self) -> Peek:
         """See ``CheckMemory``."""
         at = self._at
+        # The index cannot answer at an unconfirmed snapshot, or show starts and ends that are not applied yet.
         if at.tenant is None or at.snapshot.time:
             return _not_in_memory
         loaded = self._indexes.find(at.tenant)
         if loaded is None:
             return self._hot_records()
+        # Look up each entity's part only if some type is outside the shared part, or behind a gap.
         if loaded.records.excluded or loaded.unread:
             return partial(self._record, loaded, {})
         return self._records_in(loaded.shared)
@@ -75,6 +77,7 @@ class IndexReader:
                 found[number] = facts_from_record(record, subject, wanted)
             if self._is_turn_over(_WORK_PER_READ):
                 await give_way()
+                # The index may have changed during the pause.
                 peek = self.records()
         try:
             if len(found) < len(reads):
@@ -83,6 +86,7 @@ class IndexReader:
                 facts = await self._store.read(tenant, snapshot, [reads[number] for number in missing])
                 found.update(zip(missing, facts, strict=True))
         except Unavailable:
+            # The store is unreachable, but the index may have fetched the missing changes and only need to apply them.
             if not await self._has_caught_up():
                 raise
             return await self.read(tenant, snapshot, reads)
@@ -91,7 +95,10 @@ class IndexReader:
     async def list_ids(
         self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
     ) -> Sequence[IdRange]:
-        """See ``GraphReader``. The reverse index has no versions, so older snapshots are listed by the store."""
+        """See ``GraphReader``.
+
+        The reverse index has no versions, so the store lists at older snapshots.
+        """
         found = [await self._list(one, beyond, about) if isinstance(one, IndexedListing) else None for one in listings]
         missing = [listing for listing, ids in zip(listings, found, strict=True) if ids is None]
         try:
@@ -106,11 +113,11 @@ class IndexReader:
         return [ids or next(read) for ids in found]
 
     async def _has_caught_up(self) -> bool:
-        """After the store has failed: whether the index has applied further changes, and so may answer now."""
+        """After the store has failed, wait for pending changes, and return whether the index may answer now."""
         return self._at.tenant is not None and await self._indexes.catch_up_in_outage(self._at.tenant)
 
     async def _read_whole_entities(self, reads: Sequence[EntityRead], found: dict[int, Facts]) -> None:
-        """Read and keep the entities of the reads that are not found yet, except those with many rows."""
+        """Read the entities that are not found yet in full, and cache them as hot, except those with many rows."""
         tenant = self._at.tenant
         step = self._at.step
         hot = self._indexes.hot
@@ -145,13 +152,18 @@ class IndexReader:
                 smallest.add(run)
             if self._is_turn_over(3 + len(run) // 4):
                 await give_way()
+                # If the index has changed during the pause, the remaining runs would show another state.
                 if self._current(listing.entity_type) is not part or part.index is not index:
                     return None
         ids = [key[len(prefix) :] for key in smallest.sorted()]
         return IdRange(ids[:about], ids[about - 1]) if len(ids) > about else IdRange(ids, None)
 
     def _record(self, loaded: LoadedTenant, peeks: dict[str, Peek], entity: EntityKey) -> Record | None:
-        """peeks: by entity type, for those that were asked about since the last await."""
+        """Return an entity's record from the part that has its type.
+
+        Args:
+            peeks: The reader for each entity type that was asked about since the last await.
+        """
         entity_type = entity.partition(":")[0]
         peek = peeks.get(entity_type)
         if peek is None:
@@ -163,10 +175,12 @@ class IndexReader:
         if part is None or at.tenant is None:
             return self._hot_records()
         peek: Peek = part.index.record
+        # The index is newer than the request's snapshot, so read through its row versions.
         if at.step != at.tenant.log.step:
             peek = partial(part.index.record_at, at.snapshot) if self._has_versions(part) else _not_in_memory
         if type(part.index) is PackedIndex:  # its records are decoded, with new keys
             at.owns_keys = True
+        # The part is out of date for the entities that its pending changes touch.
         return partial(_untouched_record, part.journal, peek, self._hot_records()) if part.journal.pending else peek
 
     def _hot_records(self) -> Peek:
@@ -194,13 +208,16 @@ class IndexReader:
         return partial(_untouched_holders, part.journal, holders) if part.journal.pending else holders
 
     def _has_versions(self, part: Part) -> bool:
-        """A part that was loaded or merged while the request waited may lack collected rows, or those of an erasure."""
+        """Return whether a part has all row versions that the request's snapshot needs.
+
+        A part that was loaded or merged while the request waited may lack collected or erased rows.
+        """
         snapshot = self._at.snapshot
         tenant = self._at.tenant
         return bool(tenant and part.horizon and snapshot.covers(part.horizon) and snapshot.sees(tenant.deleted_by))
 
     def _current(self, entity_type: str) -> Part | None:
-        """Return the part of a type if it shows the request's snapshot without its versions."""
+        """Return the part of a type if its current rows are those of the request's snapshot."""
         at = self._at
         if at.tenant is None or at.snapshot.time:
             return None
@@ -211,6 +228,7 @@ class IndexReader:
         return None if loaded is None else loaded.part_before_gap(entity_type, at.snapshot)
 
     def _is_turn_over(self, work: int) -> bool:
+        """Count some work, and return whether it is time to yield to the event loop."""
         turns, self._work = divmod(self._work + work, _WORK_PER_TURN)
         return turns > 0
 

@@ -1,4 +1,4 @@
-"""Relationships and attributes of one tenant as Python objects: by entity, and by subject for lookups and wide checks.
+"""Indexes a tenant's rows as Python objects: by entity, and by subject for lookups and wide checks.
 
 Loading and following the store are the same operation: apply row versions. Large tables are split into shards, since a
 dict of a million entries blocks the event loop for 50 ms when it grows.
@@ -45,11 +45,19 @@ _ID = itemgetter(1)
 
 _ApplyRow = Callable[[RecordEditor, EntityKey, Any], None]
 _Holders = dict[str, EntityKey | list[str]]
-"""By subject: the one entity that holds it, or a list of the subject, whose key records share, and sorted entities."""
+"""Maps a subject to the entities that hold it.
+
+A value is either the only such entity, or a list: first the subject's key, which records share, then the sorted
+entities.
+"""
 
 
 class Smallest(Generic[T]):
-    """Merges sorted runs, and keeps their ``limit`` smallest items. bound: no item from this one on is needed."""
+    """Merges sorted runs, and keeps their ``limit`` smallest items.
+
+    Attributes:
+        bound: No item from this one on is needed; None until enough items are known.
+    """
 
     def __init__(self, limit: int) -> None:
         self.bound: T | None = None
@@ -87,10 +95,15 @@ _NO_SIZE = TypeSize()
 
 
 class TenantIndex:
-    """The rows of a tenant. expected_rows: about how many live ones there will be.
+    """The rows of a tenant, with their recent versions.
 
-    dropped: the newest transaction whose expired rows were not kept for lack of room. excluded: the entity types whose
-    rows it ignores, and which it must not be asked about. types: the others that it has had rows of.
+    Args:
+        expected_rows: About how many live rows there will be.
+
+    Attributes:
+        excluded: The entity types whose rows it ignores, and which it must not be asked about.
+        types: The size of each other type that it has had rows of.
+        dropped: The newest transaction whose expired rows were not kept for lack of room.
     """
 
     def __init__(self, expected_rows: int, *, excluded: Iterable[str] = ()) -> None:
@@ -102,16 +115,15 @@ class TenantIndex:
         self.dropped = 0
         self._expected_rows = expected_rows
         self._expired_rows = 0
-        self._shards = (
-            expected_rows // _ROWS_PER_SHARD | 1
-        )  # odd, or the keys of a shard would collide in their low bits
+        # The number is odd, or the hashes of a shard's keys would collide in their low bits.
+        self._shards = expected_rows // _ROWS_PER_SHARD | 1
         self._records: list[dict[EntityKey, Record]] = [{} for _ in range(self._shards)]
         self._holders: dict[tuple[str, str, int], _Holders] = {}  # by entity type, slot and shard
         self._former = [FormerHolders(self._former_bytes) for _ in range(self._shards)]
 
     @property
     def size_bytes(self) -> int:
-        """An estimate."""
+        """The estimated memory."""
         return self._bytes + sum(self._former_bytes.values())
 
     def bytes_of(self, entity_type: str) -> int:
@@ -124,22 +136,22 @@ class TenantIndex:
         return self._expired_rows >= max(MIN_EXPIRED_ROWS, self._expected_rows, self.relationships)
 
     def record(self, entity: EntityKey) -> Record:
-        """The record of an entity after all versions applied so far."""
+        """Return the record of an entity after all versions applied so far."""
         return self._records[hash(entity) % self._shards].get(entity, EMPTY_RECORD)
 
     def record_at(self, snapshot: Snapshot, entity: EntityKey) -> Record | None:
-        """The record at an older snapshot; None if the versions for that are not kept."""
+        """Return the record of an entity at an older snapshot; None if the versions for that are not kept."""
         return record_at(self.record(entity), snapshot) if self.dropped < snapshot.xmin else None
 
     def holders(self, entity_type: str, slot: str, subject: EntityKey, limit: int) -> Sequence[EntityKey]:
-        """A ``PeekHolders`` after all versions applied so far."""
+        """Return up to ``limit`` entities that currently hold a subject in a slot; see ``PeekHolders``."""
         run, start = self._run_of_holders(entity_type, slot, subject)
         return run[start : start + limit]
 
     def holders_since(
         self, snapshot: Snapshot, entity_type: str, slot: str, subject: EntityKey, limit: int
     ) -> Sequence[EntityKey] | None:
-        """A ``PeekHolders`` for an older snapshot: today's holders, and those that lost the subject since."""
+        """Return the current holders and those that may have lost the subject since a snapshot; None if unknown."""
         former = self._former[hash(subject) % self._shards].since(snapshot, holders_key(entity_type, slot, subject))
         return None if former is None else [*former, *self.holders(entity_type, slot, subject, limit)]
 
@@ -164,12 +176,15 @@ class TenantIndex:
             yield run[start : start + limit]
 
     def apply(self, versions: Versions) -> None:
-        """Apply row versions. Those of one scan or one update may come in any order and in any number of calls."""
+        """Apply row versions.
+
+        The versions of one scan or one update may come in any order, and in any number of calls.
+        """
         self._apply(versions.tuples, self._apply_tuple)
         self._apply(versions.attributes, self._apply_attribute)
 
     def exclude(self, entity_type: str) -> Iterator[None]:
-        """Ignore a type from now on, and stop counting it. Returns the steps that free its memory."""
+        """Ignore a type from now on and stop counting it, and return the steps that free its memory."""
         self.excluded |= {entity_type}
         totals = map(sub, self._totals(), self.types.pop(entity_type, _NO_SIZE))
         self._bytes, self.relationships, self.attributes, self._expired_rows = totals
@@ -200,6 +215,7 @@ class TenantIndex:
         return self._bytes, self.relationships, self.attributes, self._expired_rows
 
     def _run_of_holders(self, entity_type: str, slot: str, subject: str) -> tuple[Sequence[EntityKey], int]:
+        """Return a sequence with a subject's holders, and the position at which they begin in it."""
         table = self._holders.get((entity_type, slot, hash(subject) % self._shards))
         holders = table.get(subject, ()) if table else ()
         return ((holders,), 0) if isinstance(holders, str) else (holders, 1)
@@ -207,6 +223,7 @@ class TenantIndex:
     def _apply(self, rows: Iterable[Any], apply_row: _ApplyRow) -> None:
         for entity_type, of_type in groupby(rows, _TYPE):
             if entity_type not in self.excluded:
+                # Only the totals are updated for each row. The type's size is what remains without the other types.
                 others = [*map(sub, self._totals(), self.types.get(entity_type, _NO_SIZE))]
                 for entity_id, of_entity in groupby(of_type, _ID):
                     self._edit(f"{entity_type}:{entity_id}", of_entity, apply_row)
@@ -223,6 +240,7 @@ class TenantIndex:
                 apply_row(editor, entity, row)
         record = editor.pack()
         self._expired_rows += len(editor.expired)
+        # Every record has one entry for its versions, so a length of 1 means no live rows.
         if len(record) > 1 or editor.expired:
             shard[entity] = record
             untrack(shard)
@@ -236,6 +254,7 @@ class TenantIndex:
         subject = f"{subject_type}:{subject_id}"
         held = editor.live.setdefault(slot, {})
         if expired:
+            # Versions come in any order, so the live row may be a newer one, which this expiry must not remove.
             if held.get(subject) == created:
                 del held[subject]
                 self._unlink(entity_type, slot, subject, entity)
@@ -257,6 +276,7 @@ class TenantIndex:
         entity_type, _, name, value, created, expired = row
         untrack(value)
         held = editor.live.setdefault(intern(name), {})
+        # Remove the current value if a new one replaces it, or if this is the expiry of that very version.
         if held and (not expired or created in held.values()):
             self._unlink(entity_type, name, _HAS_VALUE, entity)
             self.attributes -= 1
@@ -280,7 +300,7 @@ class TenantIndex:
             self.dropped = max(self.dropped, expired)
 
     def _link(self, entity_type: str, slot: str, subject: str, entity: EntityKey) -> str:
-        """Add a row to the reverse index; returns the copy of the subject's key that records share."""
+        """Add a row to the reverse index, and return the copy of the subject's key that records share."""
         place = (entity_type, slot, hash(subject) % self._shards)
         table = self._holders.get(place)
         if table is None:
@@ -324,5 +344,5 @@ def _empty(tables: Sequence[dict[str, Any]]) -> Iterator[None]:
 
 @lru_cache(4_096)
 def _shared(xid: int) -> int:
-    """One int object for the rows of a transaction."""
+    """Return one shared int object for the rows of a transaction."""
     return xid

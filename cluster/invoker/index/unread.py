@@ -1,4 +1,4 @@
-"""Holds back the changes of a tenant that its parts cannot take yet, and says which entity types they concern.
+"""Holds back the changes of a tenant that its parts cannot take yet, and tracks which entity types they concern.
 
 The changes of one type must be applied in order, and those of different types in any order. So a gap holds back only
 the later changes of its own types, once those are known. With a gap G and small changes a and b:
@@ -26,9 +26,9 @@ class HeldChange:
     """A gap, some types of one, or the rows of one type in a small change.
 
     Attributes:
-        step: Counts the tenant's changes in order of arrival.
-        types: Those that it may concern; None for any. Its pages may have rows of others, which don't count.
-        pages: Those that have not moved yet; None until a gap is read.
+        step: Its number among the tenant's changes, in order of arrival.
+        types: The types that it may concern; None for any. Rows of other types in its pages are ignored.
+        pages: The pages that have not moved to the journals yet; None until a gap is read.
     """
 
     step: int
@@ -38,7 +38,10 @@ class HeldChange:
 
 
 class UnreadChanges:
-    """The held changes in order of arrival. A tenant has such a queue only while it is not empty."""
+    """The held changes of a tenant, in order of arrival.
+
+    A tenant has such a queue only while it is not empty.
+    """
 
     def __init__(self) -> None:
         self.size_bytes = 0
@@ -49,7 +52,7 @@ class UnreadChanges:
 
     @property
     def gaps(self) -> list[UnreadGap]:
-        """Those that are not read yet."""
+        """The gaps that are not read yet."""
         return [each.gap for each in self.changes if each.gap and each.pages is None]
 
     @property
@@ -59,11 +62,11 @@ class UnreadChanges:
         return first.gap if first.pages is None else None
 
     def concerns(self, entity_type: str) -> bool:
-        """Whether a held change may have rows of a type."""
+        """Return whether a held change may have rows of a type."""
         return bool(self._untyped or self._types[entity_type])
 
     def hides(self, entity_type: str, snapshot: Snapshot) -> bool:
-        """Whether a held change keeps the parts from showing a type as a snapshot sees it."""
+        """Return whether a held change keeps the parts from showing a type as a snapshot sees it."""
         if not self.concerns(entity_type):
             return False
         first = next(each for each in self.changes if each.types is None or entity_type in each.types)
@@ -74,7 +77,7 @@ class UnreadChanges:
         return not first.gap.gap.since.covers(snapshot)
 
     def is_untouched_since_first(self, entity_type: str) -> bool:
-        """Whether the parts have got no rows of a type from the oldest held change on."""
+        """Return whether the parts have received no rows of a type from the oldest held change on."""
         return self._moved_steps.get(entity_type, 0) < self.changes[0].step
 
     def add(self, change: HeldChange) -> None:
@@ -84,14 +87,17 @@ class UnreadChanges:
         self.size_bytes += sum(page.size_bytes for page in change.pages or ())
 
     def narrow(self, gap: UnreadGap, types: Collection[str]) -> None:
-        """Say that the parts need no further rows of a gap but those of these types."""
+        """Record that the parts need only these types of a gap's rows."""
         change = self.change_of(gap)
         self._count(change, -1)
         change.types = frozenset(types if change.types is None else change.types & set(types))
         self._count(change, 1)
 
     def fill(self, gap: UnreadGap, pages: Iterable[VersionPage], types: Collection[str] | None = None) -> None:
-        """Give a gap the pages of some of its known types, by default of all. The others are still awaited."""
+        """Give a gap the pages of some of its known types, by default of all.
+
+        The other types are still awaited.
+        """
         change = self.change_of(gap)
         if types is not None and change.types is not None:
             others = change.types - set(types)
@@ -111,15 +117,16 @@ class UnreadChanges:
             is_free = place == 0 or (change.types is not None and blocked.isdisjoint(change.types))
             if is_free and change.pages is not None:
                 return change
+            # A change of unknown types blocks everything behind it.
             if change.types is None:
                 break
             blocked.update(change.types)
         return None
 
     def take(self, change: HeldChange) -> VersionPage | None:
-        """Return the next page of a movable change, which the caller hands on before its next await.
+        """Return the next page of a movable change, which the caller must pass on before its next await.
 
-        Returns None once it has none left, and removes the change.
+        Once the change has no pages left, remove it and return None.
         """
         if not change.pages:
             self.changes.remove(change)
@@ -130,7 +137,7 @@ class UnreadChanges:
         return page
 
     def note_moved(self, types: Iterable[str], step: int) -> None:
-        """Record that the parts have got rows of a step."""
+        """Record that the parts have received rows of these types from a step."""
         self._moved_steps.update(dict.fromkeys(types, step))
 
     def change_of(self, gap: UnreadGap) -> HeldChange:

@@ -1,4 +1,4 @@
-"""Entity records with row versions, so that they can be read at older snapshots too.
+"""Stores row versions in entity records, so that they can be read at older snapshots too.
 
 Beside its slots and attributes (``engine/records.py``) a record has its versions under the empty key. For an entity
 that one transaction wrote, that is the transaction id. Otherwise it is a tuple: the newest transaction that changed the
@@ -22,10 +22,13 @@ from ringward.model.attributes import AttributeValue
 from ringward.model.snapshot import Snapshot
 
 MAX_NARROW = 16
-"""Subjects in a slot up to which it is a tuple."""
+"""The greatest number of subjects for which a slot is a tuple."""
 
 MAX_EXPIRED = 32
-"""Expired rows kept for one entity. Snapshots that need older ones read the entity from the store."""
+"""The number of expired rows kept for one entity.
+
+Snapshots that need older ones read the entity from the store.
+"""
 
 _VERSIONS = ""
 _EXPIRED_ROW_BYTES = 200
@@ -47,7 +50,13 @@ def untrack(container: object) -> None:
 
 
 class WideSlot(dict[EntityKey, int]):
-    """Many subjects, each with the transaction that created it; changed in place. ordered: the keys, sorted."""
+    """A slot with many subjects, each mapped to the transaction that created it.
+
+    Unlike a narrow slot, it is changed in place.
+
+    Attributes:
+        ordered: The keys, sorted.
+    """
 
     __slots__ = ("ordered",)
 
@@ -68,7 +77,13 @@ class WideSlot(dict[EntityKey, int]):
 
 
 class RecordEditor:
-    """An unpacked record. live: by slot or attribute name, the creating transaction of each subject or value."""
+    """A record that is unpacked for editing.
+
+    Attributes:
+        live: For each slot or attribute name, the transaction that created each subject or value.
+        changed: The newest transaction that changed the entity.
+        dropped: The newest transaction whose expired rows were dropped.
+    """
 
     __slots__ = ("changed", "dropped", "expired", "live")
 
@@ -90,10 +105,11 @@ class RecordEditor:
             if isinstance(held, WideSlot):
                 self.live[slot] = held
             elif slot != _VERSIONS:
+                # Only the name of a slot has an "@". An attribute has one value instead of a tuple.
                 self.live[slot] = dict(zip(held if "@" in slot else (held,), created, strict=False))
 
     def pack(self) -> Record:
-        """The record as it is now."""
+        """Return the edited record."""
         record: dict[str, Any] = {}
         created: list[int] = []
         is_narrow = True
@@ -108,6 +124,7 @@ class RecordEditor:
             self.expired.sort(key=itemgetter(3), reverse=True)
             self.dropped = max(self.dropped, self.expired[MAX_EXPIRED][3])
             del self.expired[MAX_EXPIRED:]
+        # If one transaction wrote all rows, its id is all that the versions need.
         if is_narrow and not (self.expired or self.dropped) and created.count(self.changed) == len(created):
             record[_VERSIONS] = self.changed
         else:
@@ -120,17 +137,20 @@ class RecordEditor:
 
 
 def record_at(record: Record, snapshot: Snapshot) -> Record | None:
-    """The record as a snapshot sees it; None if rows that it may see were dropped."""
+    """Return the record as a snapshot sees it; None if rows that it may see were dropped."""
     versions = record.get(_VERSIONS, 0)
     if isinstance(versions, int):
         return record if snapshot.sees(versions) else EMPTY_RECORD
+    # The snapshot sees the entity's last change.
     if versions[0] < snapshot.xmin:
         return record
+    # The snapshot may see an expired row that is no longer kept.
     if versions[1] >= snapshot.xmin:
         return None
     sees = snapshot.sees
     created = iter(versions[3:])
     visible: dict[str, Any] = {}
+    # Leave out the live rows that were created later. ``created`` has their transactions in this order.
     for slot, held in record.items():
         if isinstance(held, WideSlot):
             visible[slot] = _WideSlotAt(held, snapshot)
@@ -138,6 +158,7 @@ def record_at(record: Record, snapshot: Snapshot) -> Record | None:
             visible[slot] = [subject for subject in held if sees(next(created))]
         elif slot != _VERSIONS and sees(next(created)):
             visible[slot] = held
+    # Add the rows that have expired since.
     for slot, item, _, _ in (row for row in versions[2] if sees(row[2]) and not sees(row[3])):
         if "@" in slot:
             visible.setdefault(slot, []).append(item)
@@ -147,7 +168,7 @@ def record_at(record: Record, snapshot: Snapshot) -> Record | None:
 
 
 def record_bytes(record: Record) -> int:
-    """The memory of a record, without the keys of its subjects."""
+    """Return the memory of a record, without the keys of its subjects."""
     size = getsizeof(record)
     for held in record.values():
         if type(held) is tuple:
@@ -163,13 +184,16 @@ def record_bytes(record: Record) -> int:
 
 
 def value_bytes(value: AttributeValue) -> int:
-    """The memory of an attribute's value."""
+    """Return the memory of an attribute's value."""
     items: Iterable[object] = value.value if isinstance(value.value, tuple) else ()
     return 64 + getsizeof(value.value) + sum(map(getsizeof, items))
 
 
 class _WideSlotAt:
-    """A wide slot at an older snapshot, without a copy. Its length is an upper bound."""
+    """A view of a wide slot at an older snapshot.
+
+    Its length is an upper bound.
+    """
 
     __slots__ = ("_expired", "_live", "_sees")
 

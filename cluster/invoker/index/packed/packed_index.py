@@ -19,7 +19,7 @@ from ringward.storage.reads import SubjectsHeld, WithAttribute
 from ringward.storage.versions import AttributeVersion, TupleVersion, Versions
 
 DECODED_SHARE = 8
-"""The packed rows of a tenant take so many times the memory of its decoded records."""
+"""The packed rows of a tenant take this many times the memory of its decoded records."""
 
 _CACHE_TOLERANCE = 1.2  # a cache that is this close to its new size keeps its records
 _USUAL_RECORD_BYTES = 900
@@ -32,7 +32,7 @@ _Decoded = list[Any]
 
 
 class PackedIndex:
-    """Has the interface of ``TenantIndex``."""
+    """The index of one packed entity type, with the interface of ``TenantIndex``."""
 
     def __init__(self, arrays: PackedArrays) -> None:
         self.rows = PackedRows(arrays)
@@ -45,7 +45,7 @@ class PackedIndex:
 
     @property
     def size_bytes(self) -> int:
-        """An estimate, with a full cache."""
+        """The estimated memory, with a full cache."""
         return self.packed_bytes + self._cache_bytes + self.changed_bytes
 
     @property
@@ -60,12 +60,12 @@ class PackedIndex:
 
     @property
     def relationships(self) -> int:
-        """How many are live."""
+        """The number of live relationships."""
         return self._relationships + self.changes.relationships
 
     @property
     def attributes(self) -> int:
-        """How many are live."""
+        """The number of live attributes."""
         return self._attributes + self.changes.attributes
 
     def record(self, entity: EntityKey) -> Record:
@@ -86,6 +86,7 @@ class PackedIndex:
         if entry[4] is None:
             entry[4] = self.rows.last_change(entry[2])
         record: Record | None = entry[1]
+        # If the snapshot sees all changes of the entity, packed or later, the current record will do.
         if entry[4] < snapshot.xmin and changed is self.changes.record(entity):
             return record
         record = self.rows.record_at(entry[2], snapshot)
@@ -125,6 +126,7 @@ class PackedIndex:
 
     def apply(self, versions: Versions) -> None:
         """See ``TenantIndex``."""
+        # The expiry of a packed row only flags that row. All other versions go into ``changes``.
         tuples = [row for row in versions.tuples if not self._remove_tuple(row)]
         attributes = [row for row in versions.attributes if not self._remove_attribute(row)]
         self._relationships -= len(versions.tuples) - len(tuples)
@@ -137,7 +139,7 @@ class PackedIndex:
         yield from _emptied(self._decoded)
 
     def resize_cache(self, size_bytes: int) -> Iterator[None]:
-        """Give the decoded records another size. Returns the steps that free the former ones."""
+        """Resize the cache of decoded records, and return the steps that free the former records."""
         if 1 / _CACHE_TOLERANCE < (size_bytes + _USUAL_RECORD_BYTES) / self._cache_bytes < _CACHE_TOLERANCE:
             return iter(())
         former = self._decoded
@@ -151,7 +153,10 @@ class PackedIndex:
         untrack(self._decoded)
 
     def _remove_tuple(self, row: TupleVersion) -> bool:
-        """Evict the row's entity. Returns whether the version was the expiry of a packed row."""
+        """Evict the row's entity from the cache, and flag the packed row if this version is its expiry.
+
+        Returns whether it was.
+        """
         entity = f"{row[0]}:{row[1]}"
         self._evict(entity)
         if not row[7]:  # not an expiry
@@ -185,6 +190,7 @@ class PackedIndex:
         return entry
 
     def _evict(self, entity: EntityKey) -> None:
+        """Empty the place of the cache that an entity's hash selects, whichever entity is there."""
         place = hash(entity) % len(self._decoded)
         if entry := self._decoded[place]:
             self._decoded[place] = None

@@ -24,7 +24,12 @@ _FENCE_BYTES = 48  # a bytes object without its text, and its place in a list
 
 @dataclass(frozen=True, slots=True)
 class KeyRun:
-    """The ids with the numbers from ``first`` to below ``end``. fences: the first id of each block."""
+    """The ids of one type and width, which have the numbers from ``first`` to below ``end``.
+
+    Attributes:
+        prefix: The type, followed by a colon.
+        fences: The first id of each block of ``KEYS_PER_BLOCK``.
+    """
 
     prefix: str
     width: int
@@ -35,7 +40,11 @@ class KeyRun:
 
 
 class PackedKeys:
-    """Translates between keys and their numbers. by_type: the runs of each type."""
+    """Translates between keys and their numbers.
+
+    Attributes:
+        by_type: The runs of each type.
+    """
 
     def __init__(self, runs: Sequence[KeyRun]) -> None:
         self.runs = runs
@@ -55,7 +64,7 @@ class PackedKeys:
         return run.prefix + run.text[start : start + run.width].rstrip(b"\0").decode()
 
     def keys(self, edges: Sequence[int], first_edge: int) -> list[EntityKey]:
-        """Return the keys of one run whose numbers are these integers less ``first_edge``."""
+        """Return the keys whose numbers are the edges minus ``first_edge``; all must be in one run."""
         run = self.runs[bisect_right(self._ends, edges[0] - first_edge)]
         text = run.text
         width = run.width
@@ -78,7 +87,8 @@ class PackedKeys:
         block = run.text[(end - KEYS_PER_BLOCK) * width : end * width]
         wanted = wanted.ljust(width, b"\0")
         place = block.find(wanted)
-        while place > 0 and place % width:  # the end of one id and the beginning of the next
+        # Skip matches that span the end of one id and the beginning of the next.
+        while place > 0 and place % width:
             place = block.find(wanted, place + 1)
         return MISSING if place < 0 else run.first + end - KEYS_PER_BLOCK + place // width
 
@@ -90,7 +100,7 @@ class PackedKeys:
 
 @lru_cache(1024)
 def width_of(length: int) -> int:
-    """Return the width to which an id of so many bytes is padded: by up to three bytes, or an eighth of a long one."""
+    """Return the width to which an id of this many bytes is padded: by up to three bytes, or an eighth if it is long."""
     step = 4 if length < 64 else 1 << (length.bit_length() - 4)
     padding = -length % step
     return (length + padding) or 4

@@ -34,7 +34,11 @@ _KEY_BYTES = 90  # without its characters, with its share of a slot
 
 
 class LiveRows:
-    """The live rows in one direction. removed: a byte for each, which is set once it has expired."""
+    """The live rows in one direction.
+
+    Attributes:
+        removed: A byte for each row, which is set once the row has expired.
+    """
 
     __slots__ = ("edges", "offsets", "removed")
 
@@ -50,7 +54,10 @@ class LiveRows:
         return start, bisect_left(self.edges, high, start, end)
 
     def present(self, start: int, end: int) -> Iterator[range]:
-        """Yield the places that are not removed. A million removed ones are skipped in microseconds."""
+        """Yield the ranges of places that are not removed.
+
+        A million removed ones are skipped in microseconds.
+        """
         while start < end:
             start = self.removed.find(b"\0", start, end)
             if start < 0:
@@ -63,7 +70,7 @@ class LiveRows:
             start = stop
 
     def first_edges(self, key: int, low: int, high: int, limit: int) -> list[int]:
-        """Return up to ``limit`` edges of what ``find`` finds, without the removed ones."""
+        """Return the first ``limit`` edges in the range of ``find``, without the removed ones."""
         start, end = self.find(key, low, high)
         if start == end:
             return []
@@ -94,9 +101,13 @@ class ExpiredRows(NamedTuple):
 
 
 class PackedArrays(NamedTuple):
-    """What a packer builds. slots: also the names of attributes. created: for each row by entity.
+    """The arrays that a packer builds.
 
-    newest: no row has a higher transaction id. dropped: see ``TenantIndex``.
+    Attributes:
+        slots: The names of slots and attributes, by their numbers.
+        created: The transaction that created each row of ``by_entity``.
+        newest: No row has a higher transaction id.
+        dropped: See ``TenantIndex``.
     """
 
     keys: PackedKeys
@@ -119,9 +130,12 @@ class PackedArrays(NamedTuple):
 
 
 class PackedRows:
-    """Answers by key from the arrays. subject_number: ``keys.number``, cached, since requests repeat subjects.
+    """Reads rows from the arrays by key, and flags those that expire.
 
-    removed: how many rows are flagged. last_removal: the highest transaction id that expired one of them.
+    Attributes:
+        subject_number: ``keys.number`` with a cache, since requests repeat subjects.
+        removed: The number of flagged rows.
+        last_removal: The highest transaction id that expired one of them.
     """
 
     def __init__(self, arrays: PackedArrays) -> None:
@@ -150,6 +164,7 @@ class PackedRows:
         while place < last:
             number, subject = divmod(edges[place], keys.count)
             slot = slots[number]
+            # A wide slot is not decoded, but searched in place.
             if place + narrow < last and edges[place + narrow] // keys.count == number:
                 end = bisect_left(edges, (number + 1) * keys.count, place, last)
                 record[slot] = _PackedSlot(self, range(place, end), number * keys.count, snapshot)
@@ -167,7 +182,7 @@ class PackedRows:
         return record, size
 
     def record_at(self, entity: int, snapshot: Snapshot) -> Record | None:
-        """As ``record``, with the expired rows that the snapshot sees; None if those are many."""
+        """Return an entity's record at a snapshot, with the expired rows that it sees; None if those are many."""
         rows = self.arrays.expired_by_entity
         former = dict[str, Any]()
         places = () if entity == MISSING else rows.since(entity, snapshot)
@@ -184,7 +199,7 @@ class PackedRows:
         return merge_records(self.record(entity, snapshot)[0], former)
 
     def is_visible(self, place: int, snapshot: Snapshot) -> bool:
-        """Whether a snapshot sees a row by entity."""
+        """Return whether a snapshot sees the row at a place of ``by_entity``."""
         expired = self.arrays.by_entity.removed[place] and self._expiries[place // _ROWS_PER_SHARD][place]
         return snapshot.sees(self.arrays.created[place]) and not (expired and snapshot.sees(expired))
 
@@ -215,7 +230,7 @@ class PackedRows:
     def holders_since(
         self, snapshot: Snapshot, entity_type: str, slot: str, subject: EntityKey, limit: int
     ) -> list[EntityKey] | None:
-        """As ``holders``, with those whose loss of the subject a snapshot may not see; None if these are many."""
+        """Return ``holders`` and those whose loss of the subject a snapshot may not see; None if those are many."""
         runs = self.keys.by_type.get(entity_type)
         first = self._first_edges.get(slot)
         if not runs or first is None:
@@ -236,7 +251,7 @@ class PackedRows:
     def runs(
         self, rows: LiveRows, slot: str, keys: Iterable[EntityKey], *, beyond: EntityKey, limit: int
     ) -> Iterator[Sequence[EntityKey]]:
-        """As ``TenantIndex.runs``, for the other ends of the keys' rows in a slot.
+        """Yield as ``TenantIndex.runs`` does, for the other ends of the keys' rows in a slot.
 
         Only the smallest are decoded, at the end. Until then it yields empty runs, so that the caller can pause.
         """
@@ -255,7 +270,11 @@ class PackedRows:
                 yield self.keys.keys(edges[start : start + _ROWS_AT_ONCE], first)
 
     def remove(self, entity: EntityKey, slot: str, subject: EntityKey | None, created: int, expired: int) -> bool:
-        """Flag the row that a transaction created; False if it is not here. subject: None for an attribute."""
+        """Flag the row that the transaction ``created`` wrote as expired; return False if it is not here.
+
+        Args:
+            subject: None for an attribute.
+        """
         by_entity = self.arrays.by_entity
         by_subject = self.arrays.by_subject
         first = self._first_edges.get(slot)
@@ -281,7 +300,10 @@ class PackedRows:
 
 
 class _PackedSlot:
-    """A wide slot, which is searched in place. Its length is an upper bound."""
+    """A wide slot, which is searched in place.
+
+    Its length is an upper bound.
+    """
 
     __slots__ = ("_first", "_places", "_rows", "_snapshot")
 
@@ -304,6 +326,7 @@ class _PackedSlot:
         rows = self._rows.arrays.by_entity
         key = self._rows.keys.key
         places: Iterable[int] = self._places
+        # Flagged rows can be skipped in bulk, unless the snapshot may still see some of them.
         if self._snapshot is None or self._rows.last_removal < self._snapshot.xmin:
             places = chain.from_iterable(rows.present(self._places.start, self._places.stop))
         return (key(rows.edges[place] - self._first) for place in places if self._is_seen(place))

@@ -35,9 +35,10 @@ _COLUMNS = ("entity", "slot", "subject", "created", "expired")
 
 
 class Packer:
-    """Collects rows, then packs them once.
+    """Collects rows, and then packs them once.
 
-    expected_rows: given for a scan, which has each version once; expired rows beyond this number are then dropped.
+    Args:
+        expected_rows: Given for a scan, which has each version once. Expired rows beyond this number are then dropped.
     """
 
     def __init__(self, expected_rows: int | None = None) -> None:
@@ -50,23 +51,26 @@ class Packer:
 
     @property
     def live_rows(self) -> int:
-        """How many were added."""
+        """The number of live rows that were added."""
         return self._live["slot"].count
 
     @property
     def expired_rows(self) -> int:
-        """How many were added and kept."""
+        """The number of expired rows that were added and kept."""
         return self._expired["slot"].count
 
     @property
     def peak_bytes(self) -> int:
-        """About the most memory that packing these rows takes: while sorting the keys, or the rows."""
+        """The approximate peak memory for packing these rows, while sorting either the keys or the rows."""
         texts = self._keys.sizes_bytes
         rows = self.live_rows + 2 * self._expired["slot"].count
         return sum(texts) + max(max(texts, default=0) + 14 * self._keys.count + 14 * rows, 40 * rows)
 
     def add_arrays(self, arrays: PackedArrays, horizon: int) -> None:
-        """Begin with earlier arrays, whose keys keep their numbers for now. Their flags are not read."""
+        """Start from earlier arrays, whose keys keep their numbers as provisional ones.
+
+        Their ``removed`` flags are not read: the pages that are added afterwards have those expiries.
+        """
         for run in arrays.keys.runs:
             self._keys.add(run.prefix[:-1], np.frombuffer(run.text, f"S{run.width}", run.end - run.first))
         self._slots = {slot: number for number, slot in enumerate(arrays.slots)}
@@ -83,10 +87,14 @@ class Packer:
                 _extend(columns, entity, slot, subject, *(each[places] for each in versions))
 
     def add_pages(self, pages: Sequence[VersionPage]) -> None:
-        """Add row versions. The pages of an update must follow those of earlier ones."""
+        """Add row versions.
+
+        The pages of an update must follow those of earlier updates.
+        """
         columns = [b"".join(column) for column in zip(*pages, strict=True)]
         created, expired = (np.frombuffer(column, ">u8").astype(np.uint64) for column in columns[6:])
         is_kept = created != expired  # no snapshot sees a row that one transaction created and expired
+        # A scan may bring far more expired rows than live ones. Drop the surplus now, to bound the memory.
         if self._expected_rows is not None:
             is_expired = is_kept & (expired != 0)
             room = _max_expired(self._expected_rows, self.live_rows) - self.expired_rows
@@ -97,6 +105,7 @@ class Packer:
             return
         texts = (TextColumn(column, is_kept) for column in columns[:6])
         entity_types, entity_ids, relations, subject_types, subject_ids, subject_relations = texts
+        # Rows have few combinations of types and relations, so Python handles each combination once, not each row.
         kinds, kind = distinct_rows(entity_types, relations, subject_types, subject_relations)
         slots = [slot_of(*names[1:]) if names[2] else intern(names[1]) for names in kinds]
         rows = (
@@ -111,7 +120,10 @@ class Packer:
         _extend(self._expired, *(column[~is_live] for column in rows))
 
     def finish(self) -> PackedArrays:
-        """Return the arrays. Raises OverflowError if there are too many keys and slots for one sort key."""
+        """Sort the rows, and return the arrays.
+
+        Raises OverflowError if there are too many keys and slots for one sort key.
+        """
         live, expired = ({name: each.pop(name).values for name in list(each)} for each in (self._live, self._expired))
         values = [self._keys.add("", np.array([key[1:]], f"S{width_of(len(key) - 1)}")) for key in (TRUE, OTHER_VALUE)]
         used = (table[side] for table in (live, expired) for side in ("entity", "subject"))
@@ -165,7 +177,11 @@ class _RowOrder:
         self._other_value = keys.number(OTHER_VALUE)
 
     def encode(self, table: _Table, numbers: Array) -> None:
-        """Replace entity, slot and subject by item and edge. numbers: the final one for each provisional one."""
+        """Replace the columns entity, slot and subject by item and edge.
+
+        Args:
+            numbers: The final number of each key, by its provisional number.
+        """
 
         def edge_of(slot: Array, subject: Array) -> Array:
             return slot * self._count + numbers[subject]
@@ -205,7 +221,7 @@ class _RowOrder:
 
 
 def _keep_live(live: _Table, expired: _Table) -> None:
-    """Sort the live rows. Keep the last version of each item, unless that version is among the expired rows too."""
+    """Sort the live rows, and keep the last version of each item unless it is among the expired rows too."""
     _select(live, np.argsort(live["item"], kind="stable"))
     is_kept = np.ones(len(live["item"]), bool)
     np.not_equal(live["item"][:-1], live["item"][1:], out=is_kept[:-1])

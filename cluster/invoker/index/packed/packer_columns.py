@@ -1,4 +1,4 @@
-"""The columns that ``packer.py`` works with: the texts of pages, the keys among them, and large arrays."""
+"""Provides the columns that ``packer.py`` works with: the texts of pages, the keys among them, and large arrays."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ _BLOCK_BYTES = 2**21
 
 
 class KeyCollector:
-    """Gives keys provisional numbers. A key that is added twice has two, until ``finish``."""
+    """Gives keys provisional numbers.
+
+    A key that is added twice has two numbers until ``finish``.
+    """
 
     def __init__(self) -> None:
         self.count = 0
@@ -41,7 +44,11 @@ class KeyCollector:
         return np.arange(self.count - len(ids), self.count, dtype=np.uint32)
 
     def add_texts(self, types: Sequence[str], kind: Array, ids: TextColumn) -> Array:
-        """Return a number for each id. kind: for each, the place of its type."""
+        """Return a provisional number for each id.
+
+        Args:
+            kind: For each id, the position of its type in ``types``.
+        """
         lengths, length = np.unique(ids.lengths, return_inverse=True)
         type_places = {name: place for place, name in enumerate(types)}
         run = np.array([width_of(each) for each in lengths.tolist()])[length] * len(types)
@@ -72,7 +79,8 @@ class KeyCollector:
             count = 0
             distinct = np.frombuffer(text, ids.dtype, len(ids))
             fences = list[bytes]()
-            for block in blocks(len(ids), 8 * width):  # short, since selecting texts holds the lock
+            # Short blocks, since NumPy holds the interpreter's lock while it selects texts.
+            for block in blocks(len(ids), 8 * width):
                 places = order[block][is_used[given[order[block]]]]
                 part = ids[places]
                 if not len(part):
@@ -127,7 +135,7 @@ class GrowingArray:
 
     @property
     def values(self) -> Array:
-        """What was added, without a copy."""
+        """The values that were added, without a copy."""
         return self._room[: self.count]
 
     def extend(self, more: Array) -> None:
@@ -143,7 +151,8 @@ class GrowingArray:
 
 
 def _copy(source: Array, target: Array) -> None:
-    """Copy to the start of an array. NumPy holds the interpreter's lock while it copies texts, but not bytes."""
+    """Copy to the start of an array."""
+    # NumPy holds the interpreter's lock while it copies texts, but not while it copies bytes.
     if source.dtype.kind == "S":
         source = np.ascontiguousarray(source).view(np.uint8)
         target = target.view(np.uint8)
