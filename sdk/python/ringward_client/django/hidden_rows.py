@@ -140,10 +140,10 @@ def store_meanings(using: str) -> None:
             option = source.manager.all_rows
             if option is None:
                 meaning = _meaning(transaction, source)
+                if meaning != _UNKNOWN:
+                    transaction.execute(_INSERT, [meaning, _PREFIX + source.manager.key])
             else:
                 meaning = _ALL if option else _SHOWN
-            if option is None and meaning != _UNKNOWN:
-                transaction.execute(_INSERT, [meaning, _PREFIX + source.manager.key])
             if meaning in (_ALL, _SHOWN):
                 transaction.execute(_UPDATE, [meaning, _PREFIX + source.manager.key])
         transaction.execute(_INSERT, [_UNKNOWN, _PREFIX])
