@@ -100,7 +100,7 @@ class DjangoDatabase:
             transaction = DjangoTransaction(connection.alias, self._counts_hidden)
             if is_outermost and not transaction.is_sqlite:
                 level = "REPEATABLE READ" if is_snapshot else "READ COMMITTED"
-                # Use the driver's cursor: an execute wrapper might run a query first, which would fix the level.
+                # Use the driver's cursor: an execute wrapper might run a query first, and then it is too late.
                 with connection.wrap_database_errors, connection.create_cursor() as cursor:
                     cursor.execute(f"SET TRANSACTION ISOLATION LEVEL {level}")
             yield transaction
@@ -177,7 +177,7 @@ class DjangoTransaction:
 
 
 def has_table(name: str, using: str) -> bool:
-    """Whether a database has a table or view."""
+    """Return whether a database has a table or view."""
     return name in connections[using].introspection.table_names(include_views=True)
 
 

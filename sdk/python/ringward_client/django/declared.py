@@ -96,7 +96,7 @@ def declarations() -> Mapping[str, Declaration]:
 
 
 def has_own_permissions(model: Any, *, parent: Any = None) -> bool:
-    """Whether a model is declared, and is not a link table that holds relationships of the parent model."""
+    """Return whether a model is declared, and is not a link table that holds relationships of the parent model."""
     if getattr(model, "__ringward__", None) is None:
         return False
     owners = (each for each in declarations().values() if parent and issubclass(parent, each.table))

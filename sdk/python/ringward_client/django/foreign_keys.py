@@ -86,7 +86,7 @@ class KeyRules:
         return [row.pk for row in self.created if isinstance(row, key_owner(key.related_model))]
 
     def is_target(self, model: Any) -> bool:
-        """Whether a key with a required permission refers to the model."""
+        """Return whether a key with a required permission refers to the model."""
         return any(key_owner(key.related_model) is key_owner(model) for key in self.permissions)
 
     def check_same_row(self, row: Any, using: str) -> None:

@@ -102,7 +102,7 @@ class FormChoices:
         return QuerySet(model).none()
 
     def _is_own(self, model: Any) -> bool:
-        """Whether the view's ``ringward_permissions`` names permissions of this model."""
+        """Return whether the view's ``ringward_permissions`` names permissions of this model."""
         parent = getattr(self._view, "ringward_parent", None)
         own = parent.key.related_model if parent else model_of_view(self._view)
         return own is not None and key_owner(own) is key_owner(model)

@@ -137,6 +137,7 @@ def _is_constant(manager: Any, rows: Any) -> bool:
             continue
         found = [vars(each)[name] for each in bases if name in vars(each)]
         methods = [each for each in found if not isclass(each)]
+        # Any other name must be a method that can be inspected too, a name of the ORM, or the manager's own attribute.
         if not (methods or name in _ORM_NAMES or name in vars(manager)) or not all(map(_is_self_contained, methods)):
             return False
         for method in methods:

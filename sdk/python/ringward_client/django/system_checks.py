@@ -147,7 +147,7 @@ def _skips_guard(classes: Iterable[Any]) -> bool:
 
 
 def _admits_all(permission: Any) -> bool:
-    """Whether ``has_permission()`` is known to admit any signed-in user, without reaching the guard."""
+    """Return whether ``has_permission()`` is known to admit any signed-in user, without reaching the guard."""
     stock = import_module("rest_framework.permissions")  # an optional dependency
     if operands := operands_of(permission):
         first, second = map(_admits_all, operands)
