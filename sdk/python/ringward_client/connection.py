@@ -243,7 +243,7 @@ class _ConnectionBase:
     def _open(self, call: Call, loop: asyncio.AbstractEventLoop | None, token: str) -> Any:
         return self.channels.stub(call, loop, "unary_stream")(call.request, metadata=self._metadata_of(call, token))
 
-    def _silence(self, step: Receive) -> CallFailed:
+    def _idle_timeout_error(self, step: Receive) -> CallFailed:
         text = f"{self.access.address} sent no heartbeat for {step.idle_s:g} s"
         return Unavailable(text, grpc.StatusCode.DEADLINE_EXCEEDED)
 
@@ -291,7 +291,7 @@ class Connection(_ConnectionBase):
             watchdog.cancel()
             # Raise even if a message has arrived: the timer may have cancelled the stream just after it.
             if time.monotonic() - began_at >= step.idle_s:
-                raise self._silence(step)
+                raise self._idle_timeout_error(step)
 
     def _token(self) -> tuple[str, float]:
         """Return the token function's token, if there is one, and the seconds that it took."""
@@ -357,7 +357,7 @@ class AsyncConnection(_ConnectionBase):
             with suppress(TimeoutError):
                 async with asyncio.timeout(step.idle_s):
                     return await step.stream.read() or None  # grpc.aio.EOF is false
-            raise self._silence(step)
+            raise self._idle_timeout_error(step)
         except grpc.RpcError as error:
             raise self._failure(error, step) from error
 

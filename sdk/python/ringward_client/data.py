@@ -121,7 +121,7 @@ def add(scope: Scope, *facts: Fact, reason: str = "") -> Steps[SnapToken]:
     written, attributes = encoding.fact_fields(facts)
     request = message("ringward.v1.AddRequest")(tenant_id=scope.tenant, relationships=written, attributes=attributes)
     call = Call("/ringward.v1.Changes/Add", request, message("ringward.v1.ApplyResponse"), scope.timeout_s, reason)
-    _announce(scope, request)
+    _notify_listeners(scope, request)
     token = SnapToken((yield from retried(call, write_policy, scope.write_budget)).snap_token)
     ensure_complete(scope, bool(token), "a snap token")
     token.deleted = 0
@@ -174,7 +174,7 @@ def apply(
         attributes=attributes,
         not_after=None if not_after is None else encoding.exact_timestamp(not_after),
     )
-    _announce(scope, call.request)
+    _notify_listeners(scope, call.request)
     response = yield from retried(call._replace(reason=reason), write_policy, scope.write_budget)
     token = SnapToken(response.snap_token)
     ensure_complete(scope, bool(token), "a snap token")
@@ -210,7 +210,7 @@ def _selection(
     return fields
 
 
-def _announce(scope: Scope, request: Any) -> None:
+def _notify_listeners(scope: Scope, request: Any) -> None:
     """Report a write to the request's guards before it is sent."""
     for listener in listeners():
         written = (*(each.tuple for each in request.relationships), *request.attributes)

@@ -65,11 +65,13 @@ def filters_of(selection: Selection) -> list[Fields]:
     """
     if not isinstance(selection, Match):
         return [{"tuple": _write_fields(selection)["tuple"]}]
-    entity = _side(selection.entity)
+    entity = _filter_fields(selection.entity)
     is_entity_alone = selection.relation is None and selection.subject is None
     if selection.attribute is None:
         relation = "" if selection.relation is None else _named(selection.relation)
-        tuples = {"tuple_filter": {"entity": entity, "relation": relation, "subject": _side(selection.subject)}}
+        tuples = {
+            "tuple_filter": {"entity": entity, "relation": relation, "subject": _filter_fields(selection.subject)}
+        }
         return [tuples, {"attribute_filter": {"entity": entity}}] if is_entity_alone else [tuples]
     if not is_entity_alone:
         raise InvalidReference(f"an attribute has no relation or subject, got {selection}")
@@ -183,7 +185,7 @@ def _named(name: str) -> str:
     return name
 
 
-def _side(part: Subject | None) -> Fields:
+def _filter_fields(part: Subject | None) -> Fields:
     """Return the filter fields for the entity or the subject of a ``Match``."""
     if part is None:
         return {}

@@ -84,7 +84,7 @@ def check(scope: Scope, subject: Subject, permission: str, entity: str, **option
     Raises:
         CallFailed: The check cannot be decided.
     """
-    return _check(*_shared(scope, **options), encoding.question_fields(subject, permission, entity))
+    return _check(*_shared_fields(scope, **options), encoding.question_fields(subject, permission, entity))
 
 
 def require(scope: Scope, subject: Subject, permission: str, entity: str, **options: Unpack[Options]) -> Steps[None]:
@@ -101,10 +101,10 @@ def check_many(
     Raises:
         CallFailed: One of the checks cannot be decided.
     """
-    scope, shared = _shared(scope, **options)
+    scope, shared = _shared_fields(scope, **options)
     questions = [encoding.question_fields(*each) for each in checks]
     verdicts = []
-    results_of = _decided
+    results_of = _call_decide
     for start in range(0, len(questions), _BULK_ITEMS):
         items = questions[start : start + _BULK_ITEMS]
         call = new_call(scope, "/base.v1.Permission/BulkCheck", "base.v1.PermissionBulkCheck", items=items, **shared)
@@ -113,9 +113,9 @@ def check_many(
         except CallFailed as error:
             # Older nodes lack Decide, and a gateway's routes may block it. Use BulkCheck for the rest of the call.
             is_blocked = error.code is grpc.StatusCode.PERMISSION_DENIED and not error.reason
-            if not (is_blocked or error.code is grpc.StatusCode.UNIMPLEMENTED) or results_of is _bulk_checked:
+            if not (is_blocked or error.code is grpc.StatusCode.UNIMPLEMENTED) or results_of is _call_bulk_check:
                 raise
-            results_of = _bulk_checked
+            results_of = _call_bulk_check
             results = yield from results_of(scope, call)
         ensure_complete(scope, len(results) == len(items), "a result for each check")
         for question, result in zip(items, results, strict=True):
@@ -123,7 +123,7 @@ def check_many(
                 # Repeat a failed item as a single check, which retries it or raises its error with all details.
                 verdicts.append((yield from _check(scope, shared, question)))
             else:
-                verdicts.append(_reported(scope, question, result))
+                verdicts.append(_report_verdict(scope, question, result))
     return verdicts
 
 
@@ -133,12 +133,12 @@ def permissions(scope: Scope, subject: Subject, entity: str, **options: Unpack[O
     Raises:
         CallFailed: One of the permissions cannot be decided.
     """
-    scope, fields = _shared(scope, **options)
+    scope, fields = _shared_fields(scope, **options)
     fields |= {"subject": encoding.subject_fields(subject), "entity": encoding.entity_fields(entity)}
     call = new_call(scope, "/base.v1.Permission/SubjectPermission", "base.v1.PermissionSubjectPermission", **fields)
     call.request.metadata.only_permission = True
     results = (yield from retried(call, read_policy, scope.read_budget)).results
-    return {name: _reported(scope, fields | {"permission": name}, results[name]) for name in sorted(results)}
+    return {name: _report_verdict(scope, fields | {"permission": name}, results[name]) for name in sorted(results)}
 
 
 def expand(scope: Scope, permission: str, entity: str, **options: Unpack[Options]) -> Steps[Expansion]:
@@ -146,7 +146,7 @@ def expand(scope: Scope, permission: str, entity: str, **options: Unpack[Options
 
     The key needs the role ``read``.
     """
-    scope, fields = _shared(scope, **options)
+    scope, fields = _shared_fields(scope, **options)
     del fields["metadata"]["depth"]
     fields |= {"permission": permission, "entity": encoding.entity_fields(entity)}
     call = new_call(scope, "/base.v1.Permission/Expand", "base.v1.PermissionExpand", **fields)
@@ -188,13 +188,13 @@ def lookup_entities(
     Raises:
         TooMany: There are more ids than the limit.
     """
-    scope, fields = _shared(scope, **options)
+    scope, fields = _shared_fields(scope, **options)
     fields |= _lookup_fields(subject, permission, entity_type)
     call = new_call(scope, *_LOOKUP_ENTITY, page_size=_PAGE_SIZE, **fields)
     count = 0
     while True:
         page = yield from retried(call, read_policy, scope.read_budget)
-        _reported(scope, fields)
+        _report_verdict(scope, fields)
         count += len(page.entity_ids)
         if limit is not None and count > limit:
             raise TooMany(
@@ -221,11 +221,11 @@ def entities_page(
     Args:
         cursor: The cursor of the previous page of the same lookup.
     """
-    scope, fields = _shared(scope, **options)
+    scope, fields = _shared_fields(scope, **options)
     fields |= _lookup_fields(subject, permission, entity_type)
     call = new_call(scope, *_LOOKUP_ENTITY, **_position(size, cursor), **fields)
     page = yield from retried(call, read_policy, scope.read_budget)
-    _reported(scope, fields)
+    _report_verdict(scope, fields)
     return EntityPage(tuple(page.entity_ids), page.continuous_token)
 
 
@@ -246,14 +246,14 @@ def lookup_filter(
     Raises:
         TooLarge: The filter exceeds a limit of the node.
     """
-    scope, fields = _shared(scope, **options)
+    scope, fields = _shared_fields(scope, **options)
     fields |= _lookup_fields(subject, permission, entity_type)
     call = new_call(
         scope, "/ringward.v1.Lookup/Filter", "ringward.v1.Filter", columns=encoding.listed(columns), **fields
     )
     response = yield from retried(call, read_policy, scope.read_budget)
     ensure_complete(scope, response.HasField("condition"), "a condition")
-    _reported(scope, fields)
+    _report_verdict(scope, fields)
     return replace(encoding.condition_of(response.condition), snap_token=response.snap_token)
 
 
@@ -342,7 +342,7 @@ def explain(
 
     The key needs the role ``insight``.
     """
-    scope, fields = _shared(scope, **options)
+    scope, fields = _shared_fields(scope, **options)
     fields |= encoding.question_fields(subject, permission, entity)
     call = new_call(scope, "/ringward.v1.Insight/Explain", "ringward.v1.Explain", **fields)
     answer = yield from retried(call, read_policy, scope.read_budget)
@@ -351,15 +351,15 @@ def explain(
     return Explanation(answer.can == _ALLOWED, answer.sentence, answer.text, evidence)
 
 
-def _decided(scope: Scope, call: Call) -> Steps[list[int | None]]:
+def _call_decide(scope: Scope, call: Call) -> Steps[list[int | None]]:
     """Send a BulkCheck request to Decide, and return each item's result, or None for an item with an error."""
     call = call._replace(method="/ringward.v1.Checks/Decide", response=message("ringward.v1.DecideResponse"))
     response = yield from retried(call, read_policy, scope.read_budget)
     return [None if each.HasField("error") else each.can for each in response.results]
 
 
-def _bulk_checked(scope: Scope, call: Call) -> Steps[list[int | None]]:
-    """Return what ``_decided`` does, but from BulkCheck, for nodes up to 0.4.0.
+def _call_bulk_check(scope: Scope, call: Call) -> Steps[list[int | None]]:
+    """Return what ``_call_decide`` does, but from BulkCheck, for nodes up to 0.4.0.
 
     They report an error as a denial with a check count of 1. Some real denials look the same, and become None too.
     """
@@ -383,7 +383,7 @@ def _subjects_call(scope: Scope, subjects: tuple[str, str], permission: str, ent
     Args:
         subjects: Their type and relation.
     """
-    scope, fields = _shared(scope, **options)
+    scope, fields = _shared_fields(scope, **options)
     fields |= {"entity": encoding.entity_fields(entity), "permission": permission}
     fields["subject_reference"] = dict(zip(("type", "relation"), subjects, strict=True))
     call = new_call(scope, "/ringward.v1.Lookup/Subjects", "base.v1.PermissionLookupSubject", **fields)
@@ -410,10 +410,10 @@ def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
 
 def _check(scope: Scope, shared: Fields, question: Fields) -> Steps[bool]:
     call = new_call(scope, "/base.v1.Permission/Check", "base.v1.PermissionCheck", **shared, **question)
-    return _reported(scope, question, (yield from retried(call, read_policy, scope.read_budget)).can)
+    return _report_verdict(scope, question, (yield from retried(call, read_policy, scope.read_budget)).can)
 
 
-def _reported(scope: Scope, question: Fields, result: int = _ALLOWED) -> bool:
+def _report_verdict(scope: Scope, question: Fields, result: int = _ALLOWED) -> bool:
     """Report a check or a lookup to the request's guards; return whether it allows."""
     ensure_complete(scope, result in (_ALLOWED, _DENIED), "a verdict")
     for listener in listeners():
@@ -460,7 +460,7 @@ def paged(scope: Scope, call: Call, items_of: Callable[[Any], Iterable[T]]) -> I
             return
 
 
-def _shared(
+def _shared_fields(
     scope: Scope,
     *,
     context: Mapping[str, object] | None = None,

@@ -43,7 +43,7 @@ class Choices:
             limits = (self._visible(field.queryset.model), key and self._settable(key))
             allowed = Q(*(Q(pk__in=rows.values("pk")) for rows in limits if rows is not None))
             if allowed:
-                field.queryset = field.queryset.filter(allowed | _present(form, name))
+                field.queryset = field.queryset.filter(allowed | _already_selected(form, name))
                 # This widget shows the name of whichever row's id is submitted.
                 if isinstance(field.widget, ForeignKeyRawIdWidget):
                     field.widget.label_and_url_for_value = partial(_label, field, field.widget.label_and_url_for_value)
@@ -74,7 +74,7 @@ def restricted_filter(create: Any, field: Any, request: Any, *args: Any, field_p
     return created
 
 
-def _present(form: Any, name: str) -> Any:
+def _already_selected(form: Any, name: str) -> Any:
     """Match the rows that a field refers to already, so that saving the form keeps them."""
     row = form.instance
     field = form.fields[name]

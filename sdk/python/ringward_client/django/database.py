@@ -134,7 +134,9 @@ class DjangoTransaction:
         self._see_all()
         key = source.key.attname
         value = source.value.attname
-        rows = source_rows(source, self._connection.alias).values_list(_spelled(source.key), _spelled(source.value))
+        rows = source_rows(source, self._connection.alias).values_list(
+            _canonical_key(source.key), _canonical_key(source.value)
+        )
         if subjects:
             values = keys_of(subjects, partial(key_of, source.value))
             if len(values) == len(subjects):
@@ -201,7 +203,7 @@ class _DjangoCatalog:
         return column.model._meta.pk
 
 
-def _spelled(field: Any) -> Any:
+def _canonical_key(field: Any) -> Any:
     """Return the expression that selects a field, with a foreign key spelled as the primary key of its row."""
     key = caseless_key(field) if field.is_relation else None
     if not key:

@@ -91,7 +91,7 @@ class Tracker:
         result = execute(statement, values, many, context)
         receipts = observer.receipts(cursor)
         if _is_flush(text) and connection.in_atomic_block:
-            connection.run_on_commit.insert(0, ({*connection.savepoint_ids}, self._forget, False))
+            connection.run_on_commit.insert(0, ({*connection.savepoint_ids}, self._discard_marks, False))
         if receipts and is_sqlite and not connection.in_atomic_block and (cursor.description or _is_insert(text)):
             # RETURNING commits when its rows have been read, and a delivery would change last_insert_rowid().
             self._receipts.update(receipts)
@@ -129,7 +129,7 @@ class Tracker:
         if (receipts or entities) and may_deliver(self._connection.alias):
             deliver_committed(delivery_of(self._connection.alias), receipts, entities)
 
-    def _forget(self) -> None:
+    def _discard_marks(self) -> None:
         """Discard the marks that ``flush`` has caused.
 
         It empties the outbox, but on SQLite perhaps before it empties the other tables.

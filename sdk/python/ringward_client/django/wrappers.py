@@ -214,14 +214,14 @@ def _restricted(queryset: Any, keys: Sequence[object], using: str) -> Any:
     """
     restricted = queryset.filter(pk__in=keys)
     query = restricted.query
-    picking = []
+    unstable = []
     for condition in query.where.children:
         with suppress(EmptyResultSet, FullResultSet):
             if is_unstable(query.get_compiler(using).compile(condition)[0]):
-                picking.append(condition)
-    query.where.children = [each for each in query.where.children if not any(each is one for one in picking)]
+                unstable.append(condition)
+    query.where.children = [each for each in query.where.children if not any(each is one for one in unstable)]
     # SQLite has only one writer, so no other row can begin to match.
-    return queryset if connections[using].vendor == "sqlite" and not picking else restricted
+    return queryset if connections[using].vendor == "sqlite" and not unstable else restricted
 
 
 def _key_of(instance: Any) -> object:

@@ -64,7 +64,7 @@ def compare_next_page(delivery: Delivery, *, shard: bool) -> None:
     scans = _scans(delivery)
     if name := min((each for each in scans if each >= progress.scan), default=""):
         progress = progress if name == progress.scan else progress._replace(scan=name, token="")
-        progress = _advanced(delivery, progress, *scans[name], shard=shard)
+        progress = _compare_page(delivery, progress, *scans[name], shard=shard)
         pause_s = max(_PAUSE_S, _PAUSE_PER_STEP * (time.time() - began))
     elif progress.has_failed:
         # A pass with a failure is incomplete, so keep the earlier findings and the time of the last complete pass.
@@ -77,7 +77,7 @@ def compare_next_page(delivery: Delivery, *, shard: bool) -> None:
         tables.save_progress(transaction, progress, due_at=began + pause_s, if_due_at=began + LEASE_S)
 
 
-def _advanced(
+def _compare_page(
     delivery: Delivery, progress: Progress, declaration: Declaration, scan: _Scan, *, shard: bool
 ) -> Progress:
     """Compare one page, and return the new progress.

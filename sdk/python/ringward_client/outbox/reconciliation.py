@@ -107,7 +107,9 @@ def reconcile(
         for each in declarations
     )
     with comparison(wanted(), chain.from_iterable(stored)) as candidates:
-        excess = partial(_excess, candidates, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion)
+        excess = partial(
+            _exceeded_limit, candidates, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion
+        )
         # Try the cheap count first: finding the application's own deletions reads every candidate again.
         if repair and excess(exempt=()):
             reason = excess(exempt=_changed_meanwhile(delivery, candidates))
@@ -142,7 +144,9 @@ def _stored_here(database: Database, only: str, report: Reconciliation) -> list[
     return [each for each in declared if each.type not in report.skipped]
 
 
-def _excess(candidates: Comparison, exempt: Collection[str], *, max_deletions: int, allow_mass_deletion: bool) -> str:
+def _exceeded_limit(
+    candidates: Comparison, exempt: Collection[str], *, max_deletions: int, allow_mass_deletion: bool
+) -> str:
     """Return a message about the limit that the deletions exceed; empty if they exceed none.
 
     Args:

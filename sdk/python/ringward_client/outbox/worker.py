@@ -88,9 +88,9 @@ def _compare(delivery: Delivery, kind: str, entity: str) -> None:
             orphan = next(_orphans(delivery, report.unseen), None)
             rest = []
             if orphan:
-                rest = [_left_to_user(left, f"Ringward has entities without a row here, such as {orphan}")]
+                rest = [_refusal_mark(left, f"Ringward has entities without a row here, such as {orphan}")]
     except TooManyDeletions as error:
-        rest = [_left_to_user(left, str(error).partition(";")[0])]
+        rest = [_refusal_mark(left, str(error).partition(";")[0])]
     finally:
         with database.transaction() as transaction:
             tables.remove_marks(transaction, claimed)
@@ -103,7 +103,7 @@ def _orphans(delivery: Delivery, unseen: Collection[str]) -> Iterator[str]:
         yield from sorted({each.entity for each in result.differences if each.entity in unseen} - {*result.marked})
 
 
-def _left_to_user(mark: Mark, reason: str) -> Mark:
+def _refusal_mark(mark: Mark, reason: str) -> Mark:
     error = f"after a migration, {reason}; check with reconcile, and run reconcile --repair"
     log.error("%s", error)
     return mark._replace(due_at=time.time() + _RETRY_COMPARISON_S, error=error)

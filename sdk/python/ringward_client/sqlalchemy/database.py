@@ -140,7 +140,7 @@ class SqlalchemyTransaction:
         if not self._sees_all:
             self.execute("SET LOCAL row_security = off")
             self._sees_all = True
-        columns = (_spelled(each, each).label(None) for each in (source.key, source.value))
+        columns = (_canonical_key(each, each).label(None) for each in (source.key, source.value))
         query = sa.select(*columns).select_from(source.table).where(*source_conditions(source))
         if ids is None:
             return self._connection.execute(query.execution_options(yield_per=10_000))
@@ -152,7 +152,7 @@ class SqlalchemyTransaction:
         """Return what the ORM reads for some stored values, as ``Transaction`` describes."""
         # Don't cast to an enum: a label that was renamed meanwhile would abort the transaction.
         typed = sa.type_coerce if self.is_sqlite or isinstance(column.type, sa.Enum) else sa.cast
-        values = (_spelled(typed(sa.func.coalesce(each, sa.null()), column.type), column) for each in stored)
+        values = (_canonical_key(typed(sa.func.coalesce(each, sa.null()), column.type), column) for each in stored)
         found = tuple(self._connection.execute(sa.select(*(each.label(None) for each in values))).one())
         # The rows of a key that cannot be converted back would look absent.
         if len(values_of(column, map(id_text, found))) < len(found):
@@ -160,7 +160,7 @@ class SqlalchemyTransaction:
         return found
 
 
-def _spelled(value: Any, column: Any) -> Any:
+def _canonical_key(value: Any, column: Any) -> Any:
     """Return the expression for a column's value, spelled as the primary key of the row that it refers to."""
     key = caseless_key(column)
     if key is None or key is value:
@@ -172,4 +172,6 @@ def _spelled(value: Any, column: Any) -> Any:
 def _holds(column: Any, ids: Collection[str]) -> Any:
     if (key := caseless_key(column)) is None:
         return holds(column, ids)
-    return (column if repr(column.type) == repr(key.type) else _spelled(column, column)).in_(values_of(column, ids))
+    return (column if repr(column.type) == repr(key.type) else _canonical_key(column, column)).in_(
+        values_of(column, ids)
+    )

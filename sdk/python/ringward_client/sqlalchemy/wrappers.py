@@ -73,7 +73,7 @@ class Wrappers:
         if isinstance(statement, Insert):
             before = _Before(watches, [[] for _ in watches], _last_key(connection, watches[0].table, parameters[0]))
         else:
-            statement, is_stable = _with_picked_rows(connection, statement, parameters)
+            statement, is_stable = _with_stable_conditions(connection, statement, parameters)
             before = _Before(watches, [_locked_rows(connection, watch, statement, parameters) for watch in watches])
             # Another transaction could make more rows match after the read. SQLite has only one writer.
             if is_stable and not (transaction.is_sqlite or many or single):
@@ -143,7 +143,7 @@ def _matching(query: Any, statement: Any) -> Any:
     return query.where(*statement._where_criteria)
 
 
-def _with_picked_rows(connection: Any, statement: Any, parameters: Sequence[Any]) -> tuple[Any, bool]:
+def _with_stable_conditions(connection: Any, statement: Any, parameters: Sequence[Any]) -> tuple[Any, bool]:
     """Replace unstable conditions, such as random ones, by the keys that they select once.
 
     Returns:
