@@ -11,7 +11,7 @@ import click
 import pytest
 import uvloop
 
-from ringward.cli.running import open_many_files, run_until_signal
+from ringward.cli.running import raise_open_file_limit, run_until_signal
 from ringward.model.errors import StorageFailed, Unavailable
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until, started
@@ -95,7 +95,7 @@ def test_open_file_limit_is_raised_to_the_maximum() -> None:
     _, most = before
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (most // 2, most))
-        open_many_files()
+        raise_open_file_limit()
         assert resource.getrlimit(resource.RLIMIT_NOFILE) == (most, most)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)

@@ -42,12 +42,12 @@ class TextForm(_ParamType):
         if not isinstance(value, str):
             return value
         try:
-            return _warned(self._parse(value))
+            return _warn_of_list(self._parse(value))
         except InvalidRequest as error:
             self.fail(str(error), param, ctx)
 
 
-def texts_to(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T]:
+def parse_texts(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T]:
     """Parse each text and yield the items; ``-`` stands for the lines of standard input.
 
     Raises:
@@ -85,10 +85,10 @@ def _valid_item(parse: Callable[[str], _T], text: str) -> _T:
     for fault in (*map(name_fault, filter(None, names)), *map(id_fault, ids)):
         if fault:
             raise InvalidRequest(f"{text!r}: {fault}")
-    return _warned(item)
+    return _warn_of_list(item)
 
 
-def _warned(item: _T) -> _T:
+def _warn_of_list(item: _T) -> _T:
     if warning := list_warning(item):
         warn(warning)
     return item

@@ -18,7 +18,7 @@ _NO_ROOM = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO}
 
 
 @contextmanager
-def ended_by_code() -> Iterator[None]:
+def common_exit_codes() -> Iterator[None]:
     """Raise click's Exit with one of the codes above for Ctrl-C and for output that cannot be written."""
     try:
         try:

@@ -15,7 +15,7 @@ from typing import Any
 
 import click
 
-from ringward.cli.exit_codes import ended_by_code
+from ringward.cli.exit_codes import common_exit_codes
 from ringward.cli.leading_options import with_options_moved
 from ringward.cli.serve_commands.hangup import ignore_hangup
 from ringward.model.errors import RulesUnavailable
@@ -85,7 +85,7 @@ class _LazyGroup(click.Group):
 
     def make_context(self, *args: Any, **extra: Any) -> click.Context:
         """Parse the arguments with the common exit codes, since --help and --version already print here."""
-        with ended_by_code():
+        with common_exit_codes():
             return super().make_context(*args, **extra)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -94,7 +94,7 @@ class _LazyGroup(click.Group):
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command."""
-        with ended_by_code():
+        with common_exit_codes():
             try:
                 return super().invoke(ctx)
             except RulesUnavailable as error:  # many commands compile a schema on their way

@@ -38,8 +38,8 @@ def progress_shown(
         return f"{done}: {count()}, {rate:.0f}/s"
 
     try:
-        with progress_bar(text, share=share) as tell:
-            yield tell
+        with progress_bar(text, share=share) as update_progress:
+            yield update_progress
     finally:
         say(text(), is_error=True)
 
@@ -61,14 +61,14 @@ def progress_bar(text: Callable[[], str], *, share: Callable[[], float | None]) 
     with Progress(*columns, console=out, disable=not out.is_terminal, transient=True) as bar:
         task = bar.add_task("", total=None)
 
-        def tell() -> None:
+        def update_progress() -> None:
             nonlocal updated_s
             if time.monotonic() - updated_s > _UPDATE_EVERY_S:
                 updated_s = time.monotonic()
                 known = share()
                 bar.update(task, description=text(), completed=known or 0, total=None if known is None else 1)
 
-        yield tell
+        yield update_progress
 
 
 @contextmanager

@@ -50,7 +50,7 @@ def run_until_signal(
         give_up(*problems)
 
 
-class ToldToStop(Exception):
+class StopRequested(Exception):
     """A stop signal cancelled the work inside ``cancel_on``."""
 
 
@@ -72,12 +72,12 @@ async def cancel_on(stop: asyncio.Event) -> AsyncIterator[None]:
     except TimeoutError:
         # Otherwise the TimeoutError is the work's own.
         if until.expired():
-            raise ToldToStop from None
+            raise StopRequested from None
         raise
 
 
 @contextmanager
-def output_without_waiting() -> Iterator[None]:
+def nonblocking_output() -> Iterator[None]:
     """Print through ``LogWriter`` in the context, so that a slow reader of the output never blocks the event loop."""
     for descriptor in range(3):
         _ensure_open(descriptor)
@@ -93,7 +93,7 @@ def _ensure_open(descriptor: int) -> None:
         os.open(os.devnull, os.O_RDWR)  # gets the lowest free number
 
 
-def open_many_files() -> None:
+def raise_open_file_limit() -> None:
     """Raise the limit of open files as far as allowed.
 
     Each connection counts as a file, and the limit is often 1024.
@@ -102,9 +102,9 @@ def open_many_files() -> None:
         return
     import resource  # noqa: PLC0415 - not there on Windows
 
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(ValueError, OSError):  # macOS allows less than it says
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
 async def _run(work: Callable[[asyncio.Event], Awaitable[None]]) -> None:

@@ -92,7 +92,7 @@ def takes_colour(stream: TextIO) -> bool:
     return target.is_terminal and not target.no_color
 
 
-def is_watched() -> bool:
+def stdout_is_terminal() -> bool:
     """Return whether standard output is a terminal, so that a progress bar makes sense."""
     return sys.stdout.isatty()
 
@@ -109,25 +109,25 @@ class TextTable:
     """A table with aligned columns that is never wrapped, so that it works with grep and cut.
 
     Attributes:
-        numbers: The indexes of the columns that are aligned to the right.
-        poor: The indexes of the rows that are printed in red.
+        right_aligned: The indexes of the columns that are aligned to the right.
+        red_rows: The indexes of the rows that are printed in red.
     """
 
     heading: Sequence[str]
     rows: Sequence[Sequence[str]]
-    numbers: frozenset[int] = frozenset()
-    poor: frozenset[int] = frozenset()
+    right_aligned: frozenset[int] = frozenset()
+    red_rows: frozenset[int] = frozenset()
 
     def print(self) -> None:
         """Print the heading and the rows."""
         say_line(self._line(self.heading), style="bold")
         for number, row in enumerate(self.rows):
-            say_line(self._line(row), style="red" if number in self.poor else "")
+            say_line(self._line(row), style="red" if number in self.red_rows else "")
 
     def _line(self, row: Sequence[str]) -> str:
         widths = [max(len(each[column]) for each in (self.heading, *self.rows)) for column in range(len(row))]
         cells = (
-            f"{cell:>{width}}" if column in self.numbers else f"{cell:<{width}}"
+            f"{cell:>{width}}" if column in self.right_aligned else f"{cell:<{width}}"
             for column, (cell, width) in enumerate(zip(row, widths, strict=True))
         )
         return "  ".join(cells).rstrip()

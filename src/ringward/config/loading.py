@@ -339,12 +339,12 @@ def _postgres_settings(configuration: Configuration) -> PostgresSettings:
     reader_text = "" if both else configuration.text("database.reader.uri")
     reader = PostgresUri.parse(reader_text) if reader_text else None
     # The limits of the pool have older and newer names. The newer one counts unless it is 0.
-    most = (
+    max_connections = (
         configuration.integer("database.max_connections")
         or configuration.integer("database.max_open_connections")
         or _USUAL_CONNECTIONS
     )
-    least = max(
+    min_connections = max(
         configuration.integer("database.min_connections") or configuration.integer("database.max_idle_connections"),
         configuration.integer("database.min_idle_connections"),
     )
@@ -352,8 +352,8 @@ def _postgres_settings(configuration: Configuration) -> PostgresSettings:
     return PostgresSettings(
         writer_uri=writer.uri,
         reader_uri=reader.uri if reader else None,
-        min_connections=min(least, most),
-        max_connections=most,
+        min_connections=min(min_connections, max_connections),
+        max_connections=max_connections,
         lifetime_s=lifetime_s,
         lifetime_jitter_s=configuration.seconds("database.max_connection_lifetime_jitter") or lifetime_s / 5,
         idle_s=configuration.seconds("database.max_connection_idle_time") or _UNLIMITED_S,

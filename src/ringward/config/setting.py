@@ -52,7 +52,7 @@ class Setting:
         env: The variable's name after ``RINGWARD_``, if it does not follow from the flag.
         choices: The accepted texts in lower case; empty to accept any.
         least: The smallest accepted number.
-        most: The largest accepted number.
+        maximum: The largest accepted number.
         has_effect: False if the setting is accepted only for compatibility.
     """
 
@@ -64,7 +64,7 @@ class Setting:
     env: str = ""
     choices: tuple[str, ...] = ()
     least: int | None = None
-    most: int | None = None
+    maximum: int | None = None
     secrecy: Secrecy = Secrecy.OPEN
     has_effect: bool = True
 
@@ -104,8 +104,8 @@ class Setting:
         value = _PARSERS[self.kind](text)
         if self.least is not None and isinstance(value, int | float) and value < self.least:
             raise ValueError(f"expected at least {self.print(self.least)}")
-        if self.most is not None and isinstance(value, int | float) and value > self.most:
-            raise ValueError(f"expected at most {self.print(self.most)}")
+        if self.maximum is not None and isinstance(value, int | float) and value > self.maximum:
+            raise ValueError(f"expected at most {self.print(self.maximum)}")
         return value
 
     def _choose(self, text: str) -> str:

@@ -377,7 +377,7 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.SIZE,
         "512KiB",
         least=1024,
-        most=MAX_SCHEMA_BYTES,
+        maximum=MAX_SCHEMA_BYTES,
     ),
     Setting(
         "service.schema.cache.number_of_counters",

@@ -15,7 +15,7 @@ from ringward import die_with_parent
 from ringward.model.errors import Misconfigured, Unavailable
 
 _STOPPING_S = 15.0
-_LOOK_AGAIN_S = 0.05
+_POLL_INTERVAL_S = 0.05
 _LAST_LINES = 5
 
 
@@ -30,21 +30,21 @@ class ChildProcess:
         self.name = name
         self.process = process
         self.log = log
-        self._is_told = False
+        self._is_stop_requested = False
 
     def __repr__(self) -> str:
         return f"<ChildProcess {self.name}, process {self.process.pid}>"
 
-    def tell_to_stop(self) -> None:
+    def request_stop(self) -> None:
         """Send SIGINT unless it was sent already, since a second one would end the process at once."""
-        if not self._is_told:
-            self._is_told = True
+        if not self._is_stop_requested:
+            self._is_stop_requested = True
             with suppress(ProcessLookupError):
                 self.process.send_signal(signal.SIGINT)
 
     async def stop(self) -> None:
         """Ask the process to stop, and kill it if that takes too long or if this call is cancelled."""
-        self.tell_to_stop()
+        self.request_stop()
         try:
             async with asyncio.timeout(_STOPPING_S):
                 await self.process.wait()
@@ -66,7 +66,7 @@ class ChildProcess:
                 while not await _is_listening(port):
                     if self.process.returncode is not None:
                         raise Unavailable(f"{self.name} has ended: {self.last_lines()}")
-                    await asyncio.sleep(_LOOK_AGAIN_S)
+                    await asyncio.sleep(_POLL_INTERVAL_S)
         except TimeoutError:
             raise Unavailable(f"{self.name} is not there after {within_s:g} s: {self.last_lines()}") from None
 

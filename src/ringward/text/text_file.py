@@ -203,7 +203,7 @@ def _unpacked(content: io.BufferedReader) -> io.BufferedReader:
 
 
 @contextmanager
-def written_text(place: str) -> Iterator[Emit]:
+def open_text_writer(place: str) -> Iterator[Emit]:
     """Yield a function that writes text to a file, or to standard output for ``-``.
 
     A regular file is written as ``NAME.part``, and renamed only if the block succeeds. A name in ``.gz`` is compressed.

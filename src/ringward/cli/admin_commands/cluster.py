@@ -17,9 +17,9 @@ from ringward.cli.admin_commands.cluster_report import (
     owners_json,
     owners_table,
     refusals_table,
-    silences_table,
     status_json,
     status_tables,
+    unreachable_table,
     zones_json,
     zones_table,
 )
@@ -128,11 +128,11 @@ def members(output: str, **given: Any) -> None:
 
     Exit code: 0 on success, 1 on error.
     """
-    found = _asked(given, lambda node: node.describe(with_others=True))
+    found = _call_node(given, lambda node: node.describe(with_others=True))
     if output == "json":
         say_json(members_json(found))
         return
-    _print(members_table(found), refusals_table(found), silences_table(found))
+    _print(members_table(found), refusals_table(found), unreachable_table(found))
 
 
 @cluster.command(cls=ClusterCommand, short_help="List the zones and their shares of the ring.")
@@ -141,7 +141,7 @@ def zones(output: str, **given: Any) -> None:
 
     Exit code: 0 on success, 1 on error.
     """
-    found = _asked(given, lambda node: node.describe(with_others=False))
+    found = _call_node(given, lambda node: node.describe(with_others=False))
     if output == "json":
         say_json(zones_json(found))
     else:
@@ -165,7 +165,7 @@ def owner(
         question = Question(EntityRef.parse(entity), permission, SubjectRef.parse(subject))
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
-    ownership = _asked(given, lambda node: node.owners(tenant, schema_version, question))
+    ownership = _call_node(given, lambda node: node.owners(tenant, schema_version, question))
     if output == "json":
         say_json(owners_json(ownership))
     else:
@@ -181,7 +181,7 @@ def status(output: str, **given: Any) -> None:
 
     Exit code: 0 on success, 1 on error.
     """
-    found = _asked(given, lambda node: node.describe(with_others=True, tenants=("*",)))
+    found = _call_node(given, lambda node: node.describe(with_others=True, tenants=("*",)))
     if output == "json":
         say_json(status_json(found))
         return
@@ -195,7 +195,7 @@ def drain(output: str, member: str, **given: Any) -> None:
 
     Exit code: 0 on success, 1 on error.
     """
-    _asked(given, lambda node: node.drain(member))
+    _call_node(given, lambda node: node.drain(member))
     if output == "json":
         say_json({"draining": member})
     else:
@@ -212,7 +212,7 @@ def _print(*tables: TextTable) -> None:
             table.print()
 
 
-def _asked(given: dict[str, Any], ask: Callable[[RemoteClusterAdmin], Awaitable[_T]]) -> _T:
+def _call_node(given: dict[str, Any], ask: Callable[[RemoteClusterAdmin], Awaitable[_T]]) -> _T:
     """Call a node and return its answer, or exit with the error."""
 
     async def run() -> _T:

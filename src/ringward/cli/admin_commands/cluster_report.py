@@ -23,35 +23,31 @@ _NO_ANSWER = "no answer"
 def members_table(found: Found) -> TextTable:
     """Return a table of the ring's members, followed by the nodes that are missing from the ring."""
     states = _states(found)
-    places = _asked(found).places
+    places = _called_node(found).places
     rows = [(*_member(place), _percent(place.share_ratio), states[place.member.address]) for place in places]
     rows += [(address, zone or _NOTHING, *[_NOTHING] * 3, states[address]) for address, zone in _absent(found).items()]
-    poor = [number for number, row in enumerate(rows) if row[0] in _silences(found)]
+    red_rows = [number for number, row in enumerate(rows) if row[0] in _unreachable(found)]
     heading = ("ADDRESS", "ZONE", "WEIGHT", "RELEASE", "SHARE", "STATE")
-    return TextTable(heading, rows, numbers=frozenset({2, 4}), poor=frozenset(poor))
+    return TextTable(heading, rows, right_aligned=frozenset({2, 4}), red_rows=frozenset(red_rows))
 
 
 def refusals_table(found: Found) -> TextTable:
     """Return a table of the addresses that each node refuses as members."""
     return TextTable(
         ("REFUSED", "BY", "REASON"),
-        [
-            (address, one.address, reason)
-            for one in _descriptions(found)
-            for address, reason in sorted(one.refused.items())
-        ],
+        [(address, one.address, reason) for one in _reports(found) for address, reason in sorted(one.refused.items())],
     )
 
 
-def silences_table(found: Found) -> TextTable:
+def unreachable_table(found: Found) -> TextTable:
     """Return a table of the nodes that did not answer."""
-    return TextTable(("NO ANSWER", "REASON"), sorted(_silences(found).items()))
+    return TextTable(("NO ANSWER", "REASON"), sorted(_unreachable(found).items()))
 
 
 def members_json(found: Found) -> object:
     """Return the members, and the absent and refused nodes, as a JSON value."""
-    described = {one.address: one for one in _descriptions(found)}
-    silences = _silences(found)
+    described = {one.address: one for one in _reports(found)}
+    silences = _unreachable(found)
     members = [
         {
             **asdict(place.member),
@@ -59,10 +55,10 @@ def members_json(found: Found) -> object:
             "state": described[place.member.address].info.state.value if place.member.address in described else None,
             "silence": silences.get(place.member.address),
         }
-        for place in _asked(found).places
+        for place in _called_node(found).places
     ]
     return {
-        "asked": _asked(found).address,
+        "asked": _called_node(found).address,
         "members": members,
         "absent": [
             {
@@ -87,7 +83,7 @@ def zones_table(found: Found) -> TextTable:
         (zone or _NOTHING, str(len(places)), str(_weight(places)), _percent(_share(places)))
         for zone, places in _by_zone(found).items()
     ]
-    return TextTable(("ZONE", "NODES", "WEIGHT", "SHARE"), rows, numbers=frozenset({1, 2, 3}))
+    return TextTable(("ZONE", "NODES", "WEIGHT", "SHARE"), rows, right_aligned=frozenset({1, 2, 3}))
 
 
 def zones_json(found: Found) -> object:
@@ -119,9 +115,9 @@ def owners_json(ownership: KeyOwners) -> object:
 
 def status_tables(found: Found) -> Sequence[TextTable]:
     """Return five tables: node counters, peers, partly loaded tenants, unreachable nodes, and the last minute."""
-    works = [_work(one) for one in found]
-    poor = frozenset(number for number, one in enumerate(found) if isinstance(one, UnreachableNode))
-    peers = [(one.address, peer) for one in _descriptions(found) for peer in one.peers]
+    works = [_counters_row(one) for one in found]
+    red_rows = frozenset(number for number, one in enumerate(found) if isinstance(one, UnreachableNode))
+    peers = [(one.address, peer) for one in _reports(found) for peer in one.peers]
     rows = [
         (
             *(address, peer.address, peer.breaker.value),
@@ -131,9 +127,11 @@ def status_tables(found: Found) -> Sequence[TextTable]:
         for address, peer in peers
     ]
     troubled = frozenset(number for number, (_, peer) in enumerate(peers) if peer.trouble)
-    asking = TextTable(_PEER_HEADING, rows, numbers=frozenset(range(3, 7)), poor=troubled)
-    working = TextTable(_WORK_HEADING, works, numbers=frozenset(range(2, len(_WORK_HEADING))), poor=poor)
-    return working, asking, _partial_table(found), silences_table(found), _minute_table(found)
+    asking = TextTable(_PEER_HEADING, rows, right_aligned=frozenset(range(3, 7)), red_rows=troubled)
+    working = TextTable(
+        _COUNTERS_HEADING, works, right_aligned=frozenset(range(2, len(_COUNTERS_HEADING))), red_rows=red_rows
+    )
+    return working, asking, _partial_table(found), unreachable_table(found), _minute_table(found)
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,8 +190,8 @@ def _minute_table(found: Found) -> TextTable:
     """Return a table of each node's last minute, in red if the node is unhealthy or failed or refused calls."""
     heading = ("NODE", "LAST", "CALLS", "ERRORS", "REFUSED", "FORWARDED", "FOR PEERS", "CPU", "MIB", "LIMIT", "HEALTH")
     rows = []
-    poor = set()
-    for number, one in enumerate(_descriptions(found)):
+    red_rows = set()
+    for number, one in enumerate(_reports(found)):
         # A node of an older release reports no load. Its cells are unknown, and that alone does not make the row red.
         health = one.load.health if one.load else _UNKNOWN
         cells = [_UNKNOWN] * (len(heading) - 2)
@@ -207,15 +205,15 @@ def _minute_table(found: Found) -> TextTable:
                 *(_mib(size) if size else _UNKNOWN for size in (minute.memory_bytes, minute.memory_limit_bytes)),
             ]
         if health not in ("serving", _UNKNOWN) or (minute and (minute.errors or minute.refusals)):
-            poor.add(number)
+            red_rows.add(number)
         rows.append((one.address, *cells, health))
-    return TextTable(heading, rows, numbers=frozenset(range(1, len(heading) - 1)), poor=frozenset(poor))
+    return TextTable(heading, rows, right_aligned=frozenset(range(1, len(heading) - 1)), red_rows=frozenset(red_rows))
 
 
 def _partial_table(found: Found) -> TextTable:
     """Return a table of the tenants of which a node holds only some entity types in memory."""
     rows = []
-    for one in _descriptions(found):
+    for one in _reports(found):
         if (load := one.load) is None:
             continue
         budgets = _mib(load.index_limit_bytes), _mib(load.index_needed_bytes) if load.index_needed_bytes else _NOTHING
@@ -223,7 +221,7 @@ def _partial_table(found: Found) -> TextTable:
         if unlisted := load.partial_tenant_count - len(load.partial_tenants):
             rows.append((one.address, f"({unlisted} more)", _NOTHING, _NOTHING, *budgets))
     heading = ("NODE", "TENANT", "HELD TYPES", "MISSING TYPES", "BUDGET MIB", "NEEDED MIB")
-    return TextTable(heading, rows, numbers=frozenset({4, 5}))
+    return TextTable(heading, rows, right_aligned=frozenset({4, 5}))
 
 
 def _type_names(tenant: PartialTenant) -> tuple[str, str]:
@@ -238,7 +236,7 @@ def _type_names(tenant: PartialTenant) -> tuple[str, str]:
     return ",".join(held) or _NOTHING, ",".join(missing) or _NOTHING
 
 
-_WORK_HEADING = (
+_COUNTERS_HEADING = (
     *("NODE", "STATE", "SEES", "ANSWERS", "MIB", "HIT RATE", "OWNED", "NEAR", "PASSED ON", "UNANSWERED", "FOR PEERS"),
     *("JOINED", "LEFT", "ENGINE LOST"),
 )
@@ -292,9 +290,9 @@ def _index_json(load: NodeLoad) -> Mapping[str, object]:
     }
 
 
-def _work(one: NodeReport | UnreachableNode) -> tuple[str, ...]:
+def _counters_row(one: NodeReport | UnreachableNode) -> tuple[str, ...]:
     if isinstance(one, UnreachableNode):
-        return (one.address, _NO_ANSWER, *[_NOTHING] * (len(_WORK_HEADING) - 2))
+        return (one.address, _NO_ANSWER, *[_NOTHING] * (len(_COUNTERS_HEADING) - 2))
     cache = one.counts.cache
     routing = one.counts.routing
     roll = one.counts.roll
@@ -316,31 +314,31 @@ def _hit_ratio(one: NodeReport) -> float | None:
     return cache.given / cache.asked if cache.asked else None
 
 
-def _asked(found: Found) -> NodeReport:
+def _called_node(found: Found) -> NodeReport:
     first = found[0]
     assert isinstance(first, NodeReport), "the node that was asked has answered"
     return first
 
 
-def _descriptions(found: Found) -> list[NodeReport]:
+def _reports(found: Found) -> list[NodeReport]:
     return [one for one in found if isinstance(one, NodeReport)]
 
 
-def _silences(found: Found) -> Mapping[str, str]:
+def _unreachable(found: Found) -> Mapping[str, str]:
     return {one.address: one.reason for one in found if isinstance(one, UnreachableNode)}
 
 
 def _absent(found: Found) -> Mapping[str, str]:
     """Return the zone, by address, of each node that is expected in the ring but is not in it."""
-    members = {place.member.address for place in _asked(found).places}
+    members = {place.member.address for place in _called_node(found).places}
     zones = {one.address: one.info.member.zone if isinstance(one, NodeReport) else one.zone for one in found}
     return {address: zone for address, zone in zones.items() if address not in members}
 
 
 def _states(found: Found) -> Mapping[str, str]:
-    told = {one.address: one.info.state.value for one in _descriptions(found)}
-    unheard = dict.fromkeys((place.member.address for place in _asked(found).places), "not asked")
-    return {**unheard, **told, **dict.fromkeys(_silences(found), _NO_ANSWER)}
+    reported = {one.address: one.info.state.value for one in _reports(found)}
+    not_asked = dict.fromkeys((place.member.address for place in _called_node(found).places), "not asked")
+    return {**not_asked, **reported, **dict.fromkeys(_unreachable(found), _NO_ANSWER)}
 
 
 def _member(place: MemberShare) -> tuple[str, ...]:
@@ -350,7 +348,7 @@ def _member(place: MemberShare) -> tuple[str, ...]:
 
 def _by_zone(found: Found) -> Mapping[str, list[MemberShare]]:
     zones: dict[str, list[MemberShare]] = {}
-    for place in sorted(_asked(found).places, key=lambda place: place.member.zone):
+    for place in sorted(_called_node(found).places, key=lambda place: place.member.zone):
         zones.setdefault(place.member.zone, []).append(place)
     return zones
 

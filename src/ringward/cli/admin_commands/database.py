@@ -99,7 +99,7 @@ def up(config: Path | None, database_engine: str | None, database_uri: str | Non
     Exit code: 0 on success, 1 on error.
     """
     migrations = migrations_of(database_of(config, database_engine, database_uri))
-    _tell(_run(lambda: migrations.up(target)), "applied")
+    _print_steps(_run(lambda: migrations.up(target)), "applied")
 
 
 @migrate.command(short_help="Revert the newest migration, with its data.")
@@ -114,7 +114,7 @@ def down(config: Path | None, database_engine: str | None, database_uri: str | N
     database = database_of(config, database_engine, database_uri)
     warning = f"Tables of {name_of(database)} are removed with the data of all tenants, and nodes that use them fail."
     confirm(warning, is_confirmed=yes)
-    _tell(_run(lambda: migrations_of(database).down(target)), "taken back")
+    _print_steps(_run(lambda: migrations_of(database).down(target)), "taken back")
 
 
 @migrate.command(short_help="Revert all migrations, with all data.")
@@ -128,7 +128,7 @@ def reset(config: Path | None, database_engine: str | None, database_uri: str | 
     database = database_of(config, database_engine, database_uri)
     warning = f"All relationships, attributes, schemas, bundles and tenants are removed from {name_of(database)}."
     confirm(warning, is_confirmed=yes)
-    _tell(_run(migrations_of(database).reset), "taken back")
+    _print_steps(_run(migrations_of(database).reset), "taken back")
 
 
 @migrate.command(short_help="Show which migrations are applied, and since when.")
@@ -169,7 +169,7 @@ def _run(work: Callable[[], Awaitable[_T]]) -> _T:
         give_up(str(error))
 
 
-def _tell(changed: Sequence[MigrationStep], what: str) -> None:
+def _print_steps(changed: Sequence[MigrationStep], what: str) -> None:
     for step in changed:
         say(f"{what}  {step.file}")
     if not changed:
@@ -266,7 +266,7 @@ async def _repair_triggers(work: Repair, lacking: Sequence[str], *, is_dry: bool
 
 
 async def _repair_counter(work: Repair, counter: Counter, *, is_dry: bool, is_verbose: bool) -> None:
-    say(_what_it_takes(counter))
+    say(_describe_repair(counter))
     if counter.is_lowering:
         say(f"at once, with the server stopped: pg_resetwal --epoch={counter.epoch_beyond} --pgdata=…", style="yellow")
     if not is_dry:
@@ -274,7 +274,7 @@ async def _repair_counter(work: Repair, counter: Counter, *, is_dry: bool, is_ve
         say(f"repaired: the next transaction is {counter.next_id}")
 
 
-def _what_it_takes(counter: Counter) -> str:
+def _describe_repair(counter: Counter) -> str:
     found = f"{counter.missing} transaction ids are missing"
     about_s = counter.to_use_up // _IDS_PER_S + 1
     if not counter.is_lowering:
@@ -287,17 +287,17 @@ class _RepairProgress:
 
     def __init__(self, is_verbose: bool) -> None:
         self._is_verbose = is_verbose
-        self._told_at: int | None = None
-        self._has_told_wait = False
+        self._printed_at: int | None = None
+        self._has_printed_wait = False
 
     def __call__(self, counter: Counter) -> None:
-        if self._told_at is None:
-            self._told_at = counter.next_id
+        if self._printed_at is None:
+            self._printed_at = counter.next_id
         if not self._is_verbose:
             return
-        if counter.next_id - self._told_at >= _IDS_PER_S:
-            self._told_at = counter.next_id
+        if counter.next_id - self._printed_at >= _IDS_PER_S:
+            self._printed_at = counter.next_id
             say(f"{counter.to_use_up} missing")
-        if not counter.to_use_up and counter.is_overlapped and not self._has_told_wait:
-            self._has_told_wait = True
+        if not counter.to_use_up and counter.is_overlapped and not self._has_printed_wait:
+            self._has_printed_wait = True
             say("waiting for transactions that were begun before the repair")

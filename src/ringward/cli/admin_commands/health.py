@@ -89,7 +89,7 @@ class _TlsOptions:
             self.server_name or str(saved.get("tls_name", "")),
         )
 
-    def shown(self) -> tuple[bytes | None, bytes | None]:
+    def client_key_and_cert(self) -> tuple[bytes | None, bytes | None]:
         """Return the client's key and certificate, or two Nones if it has none."""
         return (_read(self.key), _read(self.cert)) if self.key and self.cert else (None, None)
 
@@ -185,7 +185,7 @@ def _target_at(address: str, tls: _TlsOptions) -> _HealthTarget:
     """Return the target for an address, encrypted if any TLS option is given."""
     if not (tls.tls or tls.ca or tls.cert or tls.server_name):
         return _HealthTarget(address)
-    credentials = grpc.ssl_channel_credentials(_read(tls.ca) if tls.ca else None, *tls.shown())
+    credentials = grpc.ssl_channel_credentials(_read(tls.ca) if tls.ca else None, *tls.client_key_and_cert())
     return _HealthTarget(address, credentials, tls.server_name)
 
 
@@ -197,7 +197,7 @@ def _own_target(config: Path | None, tls: _TlsOptions) -> _HealthTarget:
     if settings["server.grpc.tls.enabled"] is not True:
         return _HealthTarget(address)
     cert = _read(Path(str(settings["server.grpc.tls.cert"])).expanduser())
-    return _HealthTarget(address, grpc.ssl_channel_credentials(cert, *tls.shown()), _name_in(cert))
+    return _HealthTarget(address, grpc.ssl_channel_credentials(cert, *tls.client_key_and_cert()), _name_in(cert))
 
 
 class _Settings:

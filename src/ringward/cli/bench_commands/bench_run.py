@@ -37,8 +37,8 @@ from ringward.bench.systems.system import BenchSystem, NotStarted
 from ringward.bench.workloads.catalogue import choose_workloads, cluster_workloads
 from ringward.bench.workloads.workload import Workload
 from ringward.cli.exit_codes import INTERRUPTED
-from ringward.cli.running import ToldToStop, cancel_on, run_until_signal
-from ringward.cli.terminal import TextTable, console, give_up, is_watched, say
+from ringward.cli.running import StopRequested, cancel_on, run_until_signal
+from ringward.cli.terminal import TextTable, console, give_up, say, stdout_is_terminal
 from ringward.local.postgres_server import PostgresMissing
 
 _SECRETS = ("--token", "--spicedb-key")
@@ -79,10 +79,10 @@ def run_bench(options: BenchOptions, *, output: Path, targets_file: Path | None,
             _write_report(results, compared, output)
     for table in share_tables(results, targets):
         say(f"\n{table.title}")
-        TextTable(table.columns, table.rows, numbers=frozenset(range(2, len(table.columns) - 1))).print()
+        TextTable(table.columns, table.rows, right_aligned=frozenset(range(2, len(table.columns) - 1))).print()
     for table in filter(None, (*scale_out_tables(results.rows), overload_table(results.rows))):
         say(f"\n{table.title}")
-        TextTable(table.columns, table.rows, numbers=frozenset(range(2, len(table.columns)))).print()
+        TextTable(table.columns, table.rows, right_aligned=frozenset(range(2, len(table.columns)))).print()
     if is_check:
         for result in compared:
             if not result.is_failure:
@@ -107,7 +107,9 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
     measured = [(row.workload, figures) for row in results.rows if (figures := medians_of(row))]
     if rows := [(workload, *(FIGURES[name].text(figures[name]) for name in names)) for workload, figures in measured]:
         say("")
-        TextTable(("workload", *(FIGURES[name].title for name in names)), rows, numbers=frozenset(range(1, 7))).print()
+        TextTable(
+            ("workload", *(FIGURES[name].title for name in names)), rows, right_aligned=frozenset(range(1, 7))
+        ).print()
     for row in results.rows:
         failures: Counter[str] = Counter()
         for sample in row.samples:
@@ -174,7 +176,7 @@ def run_application(*, rows: int, baseline: Path | None) -> int:
     async def measure(stop: asyncio.Event) -> None:
         nonlocal is_complete
         figures = application.measure(Path(folder), rows=rows, baseline=baseline)
-        with suppress(ToldToStop):
+        with suppress(StopRequested):
             async with cancel_on(stop), aclosing(figures):
                 async for figure in figures:
                     target = ""
@@ -229,11 +231,11 @@ def _measure(
                     results.measures[f"ringward: {MEASURE}"] = await bytes_per_answer()
                     results.measures[f"ringward: {KEY_COST}"] = scoped_key_cost_us()
                 await Runner(options, results, problems, ProgressBar(progress), Path(folder)).run(workloads, systems)
-        except ToldToStop:
+        except StopRequested:
             is_stopped = True
 
     with (
-        Progress(*columns, console=console(), disable=not is_watched(), transient=True) as progress,
+        Progress(*columns, console=console(), disable=not stdout_is_terminal(), transient=True) as progress,
         tempfile.TemporaryDirectory(prefix="ringward-bench-") as folder,
     ):
         # On uvloop, gRPC prints a warning for each program that is started.

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 _SERVER_S = 30.0
 _NODE_S = 60.0  # nodes first migrate the database and find each other
 _RING_S = 30.0
-_LOOK_AGAIN_S = 0.2
+_POLL_INTERVAL_S = 0.2
 # Runs this installation, not whichever `ringward` is on the path.
 _RINGWARD = (sys.executable, "-c", "from ringward.cli.main import main; main()")
 
@@ -58,10 +58,10 @@ def local_cluster(once: bool) -> None:
     except Misconfigured as error:
         give_up(str(error))
     with tempfile.TemporaryDirectory(prefix="ringward-cluster-", ignore_cleanup_errors=True) as folder:
-        run_until_signal(partial(_run_unless_told, file, programs, ClusterLayout.of(Path(folder)), once))
+        run_until_signal(partial(_run_until_stopped, file, programs, ClusterLayout.of(Path(folder)), once))
 
 
-async def _run_unless_told(
+async def _run_until_stopped(
     file: ValidationFile, programs: Programs, layout: ClusterLayout, once: bool, stop: asyncio.Event
 ) -> None:
     """Run the cluster until it ends or a signal arrives, which may be during its start.
@@ -69,10 +69,10 @@ async def _run_unless_told(
     All child processes have ended when this returns.
     """
     async with asyncio.TaskGroup() as group:
-        told = group.create_task(stop.wait())
+        stopping = group.create_task(stop.wait())
         cluster = group.create_task(_run_cluster(file, programs, layout, once))
-        await asyncio.wait((told, cluster), return_when=asyncio.FIRST_COMPLETED)
-        told.cancel()
+        await asyncio.wait((stopping, cluster), return_when=asyncio.FIRST_COMPLETED)
+        stopping.cancel()
         cluster.cancel()
 
 
@@ -85,7 +85,7 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Cluster
         await _start_servers(stack, programs, layout)
         nodes = [await stack.enter_async_context(_node(layout, node)) for node in layout.nodes]
         # The stack would stop the nodes one after the other. This callback runs first, and signals them all.
-        stack.callback(_tell_to_stop, nodes)
+        stack.callback(_request_stop_of_all, nodes)
         for node, started in zip(layout.nodes, nodes, strict=True):
             await started.wait_until_listening(node.ports.grpc, within_s=_NODE_S)
         await _wait_for_ring(layout)
@@ -103,8 +103,8 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Cluster
         say(f"\n$ ringward cluster status {options}", style="bold")
         status_tables(found)[0].print()
         if not once:
-            _tell(layout, nodes)
-            await _tell_who_ends(nodes)
+            _print_guide(layout, nodes)
+            await _report_exits(nodes)
 
 
 async def _start_servers(stack: AsyncExitStack, programs: Programs, layout: ClusterLayout) -> None:
@@ -136,10 +136,10 @@ async def _node(layout: ClusterLayout, node: NodeLayout) -> AsyncIterator[ChildP
         yield started
 
 
-def _tell_to_stop(nodes: list[ChildProcess]) -> None:
+def _request_stop_of_all(nodes: list[ChildProcess]) -> None:
     """Signal all nodes, so that they stop concurrently."""
     for node in nodes:
-        node.tell_to_stop()
+        node.request_stop()
 
 
 async def _wait_for_ring(layout: ClusterLayout) -> None:
@@ -152,7 +152,7 @@ async def _wait_for_ring(layout: ClusterLayout) -> None:
         async with asyncio.timeout(_RING_S):
             for node in layout.nodes:
                 while not await _sees_all(layout, node):  # noqa: ASYNC110 - it is another process that knows
-                    await asyncio.sleep(_LOOK_AGAIN_S)
+                    await asyncio.sleep(_POLL_INTERVAL_S)
     except TimeoutError:
         raise Unavailable(f"the nodes have not found each other within {_RING_S:g} s") from None
 
@@ -170,7 +170,7 @@ async def _described(layout: ClusterLayout, node: NodeLayout) -> list[NodeReport
     return list(await cluster_admin_of(cluster_access(configuration)).describe(with_others=True))
 
 
-def _tell(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
+def _print_guide(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
     """Print the addresses of the cluster, and some commands to try."""
     first, second, third = layout.nodes
     say("\nWhere it is:", style="bold")
@@ -190,15 +190,15 @@ def _tell(layout: ClusterLayout, nodes: list[ChildProcess]) -> None:
     say("\nserving until Ctrl-C", style="bold")
 
 
-async def _tell_who_ends(nodes: list[ChildProcess]) -> None:
+async def _report_exits(nodes: list[ChildProcess]) -> None:
     """Print a line whenever a node ends, until cancelled."""
 
-    async def tell(node: ChildProcess) -> None:
+    async def report_exit(node: ChildProcess) -> None:
         code = await node.process.wait()
         how = f"was ended by {signal.Signals(-code).name}" if code < 0 else "has stopped"
         say(f"{node.name} {how}", style="yellow")
 
     async with asyncio.TaskGroup() as group:
         for node in nodes:
-            group.create_task(tell(node))
+            group.create_task(report_exit(node))
         await asyncio.Event().wait()

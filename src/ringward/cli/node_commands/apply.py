@@ -8,7 +8,7 @@ from contextlib import nullcontext
 import click
 import grpc
 
-from ringward.cli.arguments import TextForm, texts_to
+from ringward.cli.arguments import TextForm, parse_texts
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, ClientCommand, long_running
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.node_commands.warnings import (
@@ -55,7 +55,7 @@ def apply(
     No check sees the state between, and a relationship that is deleted and written again stays as it is. A PATTERN
     (see `ringward data read --help`) must have the id of an entity or of a subject.
     """
-    written = list(texts_to(parse_item, write))
+    written = list(parse_texts(parse_item, write))
     # The command before the pipe may have failed. Going on would turn a replacement into a deletion.
     if write and not written:
         raise click.UsageError("standard input is empty, so nothing was changed; to only delete, leave out --write")

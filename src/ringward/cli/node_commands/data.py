@@ -12,7 +12,7 @@ import click
 import grpc
 
 from ringward.api.rest.json_form import to_object
-from ringward.cli.arguments import DURATION, MOMENT, TextForm, texts_to
+from ringward.cli.arguments import DURATION, MOMENT, TextForm, parse_texts
 from ringward.cli.node_commands.apply import apply
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, connected_to, long_running
 from ringward.cli.node_commands.output import (
@@ -119,7 +119,7 @@ def write(
 
     Exit code: 0 on success, 2 on error.
     """
-    stored = list(texts_to(parse_item, texts))
+    stored = list(parse_texts(parse_item, texts))
     if (period := _period_of(start, end, duration)) != ALWAYS:
         stored = [_timed(item, period) for item in stored]
     token = write_items(node, node.tenant, stored)

@@ -228,8 +228,10 @@ def _show(node: NodeClient, record_id: str, output: str) -> None:
     decision = found[0]
     explanation, notes = _explained(node, decision)
     if output != "text":
-        told = json_format.MessageToDict(explanation, preserving_proto_field_name=True) if explanation else None
-        print_one({"decision": _value_of(decision), "explanation": told, "notes": notes}, "", output)
+        explanation_value = (
+            json_format.MessageToDict(explanation, preserving_proto_field_name=True) if explanation else None
+        )
+        print_one({"decision": _value_of(decision), "explanation": explanation_value, "notes": notes}, "", output)
         return
     for line in _lines_of(decision):
         say_line(line)

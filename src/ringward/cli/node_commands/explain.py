@@ -14,7 +14,7 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TextForm
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_one
-from ringward.cli.node_commands.questions import DENIED, context_of, context_options, first_known, readings
+from ringward.cli.node_commands.questions import DENIED, ask_first_known, context_of, context_options, parse_question
 from ringward.cli.terminal import say
 from ringward.convert import context_to_proto, tuple_to_proto
 from ringward.model.attributes import Attribute
@@ -77,11 +77,11 @@ def explain(node: NodeClient, question: Sequence[str], output: str, **given: Any
     if len(question) not in (1, 3):
         raise click.UsageError(f"expected a question such as user:ann view document:plan, got {' '.join(question)!r}")
     try:
-        questions = readings(question, RelationTuple.parse)
+        questions = parse_question(question, RelationTuple.parse)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     request = _request(node.tenant, **given)
-    answer = first_known(questions, partial(_ask, node, request))
+    answer = ask_first_known(questions, partial(_ask, node, request))
     if output != "text":
         print_one(to_object(answer), "", output)
     else:

@@ -12,7 +12,7 @@ import click
 import grpc
 from google.protobuf.json_format import MessageToDict
 
-from ringward.cli.arguments import TextForm, texts_to
+from ringward.cli.arguments import TextForm, parse_texts
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import (
     list_output_option,
@@ -127,7 +127,7 @@ def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> 
 
     def answers() -> Iterator[tuple[RelationTuple, str]]:
         for forms in _questions(texts):
-            question, is_allowed = first_known(forms, asker.answer)
+            question, is_allowed = ask_first_known(forms, asker.answer)
             results.append(is_allowed)
             yield question, "allowed" if is_allowed else "denied"
 
@@ -160,7 +160,7 @@ def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) ->
     Exit code: 0 on success, also if nothing is found; 2 on error.
     """
     try:
-        found = _found(_Asker.of(node, given), texts)
+        found = _run_lookup(_Asker.of(node, given), texts)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     if not print_list(found, text=str, value=str, output=output, is_replaced=lambda: node.deviations.is_token_replaced):
@@ -188,13 +188,13 @@ def list_filter(node: NodeClient, texts: Sequence[str], columns: Sequence[str], 
     Exit code: 0 on success, 2 on error.
     """
     try:
-        forms = [each for each in readings(texts, DataPattern.parse) if each.relation and each.subject_id]
+        forms = [each for each in parse_question(texts, DataPattern.parse) if each.relation and each.subject_id]
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     forms = [each for each in forms if not each.entity_id]
     if len(texts) not in (1, 3) or not forms:
         raise click.UsageError(f"expected a question such as document#view@user:ann, got {' '.join(texts)!r}")
-    response = first_known(forms, partial(_Asker.of(node, given).filter, columns=columns))
+    response = ask_first_known(forms, partial(_Asker.of(node, given).filter, columns=columns))
     is_replaced = node.deviations.is_token_replaced
     if given["snap_token"] not in ("", response.snap_token) and not is_replaced:
         warn("a filter always shows the newest state; --at only makes sure that it is not older than the token")
@@ -334,7 +334,7 @@ def _first_page(found: Iterator[LookupSubjectsResponse]) -> LookupSubjectsRespon
         return None
 
 
-def _found(asker: _Asker, texts: Sequence[str]) -> Iterable[str]:
+def _run_lookup(asker: _Asker, texts: Sequence[str]) -> Iterable[str]:
     """Run the lookup that the words ask for, and return its results.
 
     Raises:
@@ -347,12 +347,12 @@ def _found(asker: _Asker, texts: Sequence[str]) -> Iterable[str]:
             found = (list(asker.permissions(EntityRef.parse(one), SubjectRef.parse(other))) for one, other in pairs)
             return next(filter(None, found), [])
         case [_] | [_, _, _]:
-            return first_known(readings(texts, DataPattern.parse), partial(_listed, asker))
+            return ask_first_known(parse_question(texts, DataPattern.parse), partial(_look_up_ids, asker))
         case _:
             raise InvalidRequest(f"expected one question, got {' '.join(texts)!r}")
 
 
-def _listed(asker: _Asker, asked: DataPattern) -> Iterator[str]:
+def _look_up_ids(asker: _Asker, asked: DataPattern) -> Iterator[str]:
     """Look up entities or subjects, depending on which id is left out."""
     if asked.relation and asked.subject_id and not asked.entity_id:
         found = asker.entities(asked)
@@ -366,7 +366,7 @@ def _listed(asker: _Asker, asked: DataPattern) -> Iterator[str]:
     return chain(list(islice(found, 1)), found)
 
 
-def readings(texts: Sequence[str], parse: Callable[[str], _T]) -> Sequence[_T]:
+def parse_question(texts: Sequence[str], parse: Callable[[str], _T]) -> Sequence[_T]:
     """Parse a question of one or three words, and return each way in which it can be read.
 
     Three words are read first with the subject at the front, then with the subject at the end.
@@ -387,7 +387,7 @@ def readings(texts: Sequence[str], parse: Callable[[str], _T]) -> Sequence[_T]:
     return found
 
 
-def first_known(questions: Sequence[_T], ask: Callable[[_T], _R]) -> _R:
+def ask_first_known(questions: Sequence[_T], ask: Callable[[_T], _R]) -> _R:
     """Ask each reading of a question in turn, and return the first answer whose names the schema knows.
 
     Raises:
@@ -413,10 +413,10 @@ def _questions(texts: Sequence[str]) -> Iterator[Sequence[RelationTuple]]:
     # Three words are one question if the middle one is a permission, which never has a colon.
     if len(texts) == 3 and ":" not in texts[1]:
         try:
-            return iter([readings(texts, RelationTuple.parse)])
+            return iter([parse_question(texts, RelationTuple.parse)])
         except InvalidRequest as error:
             raise click.UsageError(str(error)) from error
-    return ([question] for question in texts_to(RelationTuple.parse, texts))
+    return ([question] for question in parse_texts(RelationTuple.parse, texts))
 
 
 def _subject(asked: RelationTuple | DataPattern) -> base_pb2.Subject:

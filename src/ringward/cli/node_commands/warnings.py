@@ -81,7 +81,7 @@ def stored_warnings(node: NodeClient, schema: CompiledSchema) -> Iterator[str]:
     """Yield a warning for each relation with a stored ``*`` that a new schema takes as a plain id or new wildcard."""
     targets = (one for entity in schema.entities.values() for targets in entity.relations.values() for one in targets)
     kinds = {target.type for target in targets if not target.relation} | schema.wildcard_types
-    with _as_far_as_permitted():
+    with _ignore_failed_reads():
         found = (read_items(node, DataPattern(subject_type=kind, subject_id=WILDCARD)) for kind in sorted(kinds))
         # Read a bounded number of rows for each subject type: this is only a warning.
         rows = _one_per_relation(row for stored in found for row in islice(stored, 10 * PAGE_SIZE))
@@ -105,7 +105,7 @@ def _one_per_relation(items: Iterable[DataItem]) -> list[RelationTuple]:
 
 
 @contextmanager
-def _as_far_as_permitted() -> Iterator[None]:
+def _ignore_failed_reads() -> Iterator[None]:
     """End the block silently at a failed read, unless the node is unavailable.
 
     A caller that may only write must not fail because of a warning.

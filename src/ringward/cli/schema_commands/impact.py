@@ -113,10 +113,10 @@ def read_impacts(node: NodeClient, text: str, version: str, options: ImpactOptio
     # Begin with an empty response, so that the bar always has a last one to read.
     responses = [pb.CompareSchemaResponse()]
     try:
-        with progress_bar(lambda: "comparing access", share=lambda: responses[-1].progress or None) as tell:
+        with progress_bar(lambda: "comparing access", share=lambda: responses[-1].progress or None) as update_progress:
             for response in comparison_of(node, text, version, options):
                 responses.append(response)
-                tell()
+                update_progress()
     except CallFailed as error:
         problem = unknown_access(error)
         if options.may_fail or error.code not in REFUSALS:

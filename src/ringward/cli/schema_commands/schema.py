@@ -25,7 +25,7 @@ from ringward.cli.schema_commands.impact import (
 )
 from ringward.cli.schema_commands.rollout.options import pop_rollout_options, rollout_options
 from ringward.cli.schema_commands.rollout.run import Rollout
-from ringward.cli.schema_commands.sources import compiled_in, schema_argument, schema_in
+from ringward.cli.schema_commands.sources import compile_or_exit, load_schema, schema_argument
 from ringward.cli.schema_commands.types import types
 from ringward.cli.terminal import give_up, say, warn
 from ringward.model.errors import InvalidSchema, LimitExceeded
@@ -93,7 +93,7 @@ def write(
     differs from the others' are named and left out, with exit code 4.
     """
     many = pop_rollout_options(more)
-    composed = schema_in(sources, translates=dry_run, tenant="" if many else node.tenant)
+    composed = load_schema(sources, translates=dry_run, tenant="" if many else node.tenant)
     text = composed.text
     options = ImpactOptions(**more)
     if not (dry_run or options.may_fail):
@@ -116,7 +116,7 @@ def write(
             _report_orphans(node, compiled, must_fit=fail_on_orphans)
         if options.may_fail:
             # Comparing access needs a valid schema, so end with its errors if it has any.
-            compiled_in(composed, compiled)
+            compile_or_exit(composed, compiled)
             impacts = read_impacts(node, text, "", options) or ()
             if violations := options.violations(impacts):
                 print_impacts(impacts, options, is_error=True)
@@ -126,7 +126,7 @@ def write(
         except CallFailed:
             if not compiled:
                 # Report all errors of the schema: the node names only the first.
-                compiled_in(composed)
+                compile_or_exit(composed)
             raise
     print_one({"schema_version": version}, version, output)
 
@@ -185,7 +185,7 @@ def diff(node: NodeClient, sources: Sequence[str], version: str, output: str, **
     3 a --fail-on option applies, 4 one of many tenants has a schema that differs from the others'.
     """
     many = pop_rollout_options(more)
-    composed = schema_in(sources)
+    composed = load_schema(sources)
     if many:
         Rollout(options=many, impact=ImpactOptions(**more), output=output, dry_run=True).run(node, composed)
         return
@@ -201,7 +201,7 @@ def _is_unchanged(stored: str, text: str) -> bool:
 def _compile_and_warn(node: NodeClient, composed: ComposedSchema) -> CompiledSchema | None:
     """Compile the schema and print its warnings; return None if a schema that is sent verbatim does not compile."""
     try:
-        compiled = composed.compile() if composed.is_verbatim else compiled_in(composed)
+        compiled = composed.compile() if composed.is_verbatim else compile_or_exit(composed)
     except (InvalidSchema, LimitExceeded):
         return None  # the command reports it
     for warning in chain(map(str, composed.warnings(compiled)), stored_warnings(node, compiled)):
@@ -252,7 +252,7 @@ def _compare(
     """Print the differences from a stored version, and end the command with the exit code of ``diff``."""
     before = read_schema(node, version)
     text = composed.text
-    draft = compiled_in(composed, draft)
+    draft = compile_or_exit(composed, draft)
     changes = changes_between(before, schema_to_proto(draft))
     is_first = not before.entity_definitions
     # A first schema is compared with itself, for lack of a stored one.

@@ -24,7 +24,7 @@ from ringward.validation.schema_files import is_folder, read_schema_files
 schema_argument = click.argument("sources", type=DOCUMENT_PATH, nargs=-1, required=True, metavar="FILE|FOLDER|URL...")
 
 
-def schema_in(
+def load_schema(
     sources: Sequence[str], *, translates: bool = True, code: int = FAILED, tenant: str = ""
 ) -> ComposedSchema:
     """Read a schema from files and folders, a validation file, or another system's store.
@@ -53,7 +53,7 @@ def schema_in(
         return ComposedSchema([SchemaFile(document.place, translated, None)] if translated else schema_of(document))
 
 
-def compiled_in(
+def compile_or_exit(
     schema: ComposedSchema, compiled: CompiledSchema | None = None, *, code: int = FAILED
 ) -> CompiledSchema:
     """Return the compiled schema, or end the command if a node would refuse it.

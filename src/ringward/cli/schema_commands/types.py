@@ -8,11 +8,11 @@ import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED
-from ringward.cli.schema_commands.sources import compiled_in, schema_argument, schema_in
+from ringward.cli.schema_commands.sources import compile_or_exit, load_schema, schema_argument
 from ringward.cli.terminal import give_up
 from ringward.model.errors import InvalidRequest
 from ringward.schema.codegen import NOTICE, go, python, typescript
-from ringward.text.text_file import written_text
+from ringward.text.text_file import open_text_writer
 
 OUT_OF_DATE = 1
 
@@ -45,7 +45,7 @@ def types(
     for option, value in (("--package", package), ("--module", module)):
         if value is not None and language != "go":
             raise click.UsageError(f"{option} is for --language go")
-    schema = compiled_in(schema_in(sources))
+    schema = compile_or_exit(load_schema(sources))
     try:
         if language == "go":
             code = go.render(schema, package=package or "schema", module="ringward" if module is None else module)
@@ -69,5 +69,5 @@ def _update(output: str, code: str, *, is_check: bool) -> None:
         give_up(f"{output} is {'out of date' if present else 'missing'}; run this without --check", code=OUT_OF_DATE)
     if present.strip() and NOTICE not in present:
         give_up(f"{output} was not written by this command; remove it, or choose another file", code=FAILED)
-    with written_text(output) as emit:
+    with open_text_writer(output) as emit:
         emit(code)

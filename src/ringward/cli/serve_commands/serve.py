@@ -14,10 +14,10 @@ import click
 import structlog
 
 from ringward.cli.running import (
-    ToldToStop,
+    StopRequested,
     cancel_on,
-    open_many_files,
-    output_without_waiting,
+    nonblocking_output,
+    raise_open_file_limit,
     run_until_signal,
 )
 from ringward.cli.serve_commands.hangup import on_hangup
@@ -62,10 +62,10 @@ def serve(config: Path | None, **given: Sequence[str]) -> None:
         give_up(*error.problems)
     drop_unusable_variables(os.environ)
     is_json = configuration.text("logger.output") == "json"
-    with output_without_waiting():
+    with nonblocking_output():
         tap = LogTap() if settings.telemetry.logs else None
         start_logs(LogLevel.parse(configuration.text("logger.level")), is_json=is_json, tap=tap)
-        open_many_files()
+        raise_open_file_limit()
         run_until_signal(partial(_serve, configuration, settings, tap))
 
 
@@ -140,7 +140,7 @@ async def _serve(configuration: Configuration, settings: NodeSettings, tap: LogT
         try:
             async with cancel_on(stop):
                 node = await stack.enter_async_context(open_node(settings, tap))
-        except ToldToStop:
+        except StopRequested:
             log.info("told to stop before the node was started")
             return
         if reopen := node.reopen_decision_log:

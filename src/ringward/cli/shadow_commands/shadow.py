@@ -18,7 +18,7 @@ import msgpack
 from ringward.cli.ignored_options import is_given, warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
 from ringward.cli.node_commands.output import format_options
-from ringward.cli.running import open_many_files, output_without_waiting, run_until_signal
+from ringward.cli.running import nonblocking_output, raise_open_file_limit, run_until_signal
 from ringward.cli.shadow_commands.shadow_process import DIFFERENT
 from ringward.cli.terminal import give_up, require_unix, say_line
 from ringward.node_access.connection import NodeAccess, NodeClient
@@ -140,8 +140,8 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
             say_line(f"error: {error}", style="red", is_error=True)
             codes.append(FAILED)
 
-    with output_without_waiting():
-        open_many_files()
+    with nonblocking_output():
+        raise_open_file_limit()
         run_until_signal(run)
     raise click.exceptions.Exit(*codes)
 

@@ -24,12 +24,12 @@ from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.data_text import DataItem
 from ringward.schema.syntax.printer import shown_text
 from ringward.text.documents import STANDARD_INPUT
-from ringward.text.text_file import Emit, written_text
+from ringward.text.text_file import Emit, open_text_writer
 from ringward.transfer.backup.catalog import list_tenant_ids
 from ringward.transfer.backup.export_file import ExportRun, write_export
 from ringward.transfer.backup.state import Omission, TenantState, client_for, read_state
 
-_TELL_EVERY = 1000
+_PROGRESS_EVERY_ROWS = 1000
 _VALIDATION_SUFFIXES = (".yaml", ".yml")
 
 _EPILOG = """\b
@@ -113,7 +113,7 @@ def _export(node: NodeClient, file: str, *, bundles: Sequence[str], run: ExportR
     if Omission.SNAPSHOT in state.gaps:
         warn(f"{node.address} gives no snap token for tenant {state.id!r}: the export may not show a single moment")
     counted = replace(state, read_rows=lambda: _with_progress(state.read_rows()))
-    with written_text(file) as emit:
+    with open_text_writer(file) as emit:
         if file.endswith(_VALIDATION_SUFFIXES):
             _write_yaml(counted, emit)
             return
@@ -124,11 +124,11 @@ def _export(node: NodeClient, file: str, *, bundles: Sequence[str], run: ExportR
 
 def _with_progress(rows: Iterator[DataItem]) -> Iterator[DataItem]:
     count = 0
-    with progress_shown(lambda: count, done="exported") as tell:
+    with progress_shown(lambda: count, done="exported") as update_progress:
         for count, item in enumerate(rows, 1):
             yield item
-            if count % _TELL_EVERY == 0:
-                tell()
+            if count % _PROGRESS_EVERY_ROWS == 0:
+                update_progress()
 
 
 def _write_yaml(state: TenantState, emit: Emit) -> None:

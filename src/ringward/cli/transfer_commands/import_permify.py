@@ -29,7 +29,7 @@ DIFFERENT = 1
 _ROUND_S = 1.0
 _MAX_PAUSE_S = 10.0
 _SHARE_OF_TIME = 0.1  # the fraction of time for which rounds may keep Permify's database busy
-_TELL_EVERY_S = 10.0
+_PRINT_EVERY_S = 10.0
 _MAX_LISTED = 1000
 
 
@@ -47,15 +47,15 @@ def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, fo
             # Connect outside the retry loop, so that a wrong address fails at once.
             database.connect()
             mirror = Mirror(node, database.place, options, progress=progress_shown)
-            attempts = _Attempts(database)
+            retrier = _Retrier(database)
             if not options.is_dry_run:
-                attempts.make(lambda snapshot: mirror.resume(snapshot, from_start=from_start))
+                retrier.run(lambda snapshot: mirror.resume(snapshot, from_start=from_start))
             is_resumed = mirror.is_resumed
             if is_resumed and not from_start:
                 say("going on from the last run; --from-start begins anew", is_error=True)
-            reports = _follow(mirror, attempts) if follow else _finish(mirror, attempts, compares_all=False)
+            reports = _follow(mirror, retrier) if follow else _finish(mirror, retrier, compares_all=False)
             if follow or is_resumed or options.reconciles:
-                _tell_changes(mirror)
+                _print_changes(mirror)
     except UnusableFile as error:
         give_up(*error.problems, code=FAILED)
     except PermifyAway as error:
@@ -76,20 +76,20 @@ def _conclude(mirror: Mirror, reports: Sequence[TenantReport]) -> None:
         raise click.exceptions.Exit(DIFFERENT)
 
 
-class _Attempts:
+class _Retrier:
     """Retries work on the newest snapshot while the database or the node is unavailable.
 
     Attributes:
-        is_patient: Retry without limit, instead of for about a minute.
+        retries_forever: Retry without limit, instead of for about a minute.
         stopped: Ends the retries when it is set.
     """
 
     def __init__(self, database: PermifyDatabase) -> None:
-        self.is_patient = False
+        self.retries_forever = False
         self.stopped = Event()
         self._database = database
 
-    def make(self, work: Callable[[PermifySnapshot], None]) -> None:
+    def run(self, work: Callable[[PermifySnapshot], None]) -> None:
         """Run the work on a new snapshot, and retry after transient errors.
 
         Raises:
@@ -103,7 +103,7 @@ class _Attempts:
             except (PermifyAway, CallFailed) as error:
                 if isinstance(error, CallFailed) and error.code not in TRANSIENT:
                     raise
-                if failures >= len(PAUSES_S) and not self.is_patient:
+                if failures >= len(PAUSES_S) and not self.retries_forever:
                     raise
                 if failures == 0:
                     say_line(f"{error}; trying again", style="yellow", is_error=True)
@@ -114,32 +114,32 @@ class _Attempts:
                 return
 
 
-def _follow(mirror: Mirror, attempts: _Attempts) -> Sequence[TenantReport]:
+def _follow(mirror: Mirror, retrier: _Retrier) -> Sequence[TenantReport]:
     """Import, copy further changes until a signal arrives, then compare."""
-    attempts.make(mirror.update)
-    attempts.is_patient = True
-    with _stopped_by_signal(attempts.stopped):
+    retrier.run(mirror.update)
+    retrier.retries_forever = True
+    with _stopped_by_signal(retrier.stopped):
         say("following: Ctrl-C ends it with a comparison", is_error=True)
-        told = (0, 0)
-        told_at_s = time.monotonic()
+        printed = (0, 0)
+        printed_at_s = time.monotonic()
         pause_s = _ROUND_S
-        while not attempts.stopped.wait(pause_s):
+        while not retrier.stopped.wait(pause_s):
             begun_s = time.monotonic()
-            attempts.make(mirror.update)
+            retrier.run(mirror.update)
             now_s = time.monotonic()
             pause_s = min(max(_ROUND_S, (now_s - begun_s) / _SHARE_OF_TIME), _MAX_PAUSE_S)
-            if mirror.changes != told and now_s - told_at_s > _TELL_EVERY_S:
-                told = mirror.changes
-                told_at_s = now_s
-                _tell_changes(mirror)
+            if mirror.changes != printed and now_s - printed_at_s > _PRINT_EVERY_S:
+                printed = mirror.changes
+                printed_at_s = now_s
+                _print_changes(mirror)
         # The last round may retry again, but only for a limited time.
-        attempts.is_patient = False
-        attempts.stopped.clear()
+        retrier.retries_forever = False
+        retrier.stopped.clear()
         say("stopping: taking over the last changes, then comparing; Ctrl-C again leaves at once", is_error=True)
-        return _finish(mirror, attempts, compares_all=True)
+        return _finish(mirror, retrier, compares_all=True)
 
 
-def _finish(mirror: Mirror, attempts: _Attempts, *, compares_all: bool) -> Sequence[TenantReport]:
+def _finish(mirror: Mirror, retrier: _Retrier, *, compares_all: bool) -> Sequence[TenantReport]:
     """Update and verify all tenants at one snapshot."""
     reports: list[TenantReport] = []
 
@@ -147,7 +147,7 @@ def _finish(mirror: Mirror, attempts: _Attempts, *, compares_all: bool) -> Seque
         mirror.update(snapshot)
         reports[:] = mirror.verify(snapshot, compares_all=compares_all)
 
-    attempts.make(finish)
+    retrier.run(finish)
     return reports
 
 
@@ -159,7 +159,7 @@ def _print_report(report: TenantReport) -> bool:
     return is_equal and not report.problems
 
 
-def _tell_changes(mirror: Mirror) -> None:
+def _print_changes(mirror: Mirror) -> None:
     written, deleted = mirror.changes
     say(f"changes taken over: {written} written, {deleted} deleted", is_error=True)
 
@@ -183,12 +183,12 @@ def _stopped_by_signal(stopped: Event) -> Iterator[None]:
     """Have the first SIGINT or SIGTERM set the event, and a second one interrupt."""
 
     def stop(_number: int, _frame: FrameType | None) -> None:
-        if is_told:
+        if has_signalled:
             raise KeyboardInterrupt
-        is_told.append(True)
+        has_signalled.append(True)
         stopped.set()
 
-    is_told: list[bool] = []
+    has_signalled: list[bool] = []
     former = {number: signal.signal(number, stop) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         yield

@@ -14,7 +14,7 @@ from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.command import FAILED, ClientCommand, connected_to
 from ringward.cli.node_commands.output import format_options
 from ringward.cli.progress import progress_shown
-from ringward.cli.schema_commands.sources import compiled_in, schema_in
+from ringward.cli.schema_commands.sources import compile_or_exit, load_schema
 from ringward.cli.terminal import give_up, say
 from ringward.insight.replay.batches import replay_checks
 from ringward.insight.replay.comparison import ReplayComparison, ReplayedBatch
@@ -24,7 +24,7 @@ from ringward.insight.replay.reports import REPORTS, ReplayReport, form_of
 from ringward.insight.replay.summary import ReplaySummary
 from ringward.node_access.connection import NodeClient
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
-from ringward.text.text_file import written_text
+from ringward.text.text_file import open_text_writer
 
 FLIPPED = 1
 
@@ -72,9 +72,9 @@ def replay(
     schema = ""
     sources = [*filter(None, sources)]
     if sources:
-        composed = schema_in(sources)
+        composed = load_schema(sources)
         # Compile locally, so that errors are reported with their lines before any call is made.
-        compiled_in(composed)
+        compile_or_exit(composed)
         schema = composed.text
     reader = RecordReader(places, tenant=wanted_tenant, default_tenant=node.tenant)
     with ExitStack() as stack:
@@ -121,13 +121,13 @@ def _replay(
         others = f" of this tenant, but of {', '.join(sorted(reader.other_tenants))}" if reader.other_tenants else ""
         raise UnusableFile(f"there are no records{others}")
     comparison.ensure_possible(first)
-    with progress_shown(lambda: summary.counts.checks, done="replayed", share=reader.share_read) as tell:
+    with progress_shown(lambda: summary.counts.checks, done="replayed", share=reader.share_read) as update_progress:
 
         def settle(batch: ReplayedBatch) -> None:
             for flip in summary.add(batch):
                 for report in reports:
                     report.add(flip)
-            tell()
+            update_progress()
 
         replay_checks(chain([first], checks), comparison, settle, calls=calls)
     summary.cut = reader.cut
@@ -147,9 +147,9 @@ def _reports(files: Sequence[str], output: str) -> Iterator[Sequence[ReplayRepor
         with ExitStack() as stack:
             reports = []
             for place in dict.fromkeys(files):
-                reports.append(REPORTS[form_of(place)](stack.enter_context(written_text(place))))
+                reports.append(REPORTS[form_of(place)](stack.enter_context(open_text_writer(place))))
             if output != "text":
-                reports.append(REPORTS[output](stack.enter_context(written_text(STANDARD_INPUT))))
+                reports.append(REPORTS[output](stack.enter_context(open_text_writer(STANDARD_INPUT))))
             yield reports
     except OSError as error:
         # An error without a file name, such as a broken pipe, is left to the common exit codes.

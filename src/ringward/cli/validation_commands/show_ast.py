@@ -6,7 +6,7 @@ import click
 from google.protobuf import json_format
 
 from ringward.api.convert_schema import schema_to_proto
-from ringward.cli.schema_commands.sources import compiled_in, schema_argument, schema_in
+from ringward.cli.schema_commands.sources import compile_or_exit, load_schema, schema_argument
 from ringward.text.escapes import printable_json
 
 _EPILOG = """\b
@@ -28,6 +28,6 @@ def show_ast(sources: tuple[str, ...], pretty: bool) -> None:
     FILE holds the schema alone, or is a validation file (YAML) with a schema in it. `-` is standard input.
     Several files, and the .perm files below a FOLDER, are composed into one schema.
     """
-    definition = schema_to_proto(compiled_in(schema_in(sources, translates=False, code=_INVALID), code=_INVALID))
+    definition = schema_to_proto(compile_or_exit(load_schema(sources, translates=False, code=_INVALID), code=_INVALID))
     # sorted, since protobuf maps have no order of their own and equal schemas should print alike
     click.echo(printable_json(json_format.MessageToJson(definition, indent=2 if pretty else None, sort_keys=True)))

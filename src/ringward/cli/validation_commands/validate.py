@@ -10,7 +10,7 @@ import click
 from rich.progress import track
 
 from ringward.cli.arguments import DOCUMENT_PATH
-from ringward.cli.terminal import console, is_watched, say, say_line, warn
+from ringward.cli.terminal import console, say, say_line, stdout_is_terminal, warn
 from ringward.model.errors import AuthzError, InvalidSchema
 from ringward.node.node import open_services
 from ringward.node.settings import NodeSettings
@@ -36,7 +36,7 @@ from ringward.validation.schema_files import is_folder, refuse_special_file
 
 UNUSABLE = 2  # the exit code for a file that cannot be run at all
 
-_LONG = 200  # from this many assertions on, a terminal shows a progress bar instead of every success
+_MIN_FOR_PROGRESS_BAR = 200  # from this many assertions on, a terminal shows a progress bar instead of every success
 
 _EPILOG = """\b
 Examples:
@@ -148,8 +148,8 @@ async def _settle_all(server: ServiceClient, assertions: Sequence[Assertion]) ->
 
     On a terminal, a long run shows a progress bar, and then only what did not pass.
     """
-    if not (is_watched() and len(assertions) >= _LONG):
-        return [outcome async for outcome in _told_one_by_one(server, assertions)]
+    if not (stdout_is_terminal() and len(assertions) >= _MIN_FOR_PROGRESS_BAR):
+        return [outcome async for outcome in _settle_and_print_each(server, assertions)]
     bar = track(assertions, description="checking", console=console(), transient=True)
     outcomes = [await settle(server, assertion) for assertion in bar]
     for outcome in outcomes:
@@ -158,7 +158,9 @@ async def _settle_all(server: ServiceClient, assertions: Sequence[Assertion]) ->
     return outcomes
 
 
-async def _told_one_by_one(server: ServiceClient, assertions: Sequence[Assertion]) -> AsyncIterator[AssertionResult]:
+async def _settle_and_print_each(
+    server: ServiceClient, assertions: Sequence[Assertion]
+) -> AsyncIterator[AssertionResult]:
     scenario = None
     kind = None
     for assertion in assertions:

@@ -26,7 +26,7 @@ from ringward.cli.schema_commands.rollout.common_schemas import ROLLED_BACK, Com
 from ringward.cli.schema_commands.rollout.options import RolloutOptions
 from ringward.cli.schema_commands.rollout.report import Tenants, lines_of
 from ringward.cli.schema_commands.rollout.tenants import UNUSABLE_SCHEMA, SchemaStatus, TenantRollout, fingerprint
-from ringward.cli.schema_commands.sources import compiled_in, schema_in
+from ringward.cli.schema_commands.sources import compile_or_exit, load_schema
 from ringward.cli.terminal import console, give_up, say, warn
 from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.schema.compiled import CompiledSchema
@@ -56,7 +56,7 @@ class Rollout:
 
     def run(self, node: NodeClient, composed: ComposedSchema) -> None:
         """Plan, compare and write, and end the command if its exit code is not 0."""
-        draft = compiled_in(composed)
+        draft = compile_or_exit(composed)
         for warning in composed.warnings(draft):
             warn(str(warning))
         tenants = self._plan(node, draft)
@@ -98,7 +98,7 @@ class Rollout:
 
         Ends the command if a tenant cannot be read, since its history could change the plan.
         """
-        previous = {fingerprint(compiled_in(schema_in([source])).text) for source in self.options.previous}
+        previous = {fingerprint(compile_or_exit(load_schema([source])).text) for source in self.options.previous}
         ids, has_unregistered = list_tenant_ids(node)
         if not has_unregistered:
             warn(f"{node.address} lists only tenants that were created: name any others with --tenant")
@@ -230,10 +230,10 @@ def _for_each(tenants: Tenants, step: Callable[[TenantRollout], None], activity:
     printed_s = monotonic()
     is_log = not console(is_error=True).is_terminal
     try:
-        with progress_bar(progress, share=lambda: done / len(tenants)) as tell:
+        with progress_bar(progress, share=lambda: done / len(tenants)) as update_progress:
             for _ in pool.map(attempt, tenants):
                 done += 1
-                tell()
+                update_progress()
                 if is_log and monotonic() - printed_s > _LINE_EVERY_S:
                     say(progress(), is_error=True)
                     printed_s = monotonic()
