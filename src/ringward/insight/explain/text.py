@@ -59,10 +59,9 @@ def text_of(explanation: Explanation) -> str:
     if explanation.obstacle:
         lines.append(f"To allow: {explanation.obstacle}")
     for number, proposal in enumerate(explanation.proposals):
+        label = "      or" if number else "To allow"
         if proposal.is_broad:
             label = " Broader"
-        else:
-            label = "      or" if number else "To allow"
         lines.append(f"{label}: {', '.join(_change_text(one, proposal) for one in proposal.changes)}")
         lines += (_INDENT + line for line in effect_lines(proposal, explanation.question.subject))
     if explanation.latest_schema_version:
