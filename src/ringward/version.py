@@ -14,14 +14,14 @@ _VERSION = "0.5.0"
 
 
 def installed_version() -> str:
-    """The version of this code."""
+    """Return the version of this code."""
     return _VERSION
 
 
 def install_command(extra: str) -> str:
-    """The command that adds an extra to this installation, from the folder that it was installed from.
+    """Return the command that adds an extra to this installation, from the folder that it was installed from.
 
-    Ringward is in no package index, so its name alone would make pip fetch a package of somebody else.
+    Ringward is in no package index, so with its name alone pip would fetch somebody else's package.
     """
     pip = [sys.executable, "-m", "pip", "install"]
     try:

@@ -1,1 +1,15 @@
-"""The composition root: the only place that chooses classes and connects them."""
+"""Builds and runs a node: the composition root, which alone chooses implementations and connects them.
+
+The parts are opened as nested context managers, so they close in reverse order, also if the start fails. Optional
+dependencies, such as the PostgreSQL driver and OpenTelemetry, are imported only when the settings need them.
+
+    assembly       node.py wires everything from settings.py; stores.py, transports.py, check_stack.py,
+                   decision_log.py and erasure.py build one part each
+    cluster        cluster.py joins and leaves the ring, cluster_admin.py handles operators' commands
+    monitoring     operating.py serves metrics and health, metrics/ declares the metrics, exporting.py sends
+                   telemetry, load.py and activity.py report the load
+    upkeep         housekeeping.py removes old rows, memory.py tunes the process's memory
+    for commands   maintenance.py (migrations, repair), cluster_access.py (the peer port), simulation.py (a set clock)
+
+Start at ``open_node`` in node.py.
+"""

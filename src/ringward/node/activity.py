@@ -29,7 +29,7 @@ _STATM = Path("/proc/self/statm")
 
 
 class PeerTraffic(NamedTuple):
-    """Calls between a node and its peers; see ``LoadInterval``."""
+    """Counts of the calls between a node and its peers; see ``LoadInterval``."""
 
     forwarded: int = 0
     unanswered: int = 0
@@ -38,7 +38,12 @@ class PeerTraffic(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class CounterReading:
-    """The counters of a node at one time; see ``LoadInterval``. failures: errors and refusals, by status."""
+    """The counters of a node at one time; see ``LoadInterval``.
+
+    Attributes:
+        calls: The cumulative histogram of the durations of checks and lookups.
+        failures: Errors and refusals, by status.
+    """
 
     at_s: float
     calls: Sequence[int] = ()
@@ -52,7 +57,11 @@ class CounterReading:
 
 
 def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTraffic) -> CounterReading:
-    """The counters now. calls: None if they are not measured."""
+    """Return a reading of the counters.
+
+    Args:
+        calls: None if calls are not measured.
+    """
     buckets = list[int]()
     checks = 0
     failures = Counter[str]()
@@ -60,6 +69,7 @@ def read_counters(calls: CallMetrics | None, cache: CacheCounts, traffic: PeerTr
         rpcs = [rpc for (_, name), rpc in calls.seen.items() if name.startswith(_CHECKS_AND_LOOKUPS)]
         counts = [rpc.durations_s.up_to for rpc in rpcs]
         buckets = [sum(each[bucket] for each in counts) for bucket in range(len(SECONDS) + 1)]
+        # The last bucket counts all calls. A bulk call counts as its items instead.
         checks = buckets[-1] + calls.bulks.items - calls.bulks.calls
         failures = sum((Counter(rpc.codes) for rpc in rpcs), calls.bulks.failures.copy())
         del failures["OK"]
@@ -84,13 +94,13 @@ class ActivityLog:
         self._readings: deque[CounterReading] = deque(maxlen=_STEPS + 1)
 
     async def run(self) -> None:
-        """Take a reading at each step. Never ends."""
+        """Take a reading every ``STEP_S`` until cancelled."""
         while True:
             self._readings.append(self._read())
             await asyncio.sleep(STEP_S)
 
     def intervals(self, now: CounterReading) -> Sequence[LoadInterval]:
-        """The last minute up to a new reading, oldest first."""
+        """Return the intervals of the last minute up to a new reading, oldest first."""
         readings = [reading for reading in self._readings if reading.at_s < now.at_s]
         if len(readings) > 1 and now.at_s - readings[-1].at_s < STEP_S / 2:
             readings.pop()  # the rates of a very short interval are noise
@@ -116,7 +126,7 @@ def _between(before: CounterReading, after: CounterReading) -> LoadInterval:
 
 
 def _resident_bytes() -> int:
-    """The resident memory of this process; 0 if it cannot be read."""
+    """Return the resident memory of this process, or 0 if it cannot be read."""
     try:
         return int(_STATM.read_bytes().split()[1]) * mmap.PAGESIZE
     except OSError:

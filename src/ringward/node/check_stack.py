@@ -40,13 +40,20 @@ class CheckStack:
         is_placed_here: Callable[[str], bool] = lambda _: True,
         is_traced: bool = False,
     ) -> CheckStack:
-        """New parts with empty caches. is_placed_here: see ``Indexes``. is_traced: record reads as spans."""
+        """Create the parts over a store, with empty caches.
+
+        Args:
+            is_placed_here: Returns whether a tenant should be loaded on this node.
+            is_traced: Whether to record reads of the store as spans.
+        """
         heads = HeadTracker(
             storage,
             mark=storage.mark,
-            on_change=lambda tenant, changes: indexes.follow(tenant, changes),  # noqa: PLW0108 - they need each other
+            # The heads and the indexes need each other, so the lambda looks ``indexes`` up only when it is called.
+            on_change=lambda tenant, changes: indexes.follow(tenant, changes),  # noqa: PLW0108 - see above
             replica=replica_of(storage, settings.database),
         )
+        # A node that answers cheap checks itself also benefits from tenants that are placed on other nodes.
         fills_room = settings.cluster is not None and not settings.cluster.forwards_all
         indexes: Indexes = Indexes(
             storage, heads, settings.index_bytes, is_placed_here=is_placed_here, fills_room=fills_room
@@ -70,5 +77,9 @@ class CheckStack:
         return cls(heads, catalog, resolver, indexes, cache, Flights(), evaluator)
 
     def invoker(self, router: Router | None = None) -> Invoker:
-        """The entrance of the pipeline. router: in a cluster, for the calls of clients."""
+        """Return an invoker over these parts.
+
+        Args:
+            router: Forwards checks to their owners. Without one, all are answered here, as those from peers must be.
+        """
         return Invoker(self.resolver, router=router, cache=self.cache, flights=self.flights, evaluator=self.evaluator)

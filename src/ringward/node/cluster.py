@@ -1,4 +1,4 @@
-"""A node's membership in a cluster: it joins, takes over its share of the keys, and leaves."""
+"""Runs a node's membership in a cluster: it joins, takes over its share of the keys, and leaves."""
 
 from __future__ import annotations
 
@@ -52,20 +52,25 @@ log = structlog.get_logger(__name__)
 
 PEER_SETTINGS = PeerSettings()
 
+# Addresses that are reserved for documentation, and so reached only by the default route.
 _OUTSIDE = (
     ("192.0.2.1", socket.AF_INET),
     ("2001:db8::1", socket.AF_INET6),
-)  # for documentation
+)
 _MAX_TAKEN_OVER = 20_000  # hot questions, of all owners together
-_HEAD_AGE_S = 1.0  # after which a member reads the head without a call
-_LEAVING_S = 1.0  # for telling the other members
-_MAX_TENANTS = 2_000  # that are considered for a node that joins
+_HEAD_AGE_S = 1.0  # a member reads an older head again, even if no call needs it
+_LEAVING_S = 1.0  # the timeout for notifying the other members of a leave
+_MAX_TENANTS = 2_000  # busy tenants that are considered for a joining node
 
 
 class RingView:
-    """A node's view of the ring, which the check pipeline is built on. Raises Misconfigured, naming the value.
+    """A node's view of the ring, which is created before the check pipeline since that needs the placement.
 
-    info: this node as others see it once it serves.
+    Attributes:
+        info: This node as others see it once it serves.
+
+    Raises:
+        Misconfigured: A setting of the cluster is invalid. The message names the value.
     """
 
     def __init__(self, settings: NodeSettings, transports: Transports, tls: ListenerTls | None) -> None:
@@ -87,11 +92,16 @@ class RingView:
 
 
 class Cluster:
-    """A node among the others: it joins when ``running`` is entered, and leaves when told to or at the context's end.
+    """A node's part in a cluster: it joins when ``running`` is entered, and leaves on ``leave`` or at its end.
 
-    answering: what this node answers itself, and gives to others who come. reach: told how far it has come on its way
-    into the ring. stop: called when people want it to end. tracer: goes on with traces of its peers. own_share_ratio:
-    the part of the keys it owns, 0 to 1.
+    Args:
+        answering: The pipeline that answers checks locally, and whose hot entries joining nodes receive.
+        reach: Called with each status that the node reaches while it joins.
+        stop: Called when an operator drains the node.
+        tracer: Continues the traces of calls from peers.
+
+    Attributes:
+        own_share_ratio: The share of the keys that this node owns, from 0 to 1.
     """
 
     def __init__(
@@ -132,6 +142,7 @@ class Cluster:
             indexes=self._indexes,
             forwards_all=settings.forwards_all,
         )
+        # This invoker has no router, so a forwarded check is never forwarded again.
         local = answering.invoker()
         count_received = view.placement.count_received
         calls = PeerCalls(
@@ -166,14 +177,15 @@ class Cluster:
 
     @property
     def address(self) -> str:
-        """Where peers reach this node."""
+        """The address at which peers reach this node."""
         return self._info.member.address
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """A member while the context lasts: the body begins once the node has its place in the ring.
+        """Be a member while the context lasts; its body begins once the node has joined and warmed up.
 
-        Raises Unavailable if the peer port cannot be listened on.
+        Raises:
+            Unavailable: The peer port cannot be listened on.
         """
         await self._follow_database()
         await self._listener.listen(self._transport.address)
@@ -200,7 +212,10 @@ class Cluster:
             await self._listener.close(self._settings.grace_s)
 
     def leave(self) -> None:
-        """Hand the keys to the others. What is asked meanwhile is still answered. Idempotent."""
+        """Hand this node's keys over to the others, but keep answering the calls that still arrive.
+
+        Calling it again does nothing.
+        """
         if self._state is NodeState.LEAVING:
             return
         self._state = NodeState.LEAVING
@@ -210,10 +225,13 @@ class Cluster:
         log.info("leaving the cluster", address=self.address)
 
     async def _confirm_leave(self) -> None:
-        """Tell every member that this node leaves. One that has no stream to it would take its end for a crash."""
+        """Notify every member that this node leaves.
+
+        A member without a stream to this node has missed the announcement, and would take its end for a crash.
+        """
 
         async def tell(address: str) -> None:
-            with suppress(NoAnswer):  # also from a release without this call
+            with suppress(NoAnswer):  # also raised if the peer's release does not have this call
                 await self._peer_client.request(address, LEAVE, b"")
 
         others = [member.address for member in self.member_tracker.members if member.address != self.address]
@@ -222,7 +240,7 @@ class Cluster:
                 await all_results(map(tell, others))
 
     async def _join(self) -> None:
-        """Wait, but not for ever, until it is known who is there; then serve."""
+        """Wait a limited time for the member list, warm up, and then serve."""
         self._reach(NodeStatus.JOINING)
         try:
             async with asyncio.timeout(self._settings.joining_s):
@@ -245,8 +263,10 @@ class Cluster:
                 tenants = dict.fromkeys(name for each in found for name in each.tenants)
                 tenants |= dict.fromkeys(request.tenant for each in found for request in each.questions)
                 for name in tenants:
+                    # This node has no counts of its own yet, by which these tenants would be placed here.
                     self.router.placement.count_received(name)
-                    self.router.handover.watch(name)  # to know its holders if the load outlasts the warm-up
+                    # Find out who holds it, so that they can answer if loading takes longer than the warm-up.
+                    self.router.handover.watch(name)
                 await self.warm_up.load(tenants)
                 log.info("tenants were loaded", wanted=len(tenants), complete=self._indexes.tenants["complete"])
                 for address, (_, questions) in zip(others, found, strict=True):
@@ -258,6 +278,7 @@ class Cluster:
             log.warning("the warm-up failed", reason=str(error))
 
     async def _fetch(self, address: str, most: int) -> HotEntries:
+        """Return a peer's hot entries for this node; none if the peer does not answer."""
         try:
             return await self._peer_client.fetch_hot_entries(address, self._info.member, most)
         except NoAnswer as error:
@@ -265,12 +286,14 @@ class Cluster:
             return HotEntries([], [])
 
     async def _give(self, newcomer: Member, most: int) -> HotEntries:
+        """Return the busy tenants and hot questions of this node that a joining node will own."""
         ring = self.member_tracker.ring
         me = self._info.member
         placement = self.router.placement
         if self._settings.is_zonal and newcomer.zone != me.zone:
             return HotEntries([], [])
         others = [member for member in ring.members if member.address != newcomer.address]
+        # The newcomer is not in the ring yet, so build the ring as it will be.
         after = await asyncio.to_thread(Ring.of, [*others, newcomer], known=ring)
 
         def is_needed(request: CheckRequest) -> bool:
@@ -283,7 +306,8 @@ class Cluster:
     def _holdings(self, tenants: Sequence[str]) -> Holdings:
         holdings = self.router.handover.holdings(tenants)
         for name in holdings.loading:
-            self.router.placement.count_received(name)  # it stays placed here while peers withhold its checks
+            # Peers withhold a tenant's checks while it is loading. Count one, or it would cease to be placed here.
+            self.router.placement.count_received(name)
         return holdings
 
     async def _poll_database(self) -> None:
@@ -292,7 +316,10 @@ class Cluster:
             await self._follow_database()
 
     async def _follow_database(self) -> None:
-        """Notice an outage or another timeline, also while this node is idle or answers only peers from memory."""
+        """Read the head if it is old, and pass a change of the database on to the member tracker.
+
+        An idle node, or one that only answers peers from memory, would otherwise miss an outage or a new timeline.
+        """
         heads = self._heads
         if heads.age_within(_HEAD_AGE_S) is None:
             with suppress(AuthzError):
@@ -302,12 +329,14 @@ class Cluster:
             self.member_tracker.use_database(heads.database)
 
     async def _forget_who_has_gone(self) -> None:
+        """Drop the peers that are no longer members whenever the ring changes."""
         ring = self.member_tracker.ring
         while True:
             ring = await self.member_tracker.changed(ring)
             self.peers.keep_only({member.address for member in self.member_tracker.members})
 
     async def _weigh_own_share(self) -> None:
+        """Update ``own_share_ratio`` whenever the ring changes."""
         ring = self.member_tracker.ring
         while True:
             shares = await asyncio.to_thread(ring.shares)
@@ -318,12 +347,12 @@ class Cluster:
         return replace(self._info, state=self._state)
 
     def counts(self) -> NodeCounts:
-        """What it has counted since it started."""
+        """Return the node's counters since its start."""
         routing = replace(self.router.counts)
         return NodeCounts(self._cache.counts, routing, self.member_tracker.counts, self._service.answered)
 
     def traffic(self) -> PeerTraffic:
-        """The calls that it has exchanged with its peers since it started."""
+        """Return the counts of calls to and from peers since the start."""
         routing = self.router.counts
         return PeerTraffic(routing.passed_on + self.forwarder.reads, routing.unanswered, self._service.answered)
 
@@ -332,18 +361,18 @@ class Cluster:
 
 
 def address_of(settings: NodeSettings) -> str:
-    """The address at which peers reach a node of a cluster, which also names it."""
+    """Return the address at which peers reach a node of a cluster, which is also its name."""
     cluster = settings.cluster
     assert cluster, "only a node of a cluster has one"
     return cluster.advertise or joined_address(settings.host or own_host(), cluster.port)
 
 
 def own_host() -> str:
-    """The address of this machine on the interface of its default route; that of loopback if it has no route."""
+    """Return this machine's address on the interface of its default route, or loopback if it has none."""
     for address, family in _OUTSIDE:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             try:
-                probe.connect((address, 9))  # chooses the interface and sends nothing
+                probe.connect((address, 9))  # for UDP, this only chooses the interface and sends nothing
             except OSError:
                 continue
             return str(probe.getsockname()[0])

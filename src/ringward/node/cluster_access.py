@@ -1,4 +1,4 @@
-"""Connects the command line to a node's peer port; it is no member of the cluster."""
+"""Connects the command line to a node's peer port, without joining the cluster."""
 
 from __future__ import annotations
 
@@ -13,13 +13,16 @@ from ringward.cluster.peers.node_info import PROTOCOLS
 from ringward.cluster.peers.settings import PeerSettings
 from ringward.transport.grpcio import GrpcioTransport
 
-_NAME = "ringward cluster"  # in place of an address, in what nodes say of who asked
-_PATIENCE_S = 5.0  # people wait longer than nodes, who have another way
+_NAME = "ringward cluster"  # identifies the caller in the handshake, in place of an address
+_PATIENCE_S = 5.0  # longer than a node's connect timeout: unlike a node, an operator has no fallback
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterAccess:
-    """How a node's peer port is reached, and what opens it. key, tls, server_name: as in ``ClusterSettings``."""
+    """The address and credentials of a node's peer port.
+
+    The fields ``key``, ``tls`` and ``server_name`` are as in ``ClusterSettings``.
+    """
 
     address: str
     key: str = field(default="", repr=False)
@@ -28,7 +31,11 @@ class ClusterAccess:
 
 
 def cluster_admin_of(access: ClusterAccess) -> RemoteClusterAdmin:
-    """What people may ask of the node there. Raises Misconfigured, naming the file, for certificates of no use."""
+    """Return a client for the cluster commands of a node.
+
+    Raises:
+        Misconfigured: A certificate cannot be used. The message names the file.
+    """
     handshake = Handshake(_NAME, ClusterKey(access.key), PROTOCOLS)
     settings = PeerSettings(connecting_s=_PATIENCE_S)
     client = GrpcioTransport().client(settings.bounds, access.server_name)

@@ -35,12 +35,16 @@ _ASKED_AT_ONCE = 64
 
 
 class NodeClusterAdmin:
-    """Fulfils ``ClusterAdmin`` for one node.
+    """Implements ``ClusterAdmin`` for one node.
 
-    info, counts and load: what it says of itself now. stop: has it leave the cluster and end, as a signal would.
+    Args:
+        info: Returns the node's identity and current state.
+        counts: Returns its counters.
+        load: Returns its load, as ``LoadReporter.report`` does.
+        stop: Makes it leave the cluster and exit, as a signal would.
     """
 
-    def __init__(  # noqa: PLR0913 - all that people may want to know
+    def __init__(  # noqa: PLR0913 - everything that operators can ask about
         self,
         *,
         info: Callable[[], NodeInfo],
@@ -71,10 +75,11 @@ class NodeClusterAdmin:
     async def describe(
         self, *, with_others: bool, tenants: Sequence[str] = (), search: str = ""
     ) -> Sequence[NodeReport | UnreachableNode]:
-        """As the port promises."""
+        """Return this node's report, followed by those of the others if requested; see ``ClusterAdmin``."""
         members = self._member_tracker.members
         me = self._info().member
         others = {member.address: Absence(member, "") for member in members if member.address != me.address}
+        # Include the absent nodes, so that they are reported as unreachable. A member's entry overrides an absence.
         others = {**self._member_tracker.absent, **others} if with_others else {}
         places = await asyncio.to_thread(places_of, members, is_zonal=self._is_zonal)
         room = asyncio.Semaphore(_ASKED_AT_ONCE)
@@ -94,7 +99,7 @@ class NodeClusterAdmin:
         return [mine, *(task.result() for task in asked)]
 
     async def owners(self, tenant: str, schema_version: str, question: Question) -> KeyOwners:
-        """As the port promises."""
+        """Return the owner of a question in each ring; see ``ClusterAdmin``."""
         resolved = await self._resolver.resolve(StateRequest(tenant, schema_version=schema_version))
         members = {member.address: member for member in self._member_tracker.members}
         rings = await asyncio.to_thread(rings_of, members.values(), is_zonal=self._is_zonal)
@@ -102,7 +107,7 @@ class NodeClusterAdmin:
         return KeyOwners(resolved.state.schema_version, tuple(members[owner] for owner in owners))
 
     async def drain(self, address: str) -> None:
-        """As the port promises."""
+        """Make this node or another member leave the cluster and stop; see ``ClusterAdmin``."""
         me = self._info().member.address
         if address in ("", me):
             log.info("told to leave the cluster and stop", address=me)
@@ -117,7 +122,7 @@ class NodeClusterAdmin:
             raise Unavailable(str(silence)) from silence
 
     def other_nodes(self) -> Sequence[str]:
-        """The addresses of the other members, and of the nodes that should be members."""
+        """Return the addresses of the other members, and of the nodes that should be members."""
         return sorted({*self._others(), *self._member_tracker.absent, *self._member_tracker.on_other_databases})
 
     def _others(self) -> Sequence[str]:
@@ -127,7 +132,10 @@ class NodeClusterAdmin:
     async def _description_of(
         self, node: Absence, tenants: Sequence[str], search: str, room: asyncio.Semaphore
     ) -> NodeReport | UnreachableNode:
-        """The report of a node. One that is known to be down is not asked, which would take a timeout."""
+        """Return the report of another node.
+
+        A node that is known to be down is not called, since that would wait for a timeout.
+        """
         address = node.member.address
         zone = node.member.zone
         if node.reason:

@@ -1,5 +1,5 @@
-"""Opens the decision log of a node: what records checks, what writes the records, and what searches them."""
-# ruff: noqa: PLC0415 - what only those pay for who use it
+"""Opens the decision log of a node, and connects its recorder, queue, sink and search."""
+# ruff: noqa: PLC0415 - a node imports only the sink that it uses
 
 from __future__ import annotations
 
@@ -44,9 +44,14 @@ _Send = Callable[[Sequence[str]], Awaitable[RejectedItems | None]]
 
 @dataclass(frozen=True, slots=True)
 class DecisionLog:
-    """The decision log of a node. recorder: None if nothing is recorded. streams: answer clients that search it.
+    """The decision log of a node.
 
-    file, collector: the sink, if it is one of these. queue: has the records that are not written yet.
+    Attributes:
+        recorder: None if nothing is recorded.
+        streams: Serves clients that search the log.
+        file: The sink, if it is a file.
+        collector: The address of the sink, if it is a collector.
+        queue: Holds the records that are not written yet.
     """
 
     recorder: DecisionRecorder | None
@@ -56,8 +61,12 @@ class DecisionLog:
     queue: CountedQueue | None = None
 
     async def erase(self, erasure: Erasure, node: str) -> None:
-        """Erase a subject from the files, and report the sinks that can't be reached. The store erases its table."""
+        """Erase a subject from the log's files, and report the records that are out of reach.
+
+        A log in a table is erased by the store.
+        """
         report = erasure.report
+        # Queued records may name the subject, and would be written after the erasure.
         if self.queue is not None and not await _is_written_soon(self.queue):
             report.remaining.append("this node has decisions that it could not write yet; erase again once it has")
         if self.collector:
@@ -73,7 +82,11 @@ NO_DECISION_LOG = DecisionLog(None, DecisionStreams(None, "there is no decision 
 async def opened_decision_log(
     settings: NodeSettings, storage: Storage, export_queues: ExportQueues
 ) -> AsyncIterator[DecisionLog]:
-    """The log while the context lasts. Raises Misconfigured if it can't be written."""
+    """Open the decision log for the duration of the context.
+
+    Raises:
+        Misconfigured: It cannot be written.
+    """
     decisions = settings.decisions
     if decisions is None:
         yield NO_DECISION_LOG
@@ -115,7 +128,8 @@ async def opened_decision_log(
 
 
 async def _is_written_soon(queue: CountedQueue) -> bool:
-    """Wait until the records that are queued now are written or lost; False if that takes too long."""
+    """Wait until the records that are queued now are written or lost, and return False on a timeout."""
+    # The sum of all counts is the number of records ever queued. Later ones don't prolong the wait.
     queued = sum(astuple(queue.counts))
     with suppress(TimeoutError):
         async with asyncio.timeout(_LAST_WORDS_S):
@@ -129,7 +143,10 @@ async def _is_written_soon(queue: CountedQueue) -> bool:
 async def _running_queue(
     decisions: DecisionLogSettings, place: str, send: _Send
 ) -> AsyncIterator[ExportQueue[str] | GroupCommit]:
-    """The queue in front of the sink. Its losses are logged at the end, when metrics can no longer report them."""
+    """Run the queue in front of the sink while the context lasts.
+
+    Its losses are logged at the end, when metrics can no longer report them.
+    """
     if decisions.is_durable:
         commits = GroupCommit(place, send, _queue_settings(decisions))
         async with kept_running(commits.run):
@@ -145,7 +162,7 @@ async def _running_queue(
 
 
 def _queue_settings(decisions: DecisionLogSettings) -> ExportQueueSettings:
-    """With ``when_full: wait`` a batch is retried until the node stops."""
+    """Return the settings of the queue; with ``when_full: wait``, a batch is retried until the node stops."""
     return ExportQueueSettings(
         max_waiting=decisions.queue_size,
         max_per_batch=min(_PER_BATCH[decisions.sink], decisions.queue_size),
@@ -165,7 +182,7 @@ def _table_of(storage: Storage, decisions: DecisionLogSettings) -> DecisionTable
 
 @asynccontextmanager
 async def _collector(settings: NodeSettings, decisions: DecisionLogSettings) -> AsyncIterator[tuple[str, _Send]]:
-    """A collector that takes OTLP: its address, and what sends batches there."""
+    """Connect to an OTLP collector, and yield its address and the function that sends a batch."""
     from ringward.telemetry.pipelines import decision_sender
 
     assert decisions.destination, "the configuration was checked"
@@ -176,7 +193,7 @@ async def _collector(settings: NodeSettings, decisions: DecisionLogSettings) -> 
 
 
 def _event_of(record: str) -> Mapping[str, object]:
-    """A record as an event of the log; fields within fields are named like ``caller.address``."""
+    """Convert a record to a log event, with nested fields flattened to names like ``caller.address``."""
     fields = json.loads(record)
     time = fields.pop("time")
     event: dict[str, object] = {

@@ -1,4 +1,4 @@
-"""Tells an erasure which other nodes may have decision logs of their own.
+"""Erases from a node's decision log, and finds out whether other nodes may have logs of their own.
 
 A node that logs to a file or a collector puts its name into the application name of its PostgreSQL sessions. These and
 the ring show the running nodes. Unless they show that this one is alone, the caller must say how many there are.
@@ -27,7 +27,7 @@ def new_node_name() -> str:
 
 
 def announcing_log(settings: NodeSettings, node: str) -> DatabaseSettings:
-    """Return the settings of the store, with which other nodes see whether this one has a decision log of its own."""
+    """Return the database settings, with an application name that announces this node's own log if it has one."""
     database = settings.database
     if database.postgres is None or settings.decisions is None or settings.decisions.sink is DecisionSink.POSTGRES:
         return database
@@ -46,20 +46,22 @@ class NodeLogEraser:
 
     @property
     def is_postgres(self) -> bool:
-        """See ``LogEraser``."""
+        """Whether the store is PostgreSQL, which other nodes may share."""
         return self.engine is DatabaseEngine.POSTGRES
 
     async def erase(self, erasure: Erasure, *, erased_at: Set[str], node_count: int) -> None:
-        """See ``LogEraser``."""
+        """Erase from this node's log, and report if other nodes may have logs; see ``LogEraser``."""
         await self.decisions.erase(erasure, self.node)
         sessions = await self._session_names()
         with_logs = {name.removeprefix(_WITH_OWN_LOG) for name in sessions if name.startswith(_WITH_OWN_LOG)}
         if self.is_postgres and self.decisions.file:
             with_logs.add(self.node)
+        # The other members matter only if some node is known to keep a log of its own.
         members = 1 + len(self.cluster.admin.other_nodes()) if self.cluster and with_logs else 1
         known = max(node_count, members, len(with_logs | erased_at))
         if known > len(erased_at):
             problem = f"the erasure has reached {len(erased_at)} of at least {known} nodes"
+        # What this node sees is only a lower bound: it can show that a count is too low, but not that it is right.
         elif with_logs and not node_count and (self.cluster or sessions & _MAY_HAVE_A_LOG):
             problem = "it is unknown whether there are any"
         else:

@@ -1,4 +1,7 @@
-"""Starts sending traces, metrics and logs to collectors. OpenTelemetry is loaded only if something is sent."""
+"""Starts sending traces, metrics and logs to collectors.
+
+OpenTelemetry is imported only if something is sent.
+"""
 # ruff: noqa: PLC0415 - see above
 
 from __future__ import annotations
@@ -25,12 +28,12 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 ExportQueues = dict[str, CountedQueue]
-"""The counts of each signal that is sent, by its name."""
+"""The queue of each signal that is sent, by the signal's name; metrics read their counts."""
 
 
 @asynccontextmanager
 async def opened_tracer(settings: TelemetrySettings, export_queues: ExportQueues) -> AsyncIterator[Tracer | None]:
-    """A tracer whose spans are sent while the context lasts; None if tracing is off."""
+    """Yield a tracer whose spans are sent while the context lasts, or None if tracing is off."""
     if (traces := settings.traces) is None:
         yield None
         return

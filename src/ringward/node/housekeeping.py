@@ -23,9 +23,11 @@ _HISTORY_INTERVAL_S = 600.0
 
 @dataclass(slots=True)
 class CollectionCounts:
-    """What collecting has come to since the node started.
+    """The totals of garbage collection since the node started.
 
-    taken_s: of all passes together. succeeded_at_s: when one last did, in Unix time; the start if none has.
+    Attributes:
+        taken_s: The duration of all passes together.
+        succeeded_at_s: When a pass last succeeded, in Unix time; the node's start if none has.
     """
 
     completed: int = 0
@@ -40,7 +42,12 @@ class CollectionCounts:
 async def garbage_collected(
     storage: Storage, settings: GarbageCollection | None, counts: CollectionCounts
 ) -> AsyncIterator[None]:
-    """While the context lasts, collect every ``interval_s``; None collects never. counts: is kept up to date."""
+    """Collect garbage periodically while the context lasts.
+
+    Args:
+        settings: None to collect nothing.
+        counts: Updated after each pass.
+    """
     if settings is None:
         yield
         return
@@ -49,7 +56,7 @@ async def garbage_collected(
 
 
 async def _collect_forever(storage: Storage, settings: GarbageCollection, counts: CollectionCounts) -> None:
-    """A pass that fails or takes too long is logged and tried again after the next interval."""
+    """Run a pass after each interval; one that fails or times out is logged, and the next one retries."""
     while True:
         await asyncio.sleep(settings.interval_s)
         began_s = time.monotonic()
@@ -69,7 +76,10 @@ async def _collect_forever(storage: Storage, settings: GarbageCollection, counts
 
 
 async def remove_old_history(storage: Storage, retention_s: float) -> None:
-    """Remove history that is older than the retention, until cancelled. A pass that fails is logged and retried."""
+    """Remove history that is older than the retention, until cancelled.
+
+    A pass that fails is logged, and the next one retries.
+    """
     while True:
         await asyncio.sleep(min(max(retention_s, 1.0), _HISTORY_INTERVAL_S))
         try:

@@ -35,7 +35,12 @@ def _partial_to_proto(name: str, loaded: LoadedTenant) -> pb.PartialTenant:
 
 
 class LoadReporter:
-    """calls: None if they are not measured. traffic: reads what the node has exchanged with its peers."""
+    """Reports the load of a node.
+
+    Args:
+        calls: None if calls are not measured.
+        traffic: Returns the counts of calls to and from peers.
+    """
 
     def __init__(
         self,
@@ -52,7 +57,12 @@ class LoadReporter:
         self.activity = ActivityLog(self._read)
 
     def report(self, tenants: Sequence[str], search: str = "") -> pb.NodeLoad:
-        """The load now. tenants: ids and prefixes of those that may be named. search: a text that they contain."""
+        """Return the node's current load.
+
+        Args:
+            tenants: Ids and prefixes of the tenants that the caller may see.
+            search: Report only tenants whose id contains this text.
+        """
         scope = TenantScope(tenants)
         search = search.lower()
         indexes = self._checks.indexes

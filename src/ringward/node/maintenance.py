@@ -1,6 +1,7 @@
-"""Migrations and repair of a PostgreSQL database, for the command line.
+"""Provides the migrations and the repair of a PostgreSQL database, for the command line.
 
-Alembic and SQLAlchemy take longer to load than the rest of the program, so they are loaded where they are needed.
+Alembic and SQLAlchemy take longer to import than the rest of the program, so they are imported only when needed. Every
+function raises Misconfigured if the engine is not PostgreSQL.
 """
 # ruff: noqa: PLC0415
 
@@ -23,7 +24,7 @@ __all__ = ["Counter", "MigrationStep", "Migrations", "Repair", "migrations_of", 
 
 
 def migrations_of(settings: DatabaseSettings) -> Migrations:
-    """The migrations of a PostgreSQL database. Raises Misconfigured for another engine."""
+    """Return the migrations of a PostgreSQL database."""
     from ringward.storage.postgres.admin.migrating import Migrations
     from ringward.storage.postgres.admin.readiness import open_connection
 
@@ -31,14 +32,17 @@ def migrations_of(settings: DatabaseSettings) -> Migrations:
 
 
 def repair_of(settings: DatabaseSettings, *, batch_size: int, retries: int) -> Repair:
-    """The repair of a PostgreSQL database. Raises Misconfigured for another engine."""
+    """Return the repair of a PostgreSQL database."""
     from ringward.storage.postgres.admin.repair import Repair
 
     return Repair(postgres_of(settings), batch_size=batch_size, retries=retries)
 
 
 def name_of(settings: DatabaseSettings) -> str:
-    """A PostgreSQL database in words, without user and password. The driver takes what an address lacks from PG*."""
+    """Describe a PostgreSQL database for messages, without user and password.
+
+    Like the driver, this takes what the URI lacks from the ``PG*`` environment variables.
+    """
     uri = postgres_of(settings).writer_uri
     options = dict(parse_qsl(uri.partition("?")[2]))
     hosts, _, path = place_of(uri).partition("/")
@@ -49,7 +53,7 @@ def name_of(settings: DatabaseSettings) -> str:
 
 
 def postgres_of(settings: DatabaseSettings) -> PostgresSettings:
-    """What the PostgreSQL store is told. Raises Misconfigured for another engine."""
+    """Return the settings of the PostgreSQL store."""
     if settings.postgres is None:
         raise Misconfigured(
             f"database.engine is {settings.engine.value}; only postgres has tables to migrate or repair"

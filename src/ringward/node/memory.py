@@ -16,7 +16,10 @@ _THREAD_TURN_S = 0.0002
 _YOUNG_OBJECTS = 3_000  # scanned in under a millisecond; Python's default of 700 is reached by a single walk
 
 _LOOK_EVERY_S = 0.1
-"""A full cache frees an object for each new one, so Python's count of new objects stands still while they pile up."""
+"""How often new objects are collected by timer.
+
+A full cache frees an object for each new one, so Python's count of new objects stands still while they pile up.
+"""
 
 _LOOKS_PER_COUNT = 50
 
@@ -49,9 +52,10 @@ async def memory_trimmed() -> AsyncIterator[None]:
 
 @contextmanager
 def short_thread_turns() -> Iterator[None]:
-    """Have threads, which compile schemas and pack tenants, hand the interpreter's lock back to the event loop soon.
+    """Shorten the GIL's switch interval, so that threads that compile schemas or pack tenants delay checks less.
 
-    The loop gives the lock up at each system call, about ten times for a check, and by default then waits 5 ms for it.
+    The event loop releases the GIL at each system call, about ten times for a check. By default it then waits up to 5
+    ms to get it back.
     """
     usual_s = sys.getswitchinterval()
     sys.setswitchinterval(_THREAD_TURN_S)
@@ -62,19 +66,19 @@ def short_thread_turns() -> Iterator[None]:
 
 
 class ShortCollections:
-    """Has the garbage collector look at new objects only, and at each of them once, while the context lasts.
+    """Makes the garbage collector scan only new objects, and each of them once, while the context lasts.
 
-    Calls free their memory without it, since they leave no objects that refer to each other, and what lives longer is
-    cached answers. By itself Python looks at all of them again and again: for 300 000 objects everything stood still
-    for 130 ms. That happens here only when there are twice as many, in case they are garbage after all.
+    Calls leave no reference cycles, so they free their memory without it, and the long-lived objects are cached
+    answers. By default Python scans all of those again and again: for 300 000 objects, that paused the process for 130
+    ms. Here a full collection runs only when the number of objects has doubled, in case they are garbage after all.
     """
 
     def __init__(self) -> None:
-        self._kept = 0  # objects after the last look at all of them
-        self._survivors = 0  # since then
+        self._kept = 0  # objects after the last full collection
+        self._survivors = 0  # objects frozen since then, estimated
 
     async def __aenter__(self) -> Self:
-        """Look at everything once, and then no more."""
+        """Run one full collection, and freeze what survives from then on."""
         self._thresholds = gc.get_threshold()
         self._collect_all()
         gc.set_threshold(_YOUNG_OBJECTS)
@@ -83,7 +87,7 @@ class ShortCollections:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        """Leave the collector as it was."""
+        """Restore the collector's settings."""
         self._watching.cancel()
         gc.callbacks.remove(self._keep_survivors)
         gc.set_threshold(*self._thresholds)
@@ -91,7 +95,7 @@ class ShortCollections:
 
     @property
     def is_due(self) -> bool:
-        """True if so many objects were added, less those that were freed, that it is time to look at all."""
+        """Whether the number of objects has grown enough for a full collection."""
         return self._survivors > max(self._kept, _MIN_GROWTH)
 
     def _keep_survivors(self, phase: str, result: dict[str, int]) -> None:
@@ -111,7 +115,9 @@ class ShortCollections:
             for _ in range(_LOOKS_PER_COUNT):
                 await asyncio.sleep(_LOOK_EVERY_S)
                 gc.collect(0)
-            if self.is_due:  # many may have been freed or untracked since; counting takes a tenth of collecting
+            # The estimate includes objects that have since been freed or untracked. Count them first, which takes a
+            # tenth of the time of collecting.
+            if self.is_due:
                 self._survivors = gc.get_freeze_count() - self._kept
             if self.is_due:
                 self._collect_all()

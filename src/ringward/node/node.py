@@ -1,4 +1,7 @@
-"""Puts a node together from store, invoker, services and listeners. Start with ``open_node``."""
+"""Assembles a node from its store, invoker, services and listeners.
+
+Start at ``open_node``.
+"""
 
 from __future__ import annotations
 
@@ -68,11 +71,16 @@ if TYPE_CHECKING:
 class Node:
     """A running node.
 
-    grpc_address: ``host:port`` for clients on this machine. storage_place: where the data is. rest_url: where REST is
-    served, empty for nowhere. is_grpc_encrypted and asks_for_tokens: what clients must know to be let in. drained: set
-    when people have it leave the cluster. operations_url and profiler_url: where metrics and health are served, and
-    where profiles; empty for nowhere. reopen_decision_log: see ``DecisionFile.reopen``. console_url: where the
-    console is served, empty for nowhere. host: what the listeners are bound to, empty for every interface.
+    A URL is empty if the node does not serve it.
+
+    Attributes:
+        grpc_address: ``host:port`` for clients on this machine.
+        storage_place: Where the data is, for messages.
+        asks_for_tokens: Whether clients must authenticate.
+        drained: Set when an operator tells the node to leave the cluster.
+        operations_url: Where metrics and health are served.
+        reopen_decision_log: See ``DecisionFile.reopen``; None unless the log is a file.
+        host: What the listeners are bound to; empty for every interface.
     """
 
     grpc_address: str
@@ -89,7 +97,7 @@ class Node:
     host: str = ""
 
     async def serve_until(self, stop: asyncio.Event) -> None:
-        """Serve until the event is set, or the node is drained; then report NOT_SERVING: no new call is sent here."""
+        """Wait until the event is set or the node is drained, then report NOT_SERVING so that no new calls come."""
         async with asyncio.TaskGroup() as group:
             ends = [group.create_task(event.wait()) for event in (stop, self.drained)]
             await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
@@ -100,7 +108,7 @@ class Node:
 
 @asynccontextmanager
 async def open_services(settings: NodeSettings) -> AsyncIterator[Services]:
-    """The services of a node without any transport, over a store of their own."""
+    """Yield the services of a node without any transport, over a store of their own."""
     async with opened_storage(settings.database) as storage:
         checks = CheckStack.over(storage, settings)
         invoker = checks.invoker()
@@ -112,16 +120,20 @@ async def open_services(settings: NodeSettings) -> AsyncIterator[Services]:
 
 @asynccontextmanager
 async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> AsyncIterator[Node]:
-    """A node that serves while the context lasts; at its end running calls get ``grace_s`` to finish.
+    """Run a node while the context lasts; at its end, running calls get ``grace_s`` to finish.
 
-    log_tap: where events of the log come from, if they are to be sent.
-    Raises StorageFailed, Misconfigured or Unavailable, saying why, if it cannot start.
+    Args:
+        log_tap: The source of log events, if they are to be sent to a collector.
+
+    Raises:
+        StorageFailed, Misconfigured, Unavailable: The node cannot start. The message says why.
     """
     tls = _tls_of_listeners(settings)
     health = Health()
     measured = measurements_of(settings)
     export_queues: ExportQueues = {}
     name = new_node_name()
+    # Telemetry and the operations port open first, so that a node that waits for its database can be observed.
     async with (
         logs_sent(settings.telemetry, log_tap, export_queues),
         opened_tracer(settings.telemetry, export_queues) as tracer,
@@ -139,6 +151,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         answering = CheckStack.over(storage, settings, is_placed_here=is_placed_here, is_traced=tracer is not None)
         drained = asyncio.Event()
         calls = measured.calls if measured else None
+        # The reporter and the cluster need each other, so the lambda looks ``cluster`` up only when it is called.
         load = LoadReporter(answering, health, calls, lambda: cluster.traffic() if cluster else PeerTraffic())
         cluster: Cluster | None = (
             Cluster(view, answering, load=load, reach=health.reach, stop=drained.set, tracer=tracer) if view else None
@@ -183,13 +196,15 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         parts = MeasuredParts(
             storage, answering, admission, tails, collections, health, host, tls, cluster, export_queues
         )
+        # The order matters. The node joins and warms up before it listens for clients. At the end, in reverse, it
+        # announces its leave and drains, ends the streams, stops the listeners, and only then closes the peer port.
         async with (
             measuring(measured, parts, settings),
             kept_running(authenticator.keep_current, playground.serve, load.activity.run, *beside),
             cluster.running() if cluster else nullcontext(),
             _listening(hosts, health, settings.grace_s),
             garbage_collected(storage, settings.database.garbage_collection, collections),
-            tails.running(),  # watchers hear of the end at once, before the listeners wait for them
+            tails.running(),  # ends before the listeners, which would otherwise wait for the watchers
             decisions.streams.running(),
             _leaving(cluster, health, settings.drain_s),
         ):
@@ -215,7 +230,11 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
 
 
 def _tls_of_listeners(settings: NodeSettings) -> Mapping[str, ListenerTls]:
-    """How listeners are encrypted, those that are, by what they speak. Raises Misconfigured."""
+    """Return the TLS state of each encrypted listener, by protocol.
+
+    Raises:
+        Misconfigured: A certificate or key cannot be used.
+    """
     given = {
         "grpc": settings.grpc_tls,
         "http": settings.http_tls if settings.http else None,
@@ -227,11 +246,12 @@ def _tls_of_listeners(settings: NodeSettings) -> Mapping[str, ListenerTls]:
 def _observation(
     settings: NodeSettings, services: Services, tracer: Tracer | None, measured: Measurements | None
 ) -> Observation:
-    """Who looks on at calls: metrics last, so that they find the span of the call."""
+    """Return the observers of calls, with metrics last so that they find the call's span."""
     observers: list[CallObserver] = [CallIds()]
     if tracer is not None:
         observers.append(CallTraces(tracer))
     if settings.slow_call_s:
+        # Streams and the playground's validations are expected to take long, so they are not logged as slow.
         streams = {name for name, endpoint in services.endpoints.items() if isinstance(endpoint, StreamEndpoint)}
         observers.append(SlowCalls(settings.slow_call_s, {*streams, "/ringward.v1.Playground/Validate"}))
     if measured is not None:
@@ -254,7 +274,7 @@ def _rest_host(settings: NodeSettings, edge: ApiContext, tls: ListenerTls | None
 
 @asynccontextmanager
 async def _leaving(cluster: Cluster | None, health: Health, drain_s: float) -> AsyncIterator[None]:
-    """At the end of the context say to everybody that this node goes, and serve on until they have heard."""
+    """At the end of the context, announce the shutdown and keep serving for ``drain_s`` so that balancers notice."""
     try:
         yield
     finally:
@@ -266,7 +286,7 @@ async def _leaving(cluster: Cluster | None, health: Health, drain_s: float) -> A
 
 @asynccontextmanager
 async def _listening(hosts: Sequence[GrpcHost | RestHost], health: Health, grace_s: float) -> AsyncIterator[None]:
-    """All hosts listen while the context lasts; at its end they stop side by side, so that the grace is one for all."""
+    """Listen on all hosts while the context lasts, then stop them concurrently so that they share one grace period."""
     started: list[GrpcHost | RestHost] = []
     try:
         for host in hosts:

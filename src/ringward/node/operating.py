@@ -31,9 +31,10 @@ _GRACE_S = 1.0
 async def operations_served(
     settings: NodeSettings, health: Health, measured: Measurements | None
 ) -> AsyncIterator[str]:
-    """Metrics and health while the context lasts, and where: empty for nowhere.
+    """Serve metrics and health while the context lasts, and yield their URL; empty if they are off.
 
-    Raises Unavailable, naming the setting, if the port cannot be listened on.
+    Raises:
+        Unavailable: The port cannot be listened on. The message names the setting.
     """
     if settings.operations is None or measured is None:
         yield ""
@@ -49,7 +50,7 @@ async def operations_served(
 
 @asynccontextmanager
 async def profiles_served(settings: NodeSettings) -> AsyncIterator[str]:
-    """Profiles while the context lasts, and where, as ``operations_served``."""
+    """Serve profiles while the context lasts, and yield their URL; empty if they are off."""
     if settings.profiler is None:
         yield ""
         return
@@ -65,7 +66,7 @@ async def profiles_served(settings: NodeSettings) -> AsyncIterator[str]:
 
 
 def measurements_of(settings: NodeSettings) -> Measurements | None:
-    """Measurements that calls fill in; None if metrics, their export and the console are all off."""
+    """Return new measurements, or None if metrics, their export and the console are all off."""
     has_console = settings.http is not None and settings.http.console
     if settings.operations is None and settings.telemetry.metrics is None and not has_console:
         return None
@@ -76,7 +77,7 @@ def measurements_of(settings: NodeSettings) -> Measurements | None:
 
 @asynccontextmanager
 async def measuring(measured: Measurements | None, parts: MeasuredParts, settings: NodeSettings) -> AsyncIterator[None]:
-    """While the context lasts, measure the parts, if they are to be, and have them sent where the settings say."""
+    """Declare, measure and export the metrics of the parts while the context lasts, unless ``measured`` is None."""
     if measured is None:
         yield
         return

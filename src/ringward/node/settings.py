@@ -1,4 +1,7 @@
-"""Settings of a node. Every field has a safe default; ``config/loading.py`` fills them in."""
+"""Defines the settings of a node.
+
+The defaults are safe; ``config/loading.py`` fills in the user's values.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,10 @@ from ringward.telemetry.settings import TelemetrySettings
 
 
 class DatabaseEngine(Enum):
-    """Which store holds the data. MEMORY is the SQLite store without a file: everything is lost at exit."""
+    """Which store holds the data.
+
+    MEMORY is the SQLite store without a file: everything is lost at exit.
+    """
 
     SQLITE = "sqlite"
     MEMORY = "memory"
@@ -32,7 +38,10 @@ class DatabaseEngine(Enum):
 
 
 class GrpcTransport(Enum):
-    """What carries gRPC. AUTO is NATIVE where it was built, else GRPCIO."""
+    """Which implementation of gRPC a node uses.
+
+    AUTO means NATIVE if that was built, else GRPCIO.
+    """
 
     AUTO = "auto"
     NATIVE = "native"
@@ -41,10 +50,12 @@ class GrpcTransport(Enum):
 
 @dataclass(frozen=True, slots=True)
 class GarbageCollection:
-    """When expired rows are removed. Off, they grow with every change.
+    """When expired rows are removed; without garbage collection, they grow with every change.
 
-    window_s: how long old snap tokens stay readable; longer costs disk. interval_s: pause between passes.
-    timeout_s: the most one pass may take.
+    Attributes:
+        window_s: How long old snap tokens stay readable. A longer window costs disk space.
+        interval_s: The pause between passes.
+        timeout_s: The time limit of one pass.
     """
 
     window_s: float
@@ -54,14 +65,19 @@ class GarbageCollection:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseSettings:
-    """The store. path matters to SQLITE alone; its folder is created if missing. postgres is given for POSTGRES alone.
+    """The settings of the store.
 
-    auto_migrate: bring the tables of POSTGRES up to date at the start; without it a node refuses to serve from tables
-    of another version. patience_s: how long the start waits for a database that cannot be reached yet.
-    max_data_per_write: tuples and attributes together in one write call. watch_buffer_size: how many of the most
-    recent commits are kept in memory for each tenant that is watched; who is further behind reads the store.
-    is_default_path: nobody chose the path, so an existing file is closed to other users of the machine, too.
-    history_retention_s: how long entries of the history are kept; 0 keeps them forever.
+    Attributes:
+        path: The file, for SQLITE only. Its folder is created if it is missing.
+        postgres: Set for POSTGRES only.
+        auto_migrate: Whether to migrate the PostgreSQL tables at the start. Otherwise a node refuses to serve from
+            tables of another version.
+        patience_s: How long the start waits for a database that cannot be reached yet.
+        max_data_per_write: The limit on tuples and attributes together in one write call.
+        watch_buffer_size: How many recent commits are kept in memory for each watched tenant. A watcher that is further
+            behind reads the store.
+        is_default_path: Whether the user chose no path. An existing file is then made private to its owner, too.
+        history_retention_s: How long entries of the history are kept; 0 keeps them forever.
     """
 
     engine: DatabaseEngine = DatabaseEngine.MEMORY
@@ -78,17 +94,22 @@ class DatabaseSettings:
 
 @dataclass(frozen=True, slots=True)
 class ClusterSettings:
-    """A node's part in a cluster.
+    """The settings of a node in a cluster.
 
-    engine: the URL of the membership engine. port: where this node serves peers. advertise: ``host:port`` at which
-    they reach it, empty for this machine's own address and the port; it names the node. zone, weight, release: see
-    ``Member``.
-    is_zonal: share the keys with the nodes of the same zone only, each zone by itself. key: a secret that all nodes of
-    the cluster know; without one, anybody who can connect to the port is let in. joining_s: how long a start waits to
-    hear of the others. warm_up_s: how long it may load tenants and take over answers after that. grace_s: how long
-    peers' questions may go on once the node is told to stop. tls: the peer port's encryption; its client_ca then signs
-    the certificates of all nodes. server_name: what the certificates of peers are made out to, if not to their
-    addresses. forwards_all: checks go to their owners even if they are cheap to answer here.
+    Attributes:
+        engine: The URL of the membership backend.
+        port: The port on which this node serves its peers.
+        advertise: The ``host:port`` at which peers reach it, which is also its name. If empty, this machine's own
+            address and ``port``.
+        zone: See ``Member``, also for ``weight`` and ``release``.
+        is_zonal: Whether each zone has a ring of its own.
+        key: A secret that all nodes of the cluster share. Without one, anybody who can connect to the port is accepted.
+        joining_s: How long the start waits for the list of members.
+        warm_up_s: How long the node may then load tenants and take over answers.
+        grace_s: How long calls from peers may go on once the node is told to stop.
+        tls: The encryption of the peer port. Its ``client_ca`` signs the certificates of all nodes.
+        server_name: The name in the peers' certificates, if that is not their address.
+        forwards_all: Whether checks go to their owners even if they are cheap to answer here.
     """
 
     engine: str = field(repr=False)
@@ -109,22 +130,36 @@ class ClusterSettings:
 
 @dataclass(frozen=True, slots=True)
 class NodeSettings:
-    """A whole node. host empty means every interface; port 0 picks a free one.
+    """The settings of a whole node.
 
-    max_message_bytes bounds one inbound message. connection_age_s: after about this time the node has a client replace
-    its connection, so that it finds new nodes; connection_age_grace_s: how long gRPC calls in progress on the old one
-    may then go on. schema_cache_entries and schema_cache_bytes: limits of the compiled schema versions in memory.
-    answer_cache_entries and answer_cache_bytes: how many answers to checks stay cached, and in about how much memory;
-    an answer takes 1 to 3 kilobytes. grace_s: how long running calls may go on once the node is told to stop. http:
-    where REST is served; None means nowhere. auth: who may ask; None means anybody. insight: who of them may have
-    answers explained. grpc_tls and http_tls: how the listeners are encrypted; None means not at all. cluster: how this
-    node is one of several; None means it is alone. drain_s: how long a node that is told to stop serves on after it has
-    said that it goes, so that balancers hear of it before calls are refused. staleness: how old answers may be for
-    calls that do not say it; exact unless told otherwise. telemetry: what is sent to collectors. operations: where
-    metrics and health are served, profiler: where profiles are; None means nowhere. decisions: how checks are
-    recorded; None means not at all. index_bytes: the memory budget of the tenant index; 0 turns it off.
-    advances_tokens: checks and lookups with a snap token are answered at the newest state. slow_call_s: calls that take
-    this long are logged; 0 for none. max_schema_bytes: the longest schema text that a request may bring.
+    Attributes:
+        host: The address to listen on; empty for every interface.
+        grpc_port: The port for clients; 0 picks a free one.
+        max_message_bytes: The limit on one inbound message.
+        connection_age_s: After about this time a client has to replace its connection, so that it finds new nodes.
+        connection_age_grace_s: How long gRPC calls in progress on the old connection may then go on.
+        max_schema_bytes: The limit on the schema text of a request.
+        schema_cache_entries: How many compiled schema versions stay in memory.
+        schema_cache_bytes: The memory limit for those.
+        answer_cache_entries: How many answers to checks stay cached.
+        answer_cache_bytes: The approximate memory limit for those; an answer takes 1 to 3 kilobytes.
+        index_bytes: The memory budget of the tenant index; 0 turns it off.
+        grace_s: How long running calls may go on once the node is told to stop.
+        auth: How callers authenticate; None admits anybody.
+        insight: Which callers may have answers explained.
+        http: The REST listener; None for none.
+        grpc_tls: The encryption of the gRPC listener; None for plain text.
+        http_tls: The same for the REST listener.
+        cluster: None for a single node.
+        drain_s: How long a stopping node keeps serving after it has announced its shutdown, so that balancers notice
+            before calls are refused.
+        staleness: The staleness bound of calls that state none.
+        telemetry: What is sent to collectors.
+        operations: The listener for metrics and health; None for none.
+        profiler: The listener for profiles; None for none.
+        decisions: The decision log; None records nothing.
+        advances_tokens: Whether checks and lookups with a snap token are answered at the newest state.
+        slow_call_s: Calls that take this long are logged; 0 logs none.
     """
 
     host: str = ""

@@ -21,7 +21,13 @@ from ringward.storage.sqlite.store import SqliteStorage
 
 @asynccontextmanager
 async def open_simulation(clock: Callable[[], float]) -> AsyncIterator[Services]:
-    """Schema, Data, Changes and Insight. clock: Unix seconds. Reading relationships applies the due starts and ends."""
+    """Yield the services Schema, Data, Changes and Insight over a new store in memory.
+
+    Reading relationships applies the starts and ends that are due.
+
+    Args:
+        clock: Returns the simulated time, in Unix seconds.
+    """
     settings = NodeSettings()
     storage = await SqliteStorage.open(None, clock=clock)
     try:

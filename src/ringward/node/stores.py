@@ -1,4 +1,7 @@
-"""Which store a node has, and where its data is. The driver of PostgreSQL is loaded only for a node that uses it."""
+"""Chooses and opens the store of a node.
+
+The PostgreSQL driver is imported only by a node that uses it.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ log = structlog.get_logger(__name__)
 
 
 def storage_place(settings: DatabaseSettings) -> str:
-    """Where the data is, for people."""
+    """Describe where the data is, for messages."""
     match settings.engine:
         case DatabaseEngine.MEMORY:
             return "memory, lost at exit"
@@ -36,7 +39,11 @@ def storage_place(settings: DatabaseSettings) -> str:
 
 @asynccontextmanager
 async def opened_storage(settings: DatabaseSettings) -> AsyncIterator[Storage]:
-    """The store while the context lasts. Raises StorageFailed, Unavailable or Misconfigured if it cannot be opened."""
+    """Open the store for the duration of the context.
+
+    Raises:
+        StorageFailed, Unavailable, Misconfigured: It cannot be opened.
+    """
     storage = await _open(settings)
     try:
         yield storage
@@ -45,7 +52,7 @@ async def opened_storage(settings: DatabaseSettings) -> AsyncIterator[Storage]:
 
 
 def replica_of(storage: Storage, settings: DatabaseSettings) -> ReplicaReader | None:
-    """The replica that an open store reads from; None if there is none."""
+    """Return the replica that an open store reads from, or None if there is none."""
     if settings.engine is not DatabaseEngine.POSTGRES:
         return None
     from ringward.storage.postgres.store import PostgresStorage  # noqa: PLC0415 - loaded by now
@@ -54,7 +61,7 @@ def replica_of(storage: Storage, settings: DatabaseSettings) -> ReplicaReader | 
 
 
 def warning_about(storage: Storage, settings: DatabaseSettings) -> str:
-    """What an operator should look into although an open store works; empty if there is nothing."""
+    """Return a warning for operators about a store that works but needs attention; empty if there is none."""
     replica = replica_of(storage, settings)
     return "the replica is not used, since it does not follow the writer" if replica and replica.trouble else ""
 
@@ -71,13 +78,14 @@ async def _open_postgres(settings: DatabaseSettings) -> Storage:
 
     postgres = postgres_of(settings)
     await wait_for_server(postgres, settings.patience_s)
-    if settings.auto_migrate and not await is_migrated(postgres):  # what migrates takes half a second to load
+    # Test first, since the migration libraries take half a second to import.
+    if settings.auto_migrate and not await is_migrated(postgres):
         await migrations_of(settings).up()
     return await PostgresStorage.open(postgres)
 
 
 def _database_file(settings: DatabaseSettings) -> Path | None:
-    """Where the store keeps its data, its folder made, for this user alone; None for memory."""
+    """Return the path of the SQLite file after creating its private folder, or None for a store in memory."""
     if settings.engine is DatabaseEngine.MEMORY:
         return None
     try:
@@ -91,7 +99,7 @@ def _database_file(settings: DatabaseSettings) -> Path | None:
 
 
 def _keep_from_others(path: Path) -> None:
-    """Close an existing database to all but its owner: older releases made files that everybody could read."""
+    """Make an existing database private to its owner, since older releases created world-readable files."""
     for file in (path, *(path.with_name(path.name + end) for end in ("-wal", "-shm"))):
         try:
             if file.stat().st_mode & 0o077:

@@ -1,4 +1,4 @@
-"""Chooses what carries gRPC, for clients and among nodes: the native transport where it was built, else grpc.aio."""
+"""Chooses the gRPC transport for clients and peers: the native one if it was built, else grpc.aio."""
 
 from __future__ import annotations
 
@@ -22,7 +22,11 @@ _HOW = "install Rust 1.85 or newer (https://rustup.rs), then install Ringward ag
 
 
 def chosen(transport: GrpcTransport) -> GrpcTransport:
-    """NATIVE or GRPCIO. Raises Misconfigured if the one asked for was not built."""
+    """Resolve a setting to NATIVE or GRPCIO.
+
+    Raises:
+        Misconfigured: NATIVE is required, but was not built.
+    """
     if transport is GrpcTransport.GRPCIO:
         return transport
     is_built = find_spec("ringward._native") is not None
@@ -33,7 +37,12 @@ def chosen(transport: GrpcTransport) -> GrpcTransport:
 
 @dataclass(frozen=True, slots=True)
 class PeerTransport:
-    """How nodes reach each other. address: where the peer port listens. listener: makes it from its methods."""
+    """The two ends of a node's connections with its peers.
+
+    Attributes:
+        address: Where the peer port listens.
+        listener: Creates the peer port's listener from its methods.
+    """
 
     address: str
     listener: Callable[[Sequence[Method]], GrpcListener]
@@ -41,7 +50,11 @@ class PeerTransport:
 
 
 class Transports:
-    """One transport for all gRPC of a node. Raises as ``chosen``."""
+    """Creates all gRPC listeners and clients of a node on one transport.
+
+    Raises:
+        Misconfigured: The native transport is required, but was not built.
+    """
 
     def __init__(self, transport: GrpcTransport) -> None:
         if chosen(transport) is GrpcTransport.GRPCIO and transport is GrpcTransport.AUTO:
@@ -49,7 +62,7 @@ class Transports:
         self._transport = _opened(chosen(transport))
 
     def clients(self, settings: NodeSettings, context: ApiContext, tls: ListenerTls | None) -> GrpcHost:
-        """The listener for clients, which does not listen yet."""
+        """Return the listener for clients, not started yet."""
         bounds = client_bounds(
             settings.max_message_bytes, age_s=settings.connection_age_s, age_grace_s=settings.connection_age_grace_s
         )
@@ -60,7 +73,11 @@ class Transports:
     def peers(
         self, settings: PeerSettings, cluster: ClusterSettings, address: str, tls: ListenerTls | None
     ) -> PeerTransport:
-        """The connections among nodes. Raises Misconfigured for certificates that cannot be used."""
+        """Return the transport for calls between nodes.
+
+        Raises:
+            Misconfigured: The certificates cannot be used.
+        """
         client = self._transport.client(settings.bounds, cluster.server_name)
         if tls is not None:
             tls.hand_on(client.use_certificates)
@@ -76,9 +93,9 @@ class Transports:
 
 def _opened(transport: GrpcTransport) -> Transport:
     if transport is GrpcTransport.NATIVE:
-        from ringward.transport.native import NativeTransport  # noqa: PLC0415 - it may not be here
+        from ringward.transport.native import NativeTransport  # noqa: PLC0415 - it may not have been built
 
         return NativeTransport()
-    from ringward.transport.grpcio import GrpcioTransport  # noqa: PLC0415 - as above
+    from ringward.transport.grpcio import GrpcioTransport  # noqa: PLC0415 - imported only if it is used
 
     return GrpcioTransport()

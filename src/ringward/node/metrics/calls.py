@@ -1,8 +1,4 @@
-"""Metrics of calls, of admission and of checks.
-
-How many calls there were, how they ended and who was turned away; what evaluating checks costs, what the cache spares,
-and what of it is shared.
-"""
+"""Declares the metrics of calls, admission, evaluations, the tenant index and the cache."""
 
 from __future__ import annotations
 
@@ -23,7 +19,7 @@ _OTHER_TYPES = "(other)"
 
 
 def declare_calls(metrics: Metrics, calls: CallMetrics) -> None:
-    """Requests, by RPC."""
+    """Declare the metrics of requests, by RPC."""
     metrics.counters(
         "ringward_requests_total",
         "Calls that have ended.",
@@ -45,7 +41,7 @@ def declare_calls(metrics: Metrics, calls: CallMetrics) -> None:
 
 
 def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
-    """Metrics of admission control: rejected calls and calls in progress."""
+    """Declare the metrics of admission control: rejected calls and calls in progress."""
     metrics.counters(
         "ringward_requests_refused_total",
         "Calls refused before they were read.",
@@ -101,7 +97,7 @@ def _declare_cluster_limit(metrics: Metrics, limit: ClusterLimit) -> None:
 
 
 def declare_checks(metrics: Metrics, answering: CheckStack) -> None:
-    """Evaluations, the cache before them, and what they share."""
+    """Declare the metrics of evaluations, the tenant index, the cache and shared work."""
     _declare_evaluations(metrics, answering)
     _declare_index(metrics, answering)
     _declare_cache(metrics, answering)
@@ -146,7 +142,11 @@ def _declare_index(metrics: Metrics, answering: CheckStack) -> None:
 
 
 def _type_bytes(indexes: Indexes) -> Numbers:
-    """Sum over tenants, since labels never name one. All but the largest series are added up for each state."""
+    """Return the size of each entity type of the partly held tenants, by state.
+
+    Sizes are summed over tenants, since no label names one. To bound the number of series, all but the largest are
+    added up as ``(other)``.
+    """
     sizes: Counter[Labels] = Counter()
     for loaded in partial_tenants(indexes).values():
         for each in loaded.report():

@@ -1,4 +1,4 @@
-"""All metrics of a node; docs/reference/metrics.md says what each is for."""
+"""Declares all metrics of a node, which docs/reference/metrics.md describes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSettings) -> None:
-    """Declare what there is to tell of the parts."""
+    """Declare the metrics of all parts that the node has."""
     metrics = measured.metrics
     declare_calls(metrics, measured.calls)
     declare_admission(metrics, parts.admission)
@@ -55,7 +55,7 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
 
 
 def lag_of(storage: Storage, settings: NodeSettings) -> ReadLag | None:
-    """How to learn the lag of the replica; None where there can be none."""
+    """Return the function that reads the replica's lag, or None if the store is not PostgreSQL."""
     store = _postgres(storage, settings)
     return store.replica_lag_s if store else None
 
@@ -69,12 +69,12 @@ def _postgres(storage: Storage, settings: NodeSettings) -> PostgresStorage | Non
 
 
 def _lines_lost() -> int:
-    """Logs go to the error stream; ``ringward serve`` has put an outlet there."""
+    """Return how many log lines were dropped by the LogWriter that ``ringward serve`` installs as stderr."""
     return sys.stderr.lines_lost if isinstance(sys.stderr, LogWriter) else 0
 
 
 def declare_watching(metrics: Metrics, tails: Tails[Any]) -> None:
-    """Streams of changes."""
+    """Declare the metrics of Watch streams."""
     metrics.gauge("ringward_watchers", "Streams that follow changes.", lambda: tails.followers)
     metrics.gauge("ringward_watch_tails", "Tenants that are being watched.", lambda: len(tails))
     metrics.counter("ringward_watch_commits_total", "Commits read for watchers.", lambda: tails.commits)
@@ -86,7 +86,7 @@ def declare_watching(metrics: Metrics, tails: Tails[Any]) -> None:
 
 
 def declare_health(metrics: Metrics, health: Health) -> None:
-    """How it stands with the node."""
+    """Declare the metrics of the node's health."""
     metrics.gauge(
         "ringward_ready",
         "1 if the node was ready at its last health check.",
@@ -106,13 +106,13 @@ def declare_health(metrics: Metrics, health: Health) -> None:
 
 
 def declare_loop(metrics: Metrics, lags_s: Histogram) -> None:
-    """The event loop."""
+    """Declare the metrics of the event loop."""
     metrics.histogram("ringward_event_loop_lag_seconds", "Delay of the event loop.", lambda: lags_s)
     metrics.gauge("ringward_event_loop_tasks", "Tasks of the event loop.", lambda: len(asyncio.all_tasks()))
 
 
 def declare_build(metrics: Metrics, *, version: str, transport: str, zone: str) -> None:
-    """What runs, and where."""
+    """Declare the metric whose labels give the version, the transport and the zone."""
     metrics.gauges(
         "ringward_build_info",
         "Always 1; the labels name the version, the transport and the zone.",
@@ -122,7 +122,11 @@ def declare_build(metrics: Metrics, *, version: str, transport: str, zone: str) 
 
 
 def declare_listeners(metrics: Metrics, host: GrpcHost, tls: Mapping[str, ListenerTls]) -> None:
-    """Connections and certificates. tls: by what the listener speaks."""
+    """Declare the metrics of connections and certificates.
+
+    Args:
+        tls: The encrypted listeners, by protocol.
+    """
     metrics.gauge("ringward_grpc_connections", "Connections of gRPC clients.", lambda: host.connections)
     metrics.counters(
         "ringward_grpc_refused_total",
@@ -139,7 +143,7 @@ def declare_listeners(metrics: Metrics, host: GrpcHost, tls: Mapping[str, Listen
 
 
 def declare_telemetry(metrics: Metrics, export_queues: ExportQueues, lines_lost: Callable[[], int]) -> None:
-    """What is told of the node otherwise: the log, and what is sent to collectors."""
+    """Declare the metrics of the log and of the export queues."""
     metrics.counter("ringward_log_lines_lost_total", "Lines that could not be written.", lines_lost)
 
     def items() -> Numbers:

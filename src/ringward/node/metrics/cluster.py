@@ -1,4 +1,4 @@
-"""Metrics of a node among others: who is there, what is whose, and how peers answer."""
+"""Declares the metrics of a node in a cluster."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ringward.telemetry.metrics import Metrics, Numbers
 
 
 def declare_cluster(metrics: Metrics, cluster: Cluster) -> None:
-    """The ring, its members, and what goes on between them."""
+    """Declare the metrics of routing, membership and peers."""
     _declare_routing(metrics, cluster)
     _declare_membership(metrics, cluster)
     _declare_peers(metrics, cluster)

@@ -24,10 +24,14 @@ _LAG_EVERY_S = 0.1
 
 
 class Measurements:
-    """The measurements of a node, and the metrics that show them.
+    """The measurements of a node, and the registry of its metrics.
 
-    is_traced: whether calls are traced. lags_s: lag of the event loop. replica_lag_s: as of the last look; None if
-    unknown.
+    Args:
+        is_traced: Whether calls are traced.
+
+    Attributes:
+        lags_s: The lag of the event loop.
+        replica_lag_s: The lag of the replica at the last poll; None if unknown.
     """
 
     def __init__(self, *, is_traced: bool) -> None:
@@ -41,11 +45,16 @@ class Measurements:
 
     @asynccontextmanager
     async def running(self, health: Health, read_lag: ReadLag | None) -> AsyncIterator[None]:
-        """Measure while the context lasts. read_lag: of the replica, if there is one."""
+        """Measure while the context lasts.
+
+        Args:
+            read_lag: Reads the lag of the replica, if there can be one.
+        """
         async with kept_running(partial(measure_lags, self.lags_s), partial(self._look_now_and_then, health, read_lag)):
             yield
 
     async def _look_now_and_then(self, health: Health, read_lag: ReadLag | None) -> None:
+        """Poll the health and the replica's lag, so that their metrics stay current even if nothing probes the node."""
         while True:
             await health.standing()
             if read_lag is not None:
@@ -62,7 +71,7 @@ async def measure_lags(lags_s: Histogram) -> None:
 
 
 async def _known(read_lag: ReadLag) -> float | None:
-    """The lag; None if it cannot be had, which health says in its own way."""
+    """Return the replica's lag, or None if reading it fails; the health check reports outages."""
     try:
         return await read_lag()
     except AuthzError:

@@ -1,4 +1,7 @@
-"""Lists the parts of a node that metrics read. It does not load Prometheus' client, as the other modules here do."""
+"""Lists the parts of a node that metrics read.
+
+Unlike the other modules here, it does not import the Prometheus client, so a node without metrics can use it.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,11 @@ from ringward.storage.base import Storage
 
 @dataclass(frozen=True, slots=True)
 class MeasuredParts:
-    """The parts of a node that metrics read. tls: encrypted listeners by protocol."""
+    """The parts of a node that metrics read.
+
+    Attributes:
+        tls: The encrypted listeners, by protocol.
+    """
 
     storage: Storage
     answering: CheckStack

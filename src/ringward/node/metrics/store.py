@@ -1,4 +1,4 @@
-"""Metrics of the store: how fast it answers, its connections, its replica, its garbage."""
+"""Declares the metrics of the store: latency, writes, connections, the replica and garbage collection."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from ringward.api.health import Health
 from ringward.node.housekeeping import CollectionCounts
 from ringward.telemetry.metrics import Metrics, Numbers
 
-if TYPE_CHECKING:  # its driver is loaded where it is used
+if TYPE_CHECKING:  # the PostgreSQL driver is imported only by nodes that use it
     from ringward.storage.postgres.pool.pools import PoolCounts
     from ringward.storage.postgres.store import PostgresStorage
 
@@ -17,7 +17,7 @@ ReadLatest = Callable[[], float | None]
 
 
 def declare_store(metrics: Metrics, health: Health) -> None:
-    """What any store tells."""
+    """Declare the metrics that every store has."""
     metrics.gauge(
         "ringward_store_ping_seconds",
         "Duration of the last health check of the store.",
@@ -26,7 +26,7 @@ def declare_store(metrics: Metrics, health: Health) -> None:
 
 
 def declare_collection(metrics: Metrics, counts: CollectionCounts) -> None:
-    """Garbage collection."""
+    """Declare the metrics of garbage collection."""
     metrics.counters(
         "ringward_garbage_collection_passes_total",
         "Passes of garbage collection.",
@@ -50,7 +50,11 @@ def declare_collection(metrics: Metrics, counts: CollectionCounts) -> None:
 
 
 def declare_postgres(metrics: Metrics, store: PostgresStorage, lag_s: ReadLatest) -> None:
-    """What PostgreSQL tells beside. lag_s: of the replica, when last somebody looked."""
+    """Declare the metrics that only the PostgreSQL store has.
+
+    Args:
+        lag_s: Returns the replica's lag at the last poll.
+    """
     metrics.counter(
         "ringward_head_reads_total",
         "Statements that read or confirmed the newest snapshot.",
