@@ -137,9 +137,8 @@ class PostgresCommitNotifier:
     def _start(self) -> None:
         """Start the background tasks. This object owns them, since a store is opened and closed by calls."""
         if self._work is None and not self._is_closed:
-            self._work = asyncio.get_running_loop().create_task(
-                self._run(), context=Context()
-            )  # not that of the first caller
+            # The tasks serve all callers, so they do not inherit the context of the first.
+            self._work = asyncio.get_running_loop().create_task(self._run(), context=Context())
 
     async def _run(self) -> None:
         async with asyncio.TaskGroup() as group:

@@ -113,8 +113,11 @@ class PostgresChangeReader:
             counted = await connection.fetch(_SIZES, tenant, ahead.numbers, commit_changes.MAX_WHOLE_ROWS + 1)
             sizes = [*map(tuple, counted)]
             numbers = ahead.numbers[: count_whole(sizes) or 1]
+            snapshots = []
             last = since
-            snapshots = [last := _with_all_up_to(number + ahead.id_offset, last, ahead.view) for number in numbers]
+            for number in numbers:
+                last = _with_all_up_to(number + ahead.id_offset, last, ahead.view)
+                snapshots.append(last)
             snapshots = await with_origins(connection.fetch, snapshots, ahead.id_offset)
             if not count_whole(sizes):
                 rows = _PostgresCommitRows(partial(self._read_within, tenant, since, snapshots[0]), tenant, ahead)

@@ -219,7 +219,8 @@ class HeadReader:
             self._writer.replace_connections()
         self.timeline = rows.timeline
         self.id_offset = rows.id_offset
-        if (head := update.head) is previous:
+        head = update.head
+        if head is previous:
             return update
         epochs = await self.epochs.at_head(self._writer.fetch, head.timeline, head.snapshot)
         return update._replace(head=head._replace(epochs=epochs))

@@ -107,8 +107,10 @@ class _PostgresPager:
             found = await self._sorted(index, first=first, limit=limit)
             if found is not None:
                 return found
-        if self._selection.sorted_rows and (few := await self._selection.sorted_rows()) is not None:
-            return [row for row in few if row[0] >= first][:limit]
+        if self._selection.sorted_rows:
+            few = await self._selection.sorted_rows()
+            if few is not None:
+                return [row for row in few if row[0] >= first][:limit]
         table = self._selection.table
         max_step = _MAX_STEP if self._restriction else _MAX_ROWS
         return await scan_page(

@@ -147,7 +147,9 @@ class ReplicaReader:
         await self._heads.read("")
         if self._recorded == self._heads.timeline:
             return
-        self._recorded, self._arrives_by = self._heads.timeline, asyncio.get_running_loop().time() + _ARRIVAL_S
+        # Set before the await, so that concurrent callers do not write it too.
+        self._recorded = self._heads.timeline
+        self._arrives_by = asyncio.get_running_loop().time() + _ARRIVAL_S
         try:
             async with self._pools.writer.transaction() as connection:
                 await connection.execute(_RECORD_WRITER_START)

@@ -146,7 +146,8 @@ class PostgresVersionReader:
             key = [*map(table.columns.index, table.indexes[0].columns)]
             after: list[object] = [types.first, *("" for _ in key[1:]), 0]
             while rows := await self._reads.fetch(snapshot, statement, _or_null(tenant), limit, types.end, *after):
-                page, (count, last_expiry) = VersionPage(*rows[0][:8]), rows[0][8:10]
+                page = VersionPage(*rows[0][:8])
+                count, last_expiry = rows[0][8:10]
                 yield page.raised(self._heads.id_offset)
                 if count < limit:
                     break
