@@ -63,7 +63,7 @@ _FAILURES_BY_TEXT: tuple[tuple[str, str], ...] = (
     (r"no such user|authentication failed", _REFUSED_USER),
     (r"no such database|database \".*\" does not exist", _NO_DATABASE),
 )
-"""For errors whose type says too little: pgbouncer has one for nearly everything, and the driver ConnectionError."""
+"""Failures whose type says too little: pgbouncer has one for nearly all, and the driver raises ConnectionError."""
 
 _OUTAGES: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.TooManyConnectionsError, "has no connection left"),

@@ -1,1 +1,13 @@
-"""Reads data at snapshots, the head and the change feed."""
+"""Reads heads, data at snapshots, and the change feed.
+
+Heads and the feed come from the writer, so they include every acknowledged write. A read at a snapshot may use the
+replica. Its statement also returns a proof that the rows are complete; without that proof they are not used.
+
+    heads         heads.py (when to run which statement), head_query.py (the full statement and its rows)
+    at snapshots  reading.py (chooses the server), snapshot_query.py (the proof), replica.py
+    the queries   entities.py (checks), lists.py (lookups), versions.py (the tenant index), pages.py,
+                  key_scans.py, timed_scan.py, times.py
+    the feed      feed.py, commit_notifier.py (wakes callers that wait for a commit)
+
+Start at heads.py for the head read, and at reading.py for reads of data.
+"""

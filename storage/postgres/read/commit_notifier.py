@@ -1,7 +1,7 @@
 """Wakes callers that wait for the next commit of a tenant, on all nodes that share a database.
 
-A waiter first registers and then looks whether the commit is there. It is woken by a commit of its own node, by a
-notification from another node, or by a poll, which looks once a second for all waiters together. The poll finds what
+A waiter first registers and then checks whether the commit is there. It is woken by a commit of its own node, by a
+notification from another node, or by a poll, which checks once a second for all waiters together. The poll finds what
 notifications miss: none arrive through a pooler, or while the connection for them is lost. It also wakes all waiters
 when another server has taken over, which may not know their snapshots.
 
@@ -58,10 +58,14 @@ class _CommitWaiter:
 
 
 class PostgresCommitNotifier:
-    """Keeps the waiters of one node. Used from one event loop.
+    """Wakes the waiters of one node, and notifies the other nodes of its commits.
 
-    connect: opens a connection outside the pools, on which notifications arrive. It is opened with the first waiter,
-    and again whenever it is lost. poll_s: the time between two polls.
+    Used from one event loop.
+
+    Args:
+        connect: Opens a connection outside the pools, on which notifications arrive. It is called for the first waiter,
+            and again whenever the connection is lost.
+        poll_s: The time between two polls.
     """
 
     def __init__(
@@ -79,11 +83,16 @@ class PostgresCommitNotifier:
         self._is_closed = False
 
     async def wait(self, tenant: str, since: Snapshot, has_come: Callable[[], Awaitable[bool]]) -> None:
-        """Return once ``has_come`` returns True or a commit after the snapshot is announced; sometimes earlier.
+        """Wait until a commit after a snapshot is announced; the call may return too early.
 
-        The snapshot has stored transaction ids. Raises what ``has_come`` raises, Unavailable once closed.
+        Raises what ``has_commit`` raises, and Unavailable once closed.
+
+        Args:
+            since: The snapshot, with transaction ids as they are stored.
+            has_commit: Returns whether such a commit exists already.
         """
         self._ensure_open()
+        # Register before the check, or a commit between the two would be missed.
         with self._entered(tenant, since) as waiter:
             if not await has_come():
                 await waiter.woken.wait()
@@ -98,7 +107,7 @@ class PostgresCommitNotifier:
         self._start()
 
     async def close(self) -> None:
-        """Wake all waiters, stop the background tasks, and refuse new waiters. Idempotent."""
+        """Wake all waiters, stop the background tasks, and refuse new waiters; idempotent."""
         self._is_closed = True
         for digest in self._waiting:
             self._wake(digest)
@@ -135,7 +144,10 @@ class PostgresCommitNotifier:
             raise Unavailable("the store is closed", ErrorCode.EXECUTION)
 
     def _start(self) -> None:
-        """Start the background tasks. This object owns them, since a store is opened and closed by calls."""
+        """Start the background tasks, unless they are running.
+
+        This object owns them, since a store is opened and closed by calls and has no task group around it.
+        """
         if self._work is None and not self._is_closed:
             # The tasks serve all callers, so they do not inherit the context of the first.
             self._work = asyncio.get_running_loop().create_task(self._run(), context=Context())
@@ -165,7 +177,7 @@ class PostgresCommitNotifier:
             await self._look()
 
     async def _look(self) -> None:
-        """Wake the waiters whose commit has come, and those behind the horizon, whose next read is rejected."""
+        """Wake the waiters whose commit exists, and those behind the horizon, whose next read is rejected."""
         waiters = [waiter for waiting in self._waiting.values() for waiter in waiting if not waiter.woken.is_set()]
         if not waiters:
             return
@@ -177,6 +189,7 @@ class PostgresCommitNotifier:
             return
         before = self._timeline
         self._timeline = rows[0]["timeline"]
+        # A server that has taken over may not know the waiters' snapshots, so all of them must read again.
         has_changed = before not in {"", self._timeline}
         for waiter, (_, horizon, has_come) in zip(waiters, rows, strict=True):
             if has_changed or has_come or not waiter.since.covers(snapshot_of(horizon)):
@@ -196,19 +209,24 @@ class PostgresCommitNotifier:
             await asyncio.sleep(Backoff(self._poll_s, _MAX_PAUSE_S).pause_s(failures))
 
     async def _listen_once(self) -> None:
-        """Listen until the connection is lost. Raises TimeoutError if it has gone silent."""
+        """Listen until the connection is lost.
+
+        Raises TimeoutError if it has gone silent.
+        """
         lost = asyncio.Event()
         connection = await self._connect()
         try:
             connection.add_termination_listener(lambda _: lost.set())
             async with asyncio.timeout(2 * _HEARTBEAT_S):
                 await connection.add_listener(CHANNEL, lambda *message: self._wake(str(message[3])))
-            await self._look()  # commits made before the connection listened
+            # Commits made before LISTEN took effect have sent this connection no notification.
+            await self._look()
             while not lost.is_set():
                 try:
                     async with asyncio.timeout(_HEARTBEAT_S):
                         await lost.wait()
                 except TimeoutError:
+                    # A heartbeat: a connection that only listens would not notice that the server is gone.
                     await connection.execute("SELECT pg_listening_channels()", timeout=2 * _HEARTBEAT_S)
         finally:
             connection.terminate()

@@ -94,13 +94,15 @@ class PostgresEntityReader:
         self._joint = KeyedStatementBatcher(self._answer_at_once, at_once=_STATEMENTS_AT_ONCE, most=READS_PER_STATEMENT)
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
-        """Return the facts for each read, in the same order. Raises as ``SnapshotReads.fetch``.
+        """Return the facts for each read, in the same order.
 
-        Text that cannot be stored finds nothing, and must not make the statement fail for the other reads.
+        Text that cannot be stored finds nothing, and does not make the statement fail for the other reads. Raises as
+        ``SnapshotReads.fetch``.
         """
         facts = None
         if len(reads) < READS_PER_STATEMENT:
             facts = await self._joint.ask((tenant, snapshot), reads)
+        # The reads, or the batch that they joined, were too large for one statement: read them alone, in parts.
         return facts if facts is not None else await self._answer(tenant, snapshot, reads)
 
     async def _answer(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> list[Facts]:
@@ -130,7 +132,9 @@ class PostgresEntityReader:
             statement = statement_of(sorts, FIRST_SUBJECTS if is_partial else MAX_ROWS)
             rows = await self._reads.fetch_at_time(snapshot, statement, tenant, *arguments)
         else:
+            # No facts are wanted, but the snapshot must still be validated.
             rows = await self._reads.fetch(snapshot, statement_of(sorts))
+        # The statement's LIMIT may have cut off subjects.
         if len(rows) >= MAX_ROWS and not _LISTED.isdisjoint(sorts):
             return None
         return _facts_in(rows, len(reads))
@@ -160,7 +164,12 @@ class PostgresEntityReader:
 
 @lru_cache(maxsize=32)
 def statement_of(sorts: tuple[int, ...], most: int = MAX_ROWS) -> str:
-    """Return the statement that reads these kinds of facts, and the most subjects of each relation."""
+    """Return the statement that reads some kinds of facts.
+
+    Args:
+        sorts: The kinds of facts.
+        max_subjects: The most subjects to read of each relation.
+    """
     if not sorts:
         return NO_ROWS
     subject = _FIRST_BOUND + len(sorts) + 1
@@ -193,6 +202,7 @@ def _arguments_of(reads: Sequence[EntityRead]) -> tuple[tuple[int, ...], tuple[S
         if is_searchable(entity_type, entity_id, *subject):
             lines.append((entity_type, entity_id, *bounds_of[wanted], *subject))
         else:
+            # Text that can't be stored would fail the statement. This line wants nothing, and keeps the read's place.
             lines.append(("", "", *bounds_of[_NOTHING_WANTED], "", "", ""))
     columns = tuple(zip(*lines, strict=True))
     if _MEMBERSHIP not in sorts:
@@ -225,7 +235,8 @@ def _facts_in(rows: Sequence[asyncpg.Record], count: int) -> Sequence[Facts]:
                 if len(subjects) == 1:
                     several.append(subjects)
                 subjects.append(subject)
-    for subjects in several:  # usually sorted already, but that depends on the plan
+    # The subjects are usually sorted already, but that depends on the plan.
+    for subjects in several:
         subjects.sort(key=_place_in_order)
     return [Facts._make(partial_facts[place]) if place in partial_facts else NOTHING for place in range(1, count + 1)]
 

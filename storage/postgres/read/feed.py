@@ -1,9 +1,9 @@
 """Reads the change feed from the rows themselves: each knows the transactions that created and expired it.
 
 The changes after a snapshot are those that the newest view of the database sees and the snapshot does not, in order of
-transaction ids. A transaction that changes what an earlier one changed has a higher id (``locks.py``), so each change
-fits those before it. A transaction that commits late, after others with higher ids were returned, has nothing in common
-with them.
+transaction ids. A transaction that changes what an earlier one changed has a higher id (``write/locks.py``), so each
+change fits those before it. A transaction that commits late, after others with higher ids were returned, has nothing in
+common with them.
 
 Each commit comes with a snapshot that sees what the snapshot before it sees, and everything new in the view up to this
 commit's id. For the tenant that is exactly what was returned so far, so the feed can be resumed from there without gaps
@@ -11,7 +11,7 @@ or repetitions. Of other tenants it may see more, which keeps it short: only ids
 
 One REPEATABLE READ transaction reads the horizon and the rows, so they belong together. A deleted tenant loses its rows
 at once, and with them its changes before the deletion. So snapshots from before are rejected as if they were behind the
-horizon. A large transaction is read in parts (``commit_changes.py``), each of which proves the same.
+horizon. A large transaction is read in parts (``storage/commit_changes.py``), each of which repeats these checks.
 """
 # ruff: noqa: S608 - names in statements are constants
 
@@ -99,11 +99,14 @@ class PostgresChangeReader:
         self._notifier = notifier
 
     async def commits_since(self, tenant: str, since: Snapshot, most: int) -> list[Commit]:
-        """See ChangeFeed. Within a commit, deleted tuples come before created ones, each in the order of writing.
+        """See ChangeFeed.
 
-        The same holds for attributes, but a replaced value comes right before its successor. A tuple that one commit
-        deletes and writes again is both deleted and created. Raises what ``ensure_readable`` and ``Pool.fetch`` raise,
-        and SnapshotExpired for a snapshot from before the tenant was deleted.
+        Within a commit, deleted tuples come before created ones, each in the order of writing. The same holds for
+        attributes, but a replaced value comes right before its successor. A tuple that one commit deletes and writes
+        again is both deleted and created.
+
+        Raises what ``ensure_readable`` and ``Pool.fetch`` raise, and SnapshotExpired for a snapshot from before the
+        tenant was deleted.
         """
 
         async def read(connection: asyncpg.Connection) -> list[Commit]:
@@ -119,6 +122,7 @@ class PostgresChangeReader:
                 last = _with_all_up_to(number + ahead.id_offset, last, ahead.view)
                 snapshots.append(last)
             snapshots = await with_origins(connection.fetch, snapshots, ahead.id_offset)
+            # The first transaction alone is too large for one read, so it is returned in parts.
             if not count_whole(sizes):
                 rows = _PostgresCommitRows(partial(self._read_within, tenant, since, snapshots[0]), tenant, ahead)
                 return [first_part(snapshots[0], rows, sizes[0])]
@@ -133,16 +137,24 @@ class PostgresChangeReader:
             return await self._writer.read_in_transaction(read)
 
     async def wait_for_commit(self, tenant: str, since: Snapshot) -> None:
-        """See ChangeFeed. Raises as ``commits_since`` when it is called, and Unavailable once the store is closed."""
+        """See ChangeFeed.
+
+        Raises as ``commits_since`` when it is called, and Unavailable once the store is closed.
+        """
         stored = raised(since, -self._heads.id_offset)
         await self._notifier.wait(tenant, stored, partial(self._has_commit_since, tenant, since))
 
     async def _read_within(
         self, tenant: str, since: Snapshot, until: Snapshot, statements: _Statements
     ) -> Sequence[Sequence[asyncpg.Record]]:
-        """Run statements about the changes between two snapshots. Raises if any of these are removed or lost."""
+        """Run statements about the changes between two snapshots.
+
+        Raises as ``_ahead`` if any of those changes have been removed or lost.
+        """
 
         async def read(connection: asyncpg.Connection) -> Sequence[Sequence[asyncpg.Record]]:
+            # Each part is read in a new transaction, so both snapshots are validated again: garbage collection may have
+            # passed the first, and a failover may have lost the second.
             await self._ahead(connection.fetch, tenant, since, 0)
             ahead = await self._ahead(connection.fetch, tenant, until, 0)
             return [await connection.fetch(*statement) for statement in statements(ahead.id_offset)]
@@ -155,7 +167,10 @@ class PostgresChangeReader:
             return bool((await self._ahead(self._writer.fetch, tenant, since, 1)).numbers)
 
     async def _ahead(self, fetch: Fetch, tenant: str, since: Snapshot, most: int) -> _Ahead:
-        """Return the next transactions. Raises if the snapshot is lost, or changes after it may have been removed."""
+        """Return the tenant's next transactions after a snapshot.
+
+        Raises SnapshotExpired if the snapshot is lost, or changes after it may have been removed.
+        """
         id_offset = self._heads.id_offset
         (row,) = await fetch(_AHEAD, tenant, wire_of(raised(since, -id_offset)), most)
         if row["id_offset"] != id_offset:
@@ -173,7 +188,11 @@ class PostgresChangeReader:
 
     @asynccontextmanager
     async def _refusals_checked(self) -> AsyncIterator[None]:
-        """Read a head before a snapshot is rejected. That fails if the database is at fault, not the snapshot."""
+        """Read a head before passing on that a snapshot is invalid.
+
+        If the server counts from a lower id than its data, valid snapshots look foreign. The head read then raises the
+        real cause.
+        """
         try:
             yield
         except InvalidRequest:
@@ -182,9 +201,12 @@ class PostgresChangeReader:
 
 
 class _Ahead(NamedTuple):
-    """The next transactions of a tenant after a snapshot, by their stored ids, and the view that showed them.
+    """The next transactions of a tenant after a snapshot.
 
-    id_offset: what is added to stored ids to get those in snapshots.
+    Attributes:
+        view: The view of the statement that found them.
+        numbers: Their stored ids.
+        id_offset: What is added to stored ids to get those in snapshots.
     """
 
     view: Snapshot
@@ -214,6 +236,7 @@ class _PostgresCommitRows:
         ) AS next"""
         (((packed,),),) = await self._run(lambda offset: [(statement, self._tenant, self._xid - offset, after)])
         ids = array("q", packed or b"")
+        # ``int8send`` writes big-endian.
         if sys.byteorder == "little":
             ids.byteswap()
         return ids
@@ -240,7 +263,10 @@ def _by_id(section: Section) -> str:
 
 
 def _twins(of: Section, section: Section) -> str:
-    """Return the statement for the twins of those rows in the transaction $3. The order selects the index by entity."""
+    """Return the statement for the twins, in the transaction $3, of the rows that ``_by_id`` selects.
+
+    Its ORDER BY makes the planner use the index by entity.
+    """
     same_key = " AND ".join(f"{column} = own.{column}" for column in section.key)
     return f"""SELECT twin.* FROM ({_by_id(of)}) AS own CROSS JOIN LATERAL (
         SELECT {", ".join(section.table.columns)} FROM (

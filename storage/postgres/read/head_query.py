@@ -70,12 +70,12 @@ With ``tenant =`` the order would be that of ``schedule_by_time`` too, and the p
 NEXT_DUE = f"(SELECT due_at FROM ringward.schedule WHERE {IN_ORDER_OF_TIME.format('{0}', '>= {1}')} LIMIT 1)"  # noqa: S608
 """SQL, to be formatted with a tenant and a time: its first start or end from then on; null if there is none."""
 
-# The limit for the changed rows of all tenants. Beyond it, each with new transactions has a gap.
+# The limit for the changed rows of all tenants. Beyond it, each tenant with new transactions has a gap.
 _MAX_ROWS_TOGETHER = 3 * MAX_CHANGED_ROWS
 _MORE_ROWS_PER_TENANT = 5
-_MAX_TRANSACTIONS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
-_MAX_IDS_BETWEEN = 2**30  # the same; xmin has 32 bits
-_MAX_SCHEMA_BYTES = 2 * 2**20  # of the table without long texts: a few thousand versions
+_MAX_TRANSACTIONS_BETWEEN = 1000  # between two heads; beyond that, any tenant may have changed
+_MAX_IDS_BETWEEN = 2**30  # the same for ids, since the scan of the schemas compares xmin, which has only 32 bits
+_MAX_SCHEMA_BYTES = 2 * 2**20  # the largest table of schemas to scan, without long texts: a few thousand versions
 
 # Each row has six texts, two transaction ids, its kind, and the place of its tenant among those asked for.
 _HEAD, _CHANGED, _TENANT, _TUPLE, _ATTRIBUTE = range(5)
@@ -210,9 +210,10 @@ def _versions_of(rows: Sequence[Any], id_offset: int) -> Versions:
 def head_query(
     previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float], id_offset: int
 ) -> tuple[str, Sequence[object]]:
-    """Return the statement and its arguments. A name that can't be stored is sent as null and finds nothing.
+    """Return the statement of a head read, and its arguments.
 
-    For a tenant in ``due``, the result has the right ``due_at`` only if it has its changes too.
+    A name that can't be stored is sent as null and finds nothing. For a tenant in ``due``, the result has the right
+    ``due_at`` only if it has the tenant's changes too.
     """
     before = previous.position.partition(" ")[0] if previous else None
     if previous and not tenants:
@@ -221,6 +222,7 @@ def head_query(
     sinces = [
         text_of(raised(since, -id_offset)) if since and is_possible(since) else None for since in tenants.values()
     ]
+    # No known transition (infinity) becomes the largest bigint. A tenant that is not in ``due`` is searched from 0.
     dues = [int(min(due.get(tenant, 0), LIVE)) for tenant in tenants]
     if previous or any(sinces):
         return _WITH_CHANGES, (before, names, sinces, dues)
@@ -246,6 +248,7 @@ class HeadRows:
         counts = Counter[int]()
         for (kind, _), found in self._rows.items():
             counts[kind] += len(found)
+        # The statement's limit is one row higher, so reaching it shows that rows were cut off.
         max_rows = _MAX_ROWS_TOGETHER + _MORE_ROWS_PER_TENANT * counts[_TENANT]
         self._is_truncated = counts[_TUPLE] + counts[_ATTRIBUTE] > max_rows
         self.timeline: str | None = self._head[0]
@@ -253,13 +256,14 @@ class HeadRows:
         self.files: int = self._head[7]
 
     def update(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate:
-        """Return the update for the arguments of the query.
+        """Return the update for the ``previous`` and ``tenants`` that the query was built from.
 
         Raises StorageFailed if the server counts transactions from a lower id than the data has.
         """
         timeline, position, horizon, _, time, origin, newest, *_ = self._head
         changed: Collection[str] | None = None
         if previous and (previous.timeline, previous.position) == (timeline, position):
+            # Nothing was committed. Callers recognise that by getting the same object back.
             head = previous
             changed = ()
         else:
@@ -267,19 +271,25 @@ class HeadRows:
             ensure_counter(next_id=now.view.xmax, newest_id=newest or 0)
             snapshot = with_origin(raised(trimmed(now.view, newest or 0), self.id_offset), origin, self.id_offset)
             head = StoreHead(timeline, snapshot, raised(parse_snapshot(horizon), self.id_offset), position)
-            head = head._replace(lineage=f"{timeline.partition(' ')[2]} {self.id_offset}")  # without the start time
+            # The lineage is the timeline without the server's start time, so that it outlasts a restart.
+            head = head._replace(lineage=f"{timeline.partition(' ')[2]} {self.id_offset}")
             if previous and previous.timeline == timeline:
                 before = Position.parse(previous.position)
                 has_recovered = before.recovery != now.recovery
+                # A crash loses commits only if they are acknowledged before they are flushed.
                 head = head._replace(losses=previous.losses + (has_recovered and now.is_lossy))
+                # A recovery reuses ids, so the two views can't be compared. And once the horizon has moved, rows of the
+                # transactions between them may have been collected.
                 if not has_recovered and previous.horizon == head.horizon:
                     changed = self._changed_tenants(before.view, now.view)
+        # The caller's snapshots have ids that may mean other transactions now, so no changes are reported for them.
         if previous and not head.continues(previous):
             tenants = dict.fromkeys(tenants)
         updates = {name: self._tenant(place, since, head) for place, (name, since) in enumerate(tenants.items(), 1)}
         return StoreUpdate(head, changed, updates, float(time))
 
     def _changed_tenants(self, before: Snapshot, view: Snapshot) -> Collection[str] | None:
+        """Return the tenants that changed between two views; None if any may have."""
         rows = self._rows.get((_CHANGED, 0), ())
         if len(rows) >= _MAX_TRANSACTIONS_BETWEEN or view.xmax - before.xmax > _MAX_IDS_BETWEEN:
             return None
@@ -289,10 +299,14 @@ class HeadRows:
     def _tenant(self, place: int, since: Snapshot | None, head: StoreHead) -> TenantUpdate:
         ((version, transactions, due_at, _, _, _, deletion, timed_by, _, _),) = self._rows[_TENANT, place]
         deleted_by = deletion + self.id_offset if deletion else 0
+        # Snapshots from before that deletion are behind the horizon, and are rejected anyway.
         if head.horizon.sees(deleted_by):
             deleted_by = 0
         rows = [*self._rows.get((_TUPLE, place), ()), *self._rows.get((_ATTRIBUTE, place), ())]
+        # If the limit for all tenants cut off rows, they may be those of any tenant with new transactions.
         has_gap = len(rows) > MAX_CHANGED_ROWS or int(transactions) > (0 if self._is_truncated else MAX_CHANGED_ROWS)
+        # The rows are the complete changes only if none were removed since the caller's snapshot, by a deletion of the
+        # tenant or by garbage collection, and if the head includes that snapshot.
         is_kept = (
             since is not None
             and is_possible(since)

@@ -6,14 +6,14 @@ the *position* (``position.py``). If either differs from the previous head, the 
 
 Both statements refuse a read-only server: after a switchover it stays up, unchanged, while another takes the writes.
 
-The *timeline* identifies the sequence in which transaction ids are given: by the start time of the server, and the file
-of a table. A writer stays a writer until it stops, since only a restart makes it a standby. So during one run of a
-server no flushed commit is lost. After a failover or a restore the start time differs; after a dump was
-loaded into the same server, the file does. The timeline of the write-ahead log would add nothing, and some managed
-services do not reveal it.
+The *timeline* identifies the sequence in which transaction ids are assigned. It consists of the server's start time and
+the file of a table. A writer stays a writer until it stops, since only a restart makes it a standby. So during one run
+of a server no flushed commit is lost. After a failover or a restore the start time differs; after a dump was loaded
+into the same server, the file does. The timeline of the write-ahead log would add nothing, and some managed services do
+not reveal it.
 
 The full statement also compares the newest transaction stored with the server's own counter. So nodes notice at once
-when their database is replaced by one that counts from a lower id (``readiness.py``). And it returns the files of
+when their database is replaced by one that counts from a lower id (``admin/readiness.py``). And it returns the files of
 the tables, which show a TRUNCATE that no trigger has recorded (``truncation.py``).
 """
 
@@ -43,22 +43,28 @@ from ringward.storage.versions import NONE_DUE, StoreHead, StoreUpdate, TenantUp
 log = structlog.get_logger(__name__)
 
 _POSITION = f"SELECT {WRITABLE_TIMELINE}, {POSITION}, {CLOCK}"
-_POSITION_BACKOFF = Backoff(1.0, 3_600.0)  # each refusal is an error in the server's log
-_BUSY_MOVES = 3  # after so many reads in a row have found a new head, the next one is expected to
+_POSITION_BACKOFF = Backoff(
+    1.0, 3_600.0
+)  # before POSITION is tried again; each refusal is an error in the server's log
+_BUSY_MOVES = 3  # after this many reads in a row have found a new head, the short statement is skipped
 _MAX_KNOWN_TENANTS = 10_000
 _NO_CHANGES = Versions()
 
-_MAX_QUESTIONS = 10_000  # in one statement; each is some descents into an index
-_SERVING_S = 5.0  # for so long after a head read, a full queue is overload and no outage
-_RECENT_S = 0.1  # for writes of schemas, tenants and bundles; data writes check the counter themselves
+_MAX_QUESTIONS = 10_000  # tenants in one statement; each costs a few descents into an index
+_SERVING_S = 5.0  # for this long after a successful head read, a full queue means overload and not an outage
+_RECENT_S = 0.1  # how old a head read may be for ``ensure_usable``; writes of data check the counter themselves
 
 
 class HeadReader:
-    """Reads heads from the writer, since only there every acknowledged write is sure to be visible.
+    """Reads heads from the writer, the only server on which every acknowledged write is sure to be visible.
 
-    timeline: of the writer, as last read; empty before. id_offset: what is added to stored transaction ids to get those
-    that callers know; 0 unless a repair has lowered them (``repair.py``). reads, reads_s: how many head reads there
-    were, and how long they took together. former_timeline: the one before the present; empty if there was none.
+    Attributes:
+        timeline: The writer's timeline, as last read; empty before the first read.
+        former_timeline: The timeline before the present one; empty if there was none.
+        id_offset: What is added to stored transaction ids to get those that callers know; 0 unless a repair has lowered
+            them (``admin/repair.py``).
+        reads: How many head reads there were.
+        reads_s: How long they took together.
     """
 
     def __init__(self, writer: Pool) -> None:
@@ -71,23 +77,29 @@ class HeadReader:
         self._joint = StatementBatcher(self._read_tenants, at_once=1, most=_MAX_QUESTIONS)
         self._read_at = -inf  # when the writer was last found usable
         self._head: StoreHead | None = None  # the last one that read_head returned
-        self._unchanged: dict[str, TenantUpdate] = {}  # for callers that know a tenant at that head
-        self._moves = 0
+        self._unchanged: dict[str, TenantUpdate] = {}  # the updates to return while that head is current
+        self._moves = 0  # how many reads in a row have found a new head
         self._running: list[float] = []  # when each read in progress began, in order
         self._has_ended = asyncio.Event()
         self._succeeded_at = -inf
-        self._refusals = 0  # of the position, in a row
-        self._by_session_until = -inf
-        self._files: int | None = None  # as last examined
+        self._refusals = 0  # how often in a row the server has refused POSITION
+        self._by_session_until = -inf  # until when POSITION_BY_SESSION is used instead
+        self._files: int | None = None  # the digest ``truncation.FILES``, as last examined
 
     async def read_head(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float] = NONE_DUE
     ) -> StoreUpdate:
-        """See VersionReader. Raises as ``read``."""
+        """See VersionReader.
+
+        Raises as ``read``.
+        """
         expected = self._expected_update(previous, tenants)
         update = await self._read(previous, tenants, due, expected)
-        if due and any(update.tenants[name].changes is None for name in due):  # see head_query
+        # With ``due``, the statement looks for earlier transitions only among a tenant's new transactions. If the
+        # tenant's changes are missing, its ``due_at`` may be wrong, so read again with a full search.
+        if due and any(update.tenants[name].changes is None for name in due):
             update = await self._read(previous, tenants, NONE_DUE, None)
+        # The short statement has confirmed the remembered updates, so there is nothing new to remember.
         if expected is not None and update.tenants is expected.tenants:
             self._moves = 0
         else:
@@ -100,6 +112,7 @@ class HeadReader:
         Raises as ``Pool.fetch``, StorageReadOnly if the server is read-only, and StorageFailed if it counts
         transactions from a lower id than the data has.
         """
+        # Refuse the name here, or it would fail the statement of every caller in the batch.
         try:
             tenant.encode()
         except UnicodeEncodeError as error:
@@ -109,11 +122,13 @@ class HeadReader:
         return answers[0]
 
     async def ping(self) -> None:
-        """Succeed, fail or hang as head reads do: wait for those in progress, and read a head unless one succeeds.
+        """Succeed, fail or hang as head reads do.
 
-        No other caller waits for that statement, so cancelling a ping disturbs no check.
+        This waits for the reads in progress, and reads a head itself unless one of them succeeds. No other caller waits
+        for that statement, so cancelling a ping disturbs no check.
         """
         began_s = perf_counter()
+        # Wait only for reads that began before this call: on a busy node there is always a newer one.
         while self._running and self._running[0] <= began_s:
             self._has_ended.clear()
             await self._has_ended.wait()
@@ -121,6 +136,7 @@ class HeadReader:
             if self._succeeded_at <= began_s:
                 await self._query(None, {"": None}, {"": inf})
         except LimitExceeded:
+            # The pool's queue is full. While head reads still succeed, the node is only busy and stays ready.
             if began_s - self._succeeded_at > _SERVING_S:
                 raise
 
@@ -130,11 +146,17 @@ class HeadReader:
         self._read_at = perf_counter()
 
     async def examine_files(self) -> None:
-        """Make sure that later heads show every TRUNCATE so far. Raises as ``record_missed_truncation``."""
+        """Make sure that later heads show every TRUNCATE so far.
+
+        Raises as ``record_missed_truncation``.
+        """
         self._files = await record_missed_truncation(self._writer)
 
     async def ensure_usable(self) -> None:
-        """Raise as ``read`` if the writer cannot be used; asks it unless it was found usable a moment ago."""
+        """Raise as ``read`` does if the writer cannot be used.
+
+        This reads a head, unless one was read within ``_RECENT_S``.
+        """
         if perf_counter() - self._read_at > _RECENT_S:
             await self.read("")
 
@@ -146,6 +168,8 @@ class HeadReader:
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]
     ) -> StoreUpdate | None:
         """Return the update that holds if nothing was committed; None if it is unknown or unlikely to hold."""
+        # The remembered updates hold only for the last head. And on a busy store the short statement would only add a
+        # round trip.
         if previous is None or previous is not self._head or self._moves >= _BUSY_MOVES:
             return None
         updates = {}
@@ -156,6 +180,7 @@ class HeadReader:
         return StoreUpdate(previous, (), updates)
 
     def _remember(self, update: StoreUpdate) -> None:
+        """Cache each tenant's update without its changes, to be returned for as long as nothing is committed."""
         self._moves = 0 if update.head is self._head else self._moves + 1
         if self._moves or len(self._unchanged) > _MAX_KNOWN_TENANTS:
             self._head = update.head
@@ -164,7 +189,8 @@ class HeadReader:
             self._unchanged[tenant] = of_tenant._replace(changes=_NO_CHANGES, has_gap=False)
 
     async def _read_tenants(self, names: Sequence[str]) -> Sequence[Head]:
-        no_search = dict.fromkeys(names, inf)  # a Head has no next transition
+        # A ``Head`` has no next transition, so the search starts at infinity and reads nothing.
+        no_search = dict.fromkeys(names, inf)
         head, _, tenants, _ = await self._read(None, dict.fromkeys(names), no_search, None)
         return [Head(head.snapshot, tenants[name].schema_version) for name in names]
 
@@ -175,6 +201,11 @@ class HeadReader:
         due: Mapping[str, float],
         expected: StoreUpdate | None,
     ) -> StoreUpdate:
+        """Read a head, and record the read for ``ping``, ``ensure_usable`` and the metrics.
+
+        Args:
+            expected: The update that holds if nothing was committed. If given, the short statement is tried first.
+        """
         self.reads += 1
         began_s = perf_counter()
         self._running.append(began_s)
@@ -183,9 +214,11 @@ class HeadReader:
                 ((timeline, position, time),) = await self._fetch(_POSITION)
                 head = expected.head
                 is_unchanged = position == head.position and timeline == head.timeline
+                # A read-only server returns a null timeline, so it goes on to the full statement, which refuses it.
                 expected = StoreUpdate(head, (), expected.tenants, time) if is_unchanged else None
             update = expected or await self._query(previous, dict(tenants), due)
         except AuthzError:
+            # The writer may have been replaced. Forget what is known, so that the next read runs the full statement.
             self._read_at = -inf
             self._head = None
             raise
@@ -194,6 +227,7 @@ class HeadReader:
             self._has_ended.set()
             ended_s = perf_counter()
             self.reads_s += ended_s - began_s
+        # The read proves the writer usable as of its start, not its end.
         self._read_at = began_s
         self._succeeded_at = ended_s
         return update
@@ -201,19 +235,26 @@ class HeadReader:
     async def _query(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float]
     ) -> StoreUpdate:
+        """Run the full statement, and react to a read-only server, a TRUNCATE or a new timeline."""
         offset = self.id_offset
-        files = self._files  # before the read: a concurrent one may record a truncation that this one does not show
+        # Taken before the read: a concurrent read may record a truncation that this one's rows do not show yet.
+        files = self._files
         statement, arguments = head_query(previous, tenants, due, offset)
         rows = HeadRows(await self._fetch(statement, *arguments))
         if rows.timeline is None:
+            # The name may lead to a new primary by now, which only new connections would reach.
             self._writer.mark_read_only()
             raise StorageReadOnly(
                 "the database that should take writes is a standby, or set to be read-only", ErrorCode.EXECUTION
             )
+        # If a repair has changed the offset, the statement got wrong ids for the snapshots, so its changes are dropped.
         update = rows.update(previous, tenants if rows.id_offset == offset else dict.fromkeys(tenants))
+        # A table has a new file, perhaps from a TRUNCATE that no trigger recorded. Record it, then read a head that
+        # shows the new horizon.
         if rows.files != files:
             await self.examine_files()
             return await self._query(previous, tenants, due)
+        # Other pooled connections may still lead to the former primary.
         if self.timeline and self.timeline != rows.timeline:
             self.former_timeline = self.timeline
             self._writer.replace_connections()
@@ -226,14 +267,15 @@ class HeadReader:
         return update._replace(head=head._replace(epochs=epochs))
 
     async def _fetch(self, statement: str, *arguments: object) -> Sequence[asyncpg.Record]:
-        """Run a statement that has ``POSITION``, or in its place what the server allows."""
+        """Run a statement that contains ``POSITION``, with ``POSITION_BY_SESSION`` instead if the server refuses that."""
         if self._refusals and perf_counter() < self._by_session_until:
             return await self._writer.fetch(statement.replace(POSITION, POSITION_BY_SESSION), *arguments)
         try:
             rows = await self._writer.fetch(statement, *arguments)
         except StorageFailed as error:
-            # Services refuse with different codes. If the position was not the cause, this mostly fails too. But a
-            # passing failure looks the same, and a privilege can be granted, so the position is tried again.
+            # Services refuse with different codes, so try the fallback after any failure. If POSITION was not the
+            # cause, this usually fails too. A transient failure looks like a refusal, and a privilege can be granted
+            # later, so POSITION is tried again after a pause.
             rows = await self._writer.fetch(statement.replace(POSITION, POSITION_BY_SESSION), *arguments)
             if not self._refusals:
                 reason = cause_of(error.__cause__ or error)

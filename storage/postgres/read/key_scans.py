@@ -27,7 +27,10 @@ _FIRST_KEY = 4
 
 
 class PostgresKeyScanner:
-    """Implements ``KeyScanner``. Raises as ``SnapshotReads.fetch``."""
+    """Implements ``KeyScanner``.
+
+    Raises as ``SnapshotReads.fetch``.
+    """
 
     def __init__(self, reads: SnapshotReads) -> None:
         self._reads = reads
@@ -53,6 +56,7 @@ class PostgresKeyScanner:
         last_key = found[0]["last_key"] and tuple(found[0]["last_key"])
         if step.only_counts:
             return KeyStepResult((), found[0]["matches"], last_key)
+        # A step without matches still returns one row, which has only the last key.
         rows = [row[1 : 2 + len(step.table.columns)] for row in found if row[1] is not None]
         return KeyStepResult(rows, len(rows), last_key)
 

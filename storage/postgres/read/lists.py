@@ -105,8 +105,8 @@ OWNERS = _leaping("entity_id", "attributes", "entity_type = run.key")
 SUBJECTS = _leaping("subject_id", "tuples", "subject_type = run.key")
 SUBJECTS_OF_RELATION = _leaping("subject_id", "tuples", "subject_type = run.key AND subject_relation = line.a")
 
-_MAX_IDS = 2000  # of one caller in a statement, within half a millisecond of the driver and the merge
-_MAX_IDS_JOINTLY = 16_000  # rarely are there half as many
+_MAX_IDS = 2000  # of one caller in a statement; the driver and the merge take under half a millisecond for these
+_MAX_IDS_JOINTLY = 16_000  # of all callers in a statement; it rarely returns half as many
 _MIN_PORTION = 8
 _STATEMENTS_AT_ONCE = 2
 
@@ -125,7 +125,7 @@ _STATEMENTS = ListStatements(
 
 
 class _ListLine(NamedTuple):
-    """Runs of one query that are read for one list, ``portion`` ids of each at most."""
+    """The runs of one query that are read for one list, at most ``portion`` ids of each."""
 
     merge: Merge[RunQuery]
     query: RunQuery
@@ -163,14 +163,17 @@ class PostgresListReader:
     async def list_ids(
         self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
     ) -> list[IdRange]:
-        """See SnapshotReader. Raises as ``SnapshotReads.fetch``.
+        """See SnapshotReader.
 
-        Lists at the same snapshot are read together, except for text that would make the statement fail.
+        Concurrent lists at the same snapshot are read together. Raises as ``SnapshotReads.fetch``.
         """
+        # Text that can't be stored fails the statement, so it must not join the batch of other callers.
         ask = self._joint.ask if is_searchable(beyond) else self._read
         runs = [_runs_of(listing, beyond) for listing in listings]
-        first = max(_MIN_PORTION, _MAX_IDS // max(1, sum(map(len, runs))))  # most lists need one statement
+        # The first round shares one statement's ids among all runs, since most lists need no second statement.
+        first = max(_MIN_PORTION, _MAX_IDS // max(1, sum(map(len, runs))))
         merges = [Merge(of_listing, about, most=_MAX_IDS, first=first) for of_listing in runs]
+        # There is nothing to read, but the snapshot must still be validated.
         if not any(merge.pending for merge in merges):
             await self._reads.fetch(snapshot, NO_ROWS)
         while holding := [merge for merge in merges if merge.pending]:
@@ -186,6 +189,7 @@ class PostgresListReader:
         tenant, snapshot, statement = scope
         runs = [(run.key, None if run.last == line.beyond else run.last) for line in lines for run in line.runs]
         keys, lasts = zip(*runs, strict=True)
+        # No run has advanced yet, so the array can be empty: each run then starts at its line's ``beyond``.
         if lasts.count(None) == len(lasts):
             lasts = ()
         ends = list(accumulate(len(line.runs) for line in lines))

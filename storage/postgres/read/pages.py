@@ -26,7 +26,7 @@ from ringward.storage.tokens import page_of_rows, row_id_of
 
 T = TypeVar("T")
 
-_LED_ROWS = 5000  # index entries looked at by one statement, some 10 ms; more are scanned in steps
+_LED_ROWS = 5000  # the most index entries that one statement sorts, some 10 ms; more are scanned in steps
 _IDS_PER_STATEMENT = 1000
 _MAX_ROWS = 2000  # what the driver decodes in two or three milliseconds, all at once
 _MAX_STEP = 8000  # by id; a step of an index has a quarter, so it returns at most _MAX_ROWS
@@ -36,7 +36,8 @@ _MAX_STEP = 8000  # by id; a step of an index has a quarter, so it returns at mo
 class PostgresSelection:
     """Selects the rows of one tenant that are visible at a snapshot and match a restriction.
 
-    sorted_rows: is tried if an index finds too many rows, before any scan.
+    Attributes:
+        sorted_rows: Tried before any scan, if an index finds too many rows.
     """
 
     table: Table
@@ -49,17 +50,20 @@ class PostgresSelection:
 async def read_page(
     reads: SnapshotReads, *, selection: PostgresSelection, page: PageRequest, make: Callable[[Sequence[object]], T]
 ) -> Page[T]:
-    """Return one page of a selection. make: turns the values of the table's columns into an item.
+    """Return one page of a selection.
 
     Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token, and as ``SnapshotReads.fetch``.
+
+    Args:
+        make: Turns the values of the table's columns into an item.
     """
     rows = await _PostgresPager(reads, selection).rows(first=row_id_of(page.token), limit=page.size + 1)
     return await page_of_rows(rows, page.size, make=make)
 
 
-# Parameters: $2 tenant, $3 the id to begin at, $4 how many rows at most, then what each restricted column may be, in
-# order. Every answer has a row, for how many rows were looked at. The rows an index leads to are asked for in its
-# order: that, and the limit, keep the planner to one descent into this index per id, whatever it knows of the table.
+# Parameters: $2 tenant, $3 the id to begin at, $4 how many rows at most, then the allowed values of each restricted
+# column, in order. Every result has at least one row, which says how many rows were examined. Rows are requested in the
+# order of the index: that and the limit keep the planner to one descent into it per id, whatever its statistics say.
 _FIRST_VALUE = 5
 _LISTED = {"entity_id", "subject_id", "name"}
 _VISIBLE = visible("{at}")
@@ -88,7 +92,7 @@ LEFT JOIN (SELECT id, {columns} FROM scanned WHERE id >= $3 {rest} AND {visible}
 
 
 class _PostgresPager:
-    """Finds the rows of a selection. Each row starts with its id."""
+    """Finds the rows of a selection, each of which starts with its id."""
 
     def __init__(self, reads: SnapshotReads, selection: PostgresSelection) -> None:
         self._reads = reads
@@ -100,6 +104,7 @@ class _PostgresPager:
 
     async def rows(self, *, first: int, limit: int) -> Sequence[PageRow]:
         """Return the ``limit`` rows with the lowest ids from ``first`` on; fewer if there are no more."""
+        # A column has only values that can't be stored, so nothing matches. The snapshot must still be validated.
         if not all(self._restriction.values()):
             await self._reads.fetch(self._selection.snapshot, NO_ROWS)
             return ()
@@ -136,6 +141,7 @@ class _PostgresPager:
         limit = min(step.limit, _MAX_ROWS)
         rows = await self._fetch(statement, step.first, limit, self._restriction, step.size, *step.after)
         found = list(self._rows_in(rows))
+        # The limit may have cut off matches of a scan by id, so that continues after the last row returned.
         if not step.scan.fixed and len(found) == limit:
             return found, (found[-1][0],)
         return found, tuple(rows[0]["last_key"]) if rows[0]["looked_at"] >= step.size else None
@@ -149,7 +155,7 @@ class _PostgresPager:
         )
 
     def _rows_in(self, rows: Sequence[asyncpg.Record]) -> Iterator[PageRow]:
-        """Return the rows of a result. A single row may only say how many were looked at."""
+        """Return the rows of a result, without the one that only says how many were examined."""
         behind = 3 + len(self._selection.table.columns)
         return (row[2:behind] for row in rows if row[2] is not None)
 

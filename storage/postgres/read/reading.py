@@ -1,10 +1,10 @@
 """Reads data at snapshots: from the replica if it has everything that the snapshot sees, otherwise from the writer.
 
-If the writer does not cover a snapshot, the snapshot is of another database, or sees a transaction that still runs,
-which no snapshot given here does.
+If the writer does not cover a snapshot, the snapshot is of another database, or sees a transaction that still runs.
+No snapshot from this store does the latter.
 
-A call that is answered without the writer, because that cannot be reached (``is_writer_lost``), does not wait for it
-here either. It may still read there: a writer that has become a standby returns no heads, but all other data.
+While the writer cannot be reached (``is_writer_lost``), a call does not wait for it here either. It still tries the
+writer briefly: one that has become a standby returns no heads, but all other data.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from ringward.storage.schedule import PENDING
 from ringward.storage.tables import TUPLES
 
 _TIMELINE = f"ARRAY[{TIMELINE}]"
-_LOST_WRITER_S = 0.5  # for a statement on a writer that gives no heads, and for the pause after one that failed
+_LOST_WRITER_S = 0.5  # the time limit of a statement on a lost writer, and the pause after one that failed
 
 # The schedule adds the pending relationships that have started, and takes away the tuples that have ended. Its active
 # rows grant nothing by themselves, since they outlive a TRUNCATE of the tuples. It has the same indexes as the tuples.
@@ -47,7 +47,11 @@ _TUPLES_AT_TIME = f"""(
 
 
 class SnapshotReads:
-    """Runs statements at snapshots. replica: None if all are run on the writer."""
+    """Runs statements at snapshots.
+
+    Attributes:
+        replica: None if all statements run on the writer.
+    """
 
     def __init__(self, pools: Pools, heads: HeadReader) -> None:
         self.replica = ReplicaReader(pools, heads) if pools.reader is not pools.writer else None
@@ -56,7 +60,7 @@ class SnapshotReads:
         self._lost_writer = RetryPause()
 
     async def fetch(self, snapshot: Snapshot, statement: str, *arguments: object) -> Sequence[asyncpg.Record]:
-        """Return the rows of a statement at a snapshot. The statement is written as ``SnapshotQuery`` says.
+        """Return the rows of a statement at a snapshot; ``SnapshotQuery`` says how to write the statement.
 
         Raises SnapshotExpired for a snapshot that is lost or behind the horizon, InvalidRequest for one of another
         database, and as ``Pool.fetch``.
@@ -71,37 +75,47 @@ class SnapshotReads:
     def fetch_at_time(
         self, snapshot: Snapshot, statement: str, *arguments: object
     ) -> Awaitable[Sequence[asyncpg.Record]]:
-        """As ``fetch``, with the tuples of the tenant ``$2`` as they are at the snapshot's time, if it has one."""
+        """Return rows as ``fetch`` does, with the tuples of the tenant ``$2`` as of the snapshot's time, if any."""
         if not snapshot.time or "ringward.tuples" not in statement:
             return self.fetch(snapshot, statement, *arguments)
         tuples = _TUPLES_AT_TIME.replace("{time}", f"${len(arguments) + 2}::bigint")
         return self.fetch(snapshot, statement.replace("ringward.tuples", tuples), *arguments, snapshot.time)
 
     async def _ask_writer(self, query: SnapshotQuery) -> SnapshotResult:
-        """Return the complete result. Raises as ``fetch``."""
+        """Run a query on the writer, and validate its result.
+
+        Raises as ``fetch``.
+        """
         offset = self._heads.id_offset
         result = await (self._ask_lost_writer(query) if is_writer_lost() else ask(self._writer, query, offset))
-        if result.more[0] == self._heads.former_timeline:  # it may have given the snapshot's ids to other transactions
+        # The former primary may have given the snapshot's ids to other transactions, so its rows can't be used.
+        if result.more[0] == self._heads.former_timeline:
             self._writer.replace_connections()
             raise Unavailable("a connection to the writer still led to the former primary", ErrorCode.EXECUTION)
+        # A repair has lowered the stored ids, so the statement ran at the wrong snapshot.
         if result.id_offset != offset:
             self._heads.id_offset = result.id_offset
             return await self._ask_writer(query)
         is_lost = await self._heads.epochs.is_lost(self._writer.fetch, result.more[0], query.snapshot)
-        if is_lost and result.is_standby:  # it may only lag
+        # A standby may only lag, so it cannot prove that the snapshot is lost.
+        if is_lost and result.is_standby:
             raise _writer_lost()
         try:
             ensure_readable(query.snapshot, view=result.view, horizon=result.horizon, is_lost=is_lost)
         except SnapshotExpired:
+            # It is an InvalidRequest too, but needs none of the checks below.
             raise
         except InvalidRequest as error:
-            if is_writer_lost():  # the snapshot is a head known from before, not the caller's mistake
+            # Without the writer, the snapshot is a head that this node read earlier, and not the caller's mistake.
+            if is_writer_lost():
                 raise _writer_lost() from error
-            await self._heads.read("")  # fails if the reason is that the server counts from a lower id
+            # If the server counts from a lower id than its data, this raises that error instead.
+            await self._heads.read("")
             raise
         return result
 
     async def _ask_lost_writer(self, query: SnapshotQuery) -> SnapshotResult:
+        """Try a writer that counts as lost, with a short time limit and a pause after each failure."""
         if self._lost_writer.is_on:
             raise _writer_lost()
         self._lost_writer.begin(_LOST_WRITER_S)

@@ -1,9 +1,9 @@
 """Reads from a replica, as long as it follows the writer and has caught up, and measures how far it lags.
 
-The address of a replica may come to lead to a server that counts transactions by itself: a standby that was promoted,
+The address of a replica may later lead to a server that assigns its own transaction ids: a standby that was promoted,
 one that stayed with the old writer after a failover, or a server that is filled by logical replication. For such a
-server the ids in a snapshot mean something else, and it would answer from old data. So every result says whose data it
-is.
+server the ids in a snapshot mean something else, and it would answer from old data. So every result names the writer
+whose data it shows.
 
 ``ringward.horizon`` has the start time of the writer. Nodes with a replica set it whenever they find a new writer, and
 standbys receive it with the writer's log. A result is used if it comes from a standby with the start time of the
@@ -55,26 +55,27 @@ _TROUBLE = {
 _PAUSE_S = 5.0
 _PAUSE_OF_BOTH_S = 0.5  # while the writer is lost too
 _ARRIVAL_S = 1.0  # within which the start time of a new writer should reach the replica
-_SILENCE_S = 60.0  # between two warnings at least
+_SILENCE_S = 60.0  # the least time between two warnings
 _BEFORE_ALL = Snapshot(1, 1)
 
 
 class RetryPause:
-    """Stops requests to a failing server for some seconds; then one statement tries it, while others still wait."""
+    """A circuit breaker: pauses requests to a failing server, then lets one statement try it again."""
 
     def __init__(self) -> None:
         self._until = 0.0  # the loop's time
 
     @property
     def is_on(self) -> bool:
-        """True while nothing is to be sent."""
+        """Whether requests are paused."""
         return asyncio.get_running_loop().time() < self._until
 
     def begin(self, pause_s: float) -> bool:
         """Record that a statement is sent; return whether it is the one that tries the server again."""
         is_trial = self._until > 0
         if is_trial:
-            self.failed(pause_s)  # until the result is known
+            # Keep the others paused until the result of the trial is known.
+            self.failed(pause_s)
         return is_trial
 
     def failed(self, pause_s: float) -> None:
@@ -87,11 +88,12 @@ class RetryPause:
 
 
 class ReplicaReader:
-    """Reads from the replica what it can answer.
+    """Runs reads on the replica, if it can answer them.
 
-    counts: how many statements were tried on it, by result; see ``StoreCounts``. view: the newest snapshot that it
-    showed as a standby of the writer, None before that. trouble: why it is not used although it answers; empty if it is
-    used.
+    Attributes:
+        counts: How many statements were tried on it, by result; see ``StoreCounts``.
+        view: The newest snapshot that it showed as a standby of the writer; None before the first.
+        trouble: Why it is not used although it answers; empty if it is used.
     """
 
     def __init__(self, pools: Pools, heads: HeadReader) -> None:
@@ -106,15 +108,20 @@ class ReplicaReader:
         self._silent_until = 0.0  # the loop's time
 
     async def rows(self, query: SnapshotQuery) -> Sequence[asyncpg.Record] | None:
-        """Return the rows of a statement; None if the writer has to be asked. Raises SnapshotExpired."""
+        """Return the rows of a statement; None if the writer has to be asked.
+
+        Raises SnapshotExpired.
+        """
         if self._pause.is_on:
             return None
         is_trial = self._pause.begin(_PAUSE_S)
         try:
             result = await self._ask(query)
         except (Unavailable, StorageFailed) as error:
+            # Log once for each outage: a failed trial is part of one that was logged.
             if not is_trial:
                 log.warning("the replica fails, the writer answers", reason=str(error))
+            # If the writer is lost too, only the replica can answer, so it is tried again sooner.
             self._pause.failed(_PAUSE_OF_BOTH_S if is_writer_lost() else _PAUSE_S)
             self.counts["failed"] += 1
             return None
@@ -129,11 +136,17 @@ class ReplicaReader:
         return result.rows
 
     async def look(self) -> None:
-        """Update ``view``. Raises as ``Pool.fetch``."""
+        """Update ``view``.
+
+        Raises as ``Pool.fetch``.
+        """
         await self.shown()
 
     async def shown(self) -> Snapshot | None:
-        """Return the snapshot that the replica shows now; None if it is not used. Raises as ``Pool.fetch``."""
+        """Return the snapshot that the replica shows now; None if it is not used.
+
+        Raises as ``Pool.fetch``.
+        """
         if self._pause.is_on:
             return None
         result = await self._ask(SnapshotQuery(_BEFORE_ALL, NO_ROWS))
@@ -161,7 +174,10 @@ class ReplicaReader:
         return await ask(self._pools.reader, query._replace(more=_ORIGIN), self._heads.id_offset)
 
     async def _is_known(self, result: SnapshotResult) -> bool:
-        """Return True for the writer and its standbys, and for a promoted one while the writer cannot be reached."""
+        """Return whether a result comes from a server whose data can be trusted, and pause the replica if not.
+
+        Those are the writer and its standbys, and a promoted standby while the writer cannot be reached.
+        """
         role, timeline = result.more
         if timeline != self._heads.timeline or (role == _PROMOTED and not is_writer_lost()):
             await self._set_aside(role, timeline)
@@ -175,7 +191,7 @@ class ReplicaReader:
     def _shows(self, snapshot: Snapshot, result: SnapshotResult) -> bool:
         """Return whether the result has everything that the snapshot sees.
 
-        A promoted server gives the ids of transactions that it never received to others, so only what it showed before
+        A promoted server reuses the ids of transactions that it never received, so only what it showed as a standby
         counts.
         """
         if not result.is_complete or not result.view.covers(snapshot):
@@ -186,11 +202,13 @@ class ReplicaReader:
         return not is_promoted or (self.view is not None and self.view.covers(snapshot))
 
     async def _set_aside(self, role: str, timeline: str) -> None:
-        """Pause a server that does not have the writer's data, unless a new writer's start time is on its way."""
+        """Pause a server that does not show the writer's start time, and report it unless that may be on its way."""
         self._pause.failed(_PAUSE_OF_BOTH_S if is_writer_lost() else _ARRIVAL_S)
+        # The writer may be new, with no node having recorded its start time yet.
         if not is_writer_lost():
             with suppress(Unavailable, StorageFailed):
                 await self.record_writer_start()
+        # Right after it was recorded, even a healthy standby has yet to replay it.
         if timeline != self._heads.timeline and asyncio.get_running_loop().time() < self._arrives_by:
             self.counts["behind"] += 1
             return
@@ -198,24 +216,25 @@ class ReplicaReader:
         self._note_trouble(_TROUBLE[role == _STANDBY])
 
     def _note_trouble(self, reason: str) -> None:
-        """Log the reason once, and not each time where one address leads to several servers."""
+        """Store the reason, and log it at most once in ``_SILENCE_S``."""
         now_s = asyncio.get_running_loop().time()
+        # If the address leads to several servers, the trouble comes and goes with every connection.
         if not self.trouble and now_s > self._silent_until:
             log.warning("the replica is not used, the writer answers", reason=reason)
             self._silent_until = now_s + _SILENCE_S
         self.trouble = reason
 
 
-_MAX_NOTED = 1000  # heads; those that come while so many wait are not noted
+_MAX_NOTED = 1000  # heads that the replica does not show yet; further ones are not stored
 
 
 class ReplicaLag:
     """Measures for how long the replica has lacked a head that callers could ask for.
 
     Heads of the writer are stored with the time they were read; the lag is the age of the oldest one that the replica
-    does not show yet. This needs none of the server's own figures, which managed databases do not give, and which
-    ignore a long transaction: the replica cannot tell then what it shows beyond it. The lag is as exact as it is
-    measured often.
+    does not show yet. This needs none of the server's own figures. Managed databases hide those, and they ignore a long
+    transaction, beyond which the replica cannot tell what it shows. The more often the lag is measured, the more exact
+    it is.
     """
 
     def __init__(self, heads: HeadReader, replica: ReplicaReader, clock: Callable[[], float] = time.monotonic) -> None:
@@ -228,9 +247,9 @@ class ReplicaLag:
         return f"<ReplicaLag over {len(self._noted)} heads>"
 
     async def look_s(self) -> float:
-        """Return the lag now. A replica that does not answer, or is not used, shows nothing new.
+        """Measure the lag now, and return it.
 
-        Raises as ``HeadReader.read``.
+        The lag of a replica that does not answer, or is not used, keeps growing. Raises as ``HeadReader.read``.
         """
         head = (await self._heads.read("")).snapshot
         is_new = not self._noted or self._noted[-1][1] != head

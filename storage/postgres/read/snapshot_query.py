@@ -43,7 +43,7 @@ UNION ALL
 SELECT answer.*, NULL, NULL, NULL, NULL, NULL, NULL FROM answer WHERE (SELECT is_complete FROM proof)
 """
 
-# A deleted tenant loses its rows at once, so its horizon is such that no snapshot from before covers it.
+# A deleted tenant loses its rows at once. For an earlier snapshot, its horizon is the current view, so the read fails.
 _OF_TENANT = "tenant = $2"
 _HORIZON_OF_TENANT = f"""CASE WHEN EXISTS (
     SELECT FROM ringward.deletions_of_tenants WHERE {_OF_TENANT} AND NOT pg_visible_in_snapshot(id, {{at}})
@@ -58,9 +58,11 @@ NOTHING_MORE = "NULL::text[]"
 class SnapshotQuery(NamedTuple):
     """A statement to run at a snapshot.
 
-    ``{at}`` in the statement stands for the snapshot. The arguments begin at $2, and the statement must use all of
-    them. Its columns need names; each row has further columns behind them. more: SQL for a text[] that is returned
-    beside the rows.
+    Attributes:
+        statement: SQL in which ``{at}`` stands for the snapshot. Its columns need names, and each returned row has
+            further columns after them.
+        arguments: They begin at $2, and the statement must use all of them.
+        more: SQL for a text[] that is returned beside the rows.
     """
 
     snapshot: Snapshot
@@ -72,7 +74,10 @@ class SnapshotQuery(NamedTuple):
 class SnapshotResult(NamedTuple):
     """The result of a statement; the rows are complete if view and horizon prove it.
 
-    is_complete: False if a standby has not replayed all that the snapshot sees. id_offset: as stored on the server.
+    Attributes:
+        is_complete: False if a standby has not replayed all that the snapshot sees.
+        id_offset: As stored on the server.
+        more: The value of ``SnapshotQuery.more``.
     """
 
     view: Snapshot
@@ -94,6 +99,7 @@ async def ask(pool: Pool, query: SnapshotQuery, id_offset: int) -> SnapshotResul
     text = _proven(query.statement, 2 + len(arguments), query.more)
     proof, *rows = await pool.fetch(text, wire_of(stored), *arguments, newest_seen(stored))
     view = snapshot_of(proof["view_"])
+    # A standby does not know which transactions are in progress, so only ids below its xmin count as seen.
     if proof["is_standby_"]:
         view = Snapshot(view.xmin, view.xmin)
     return SnapshotResult(

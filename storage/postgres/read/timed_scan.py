@@ -48,7 +48,10 @@ class PostgresTimedScanner:
     async def scan(
         self, tenant: str, snapshot: Snapshot, relation: TypedRelation, *, since: Snapshot | None = None
     ) -> AsyncGenerator[Sequence[TimedPair]]:
-        """See ``IndexedStore.scan_timed``. Raises as ``SnapshotReads.fetch``."""
+        """See ``IndexedStore.scan_timed``.
+
+        Raises as ``SnapshotReads.fetch``.
+        """
 
         async def fetch(statement: str, more: Sequence[object]) -> Sequence[asyncpg.Record]:
             return await self._reads.fetch(snapshot, statement, tenant, *relation, *more)
@@ -56,11 +59,13 @@ class PostgresTimedScanner:
         if since is not None:
             (row,) = await fetch(_RECENT, (since.xmax, [*since.in_progress], _MAX_RECENT))
             horizon = raised(snapshot_of(row["horizon"]), row["id_offset"])
+            # The recent rows are enough only if none were collected since, and neither limit was reached.
             if since.covers(horizon) and max(row["transactions"], len(row["pairs"])) < _MAX_RECENT:
                 yield [(entity, subject) for entity, subject in row["pairs"]]
                 return
         async for page in timed_pages(fetch, OF_SCHEDULE, source="ringward.{table}"):
             yield page
-        if await self._reads.fetch(snapshot, _MAY_LACK_ROWS):  # asked last, since garbage may be collected meanwhile
+        # Asked last, since garbage may be collected during the scan above.
+        if await self._reads.fetch(snapshot, _MAY_LACK_ROWS):
             async for page in timed_pages(fetch, OF_HISTORY, source="ringward.{table}"):
                 yield page

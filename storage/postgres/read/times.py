@@ -1,8 +1,8 @@
 """Finds the state at a time, and when tuples and attributes were written.
 
 A transaction counts as committed when it was recorded, as it holds all of its locks by then: what it depends on was
-recorded before. The moments of garbage collection (``collection.py``) narrow the search for the transactions around a
-time, and stand in for the times of those that were collected.
+recorded before. The moments of garbage collection (``write/collection.py``) narrow the search for the transactions
+around a time, and stand in for the times of those that were collected.
 """
 
 from __future__ import annotations
@@ -91,26 +91,27 @@ class PostgresTimeReader:
         self._reads = reads
 
     async def snapshot_at(self, time: datetime) -> Snapshot:
-        """See TimeReader. Raises as ``Pool.fetch``, too."""
+        """See TimeReader; also raises as ``Pool.fetch``."""
         (row,) = await self._writer.fetch(_STATE_AT, time)
         horizon = snapshot_of(row["horizon"])
         base = snapshot_of(row["base"]) if row["base"] else _NOTHING
         newest = max(base.xmax - 1, row["newest"] or 0)
         hidden = frozenset(xid for xid in row["hidden"] if xid < newest)
         found = Snapshot(min(hidden, default=newest + 1), newest + 1, hidden)
+        # Without a moment before the time, the search is complete only if nothing was ever collected.
         if not (found.covers(horizon) and (row["base"] or horizon == _NOTHING)):
             raise state_expired(time, row["oldest"])
         return (await with_origins(self._writer.fetch, [raised(found, row["id_offset"])], row["id_offset"]))[0]
 
     async def time_of(self, snapshot: Snapshot) -> datetime | None:
-        """See TimeReader. Raises as ``SnapshotReads.fetch``."""
+        """See TimeReader; raises as ``SnapshotReads.fetch``."""
         rows = await self._reads.fetch(snapshot, _TIME_OF)
         return rows[0]["created_at"] if rows else None
 
     async def stored_since(
         self, tenant: str, snapshot: Snapshot, facts: Sequence[RelationTuple | Attribute]
     ) -> Sequence[StoredSince | None]:
-        """See TimeReader. Raises as ``SnapshotReads.fetch``."""
+        """See TimeReader; raises as ``SnapshotReads.fetch``."""
         found: list[StoredSince | None] = [None] * len(facts)
         keys = [fact.key if isinstance(fact, Attribute) else fact for fact in facts]
         for statement, length in ((_SINCE_OF_TUPLES, len(TUPLES.columns)), (_SINCE_OF_ATTRIBUTES, 3)):
@@ -119,6 +120,7 @@ class PostgresTimeReader:
                 continue
             columns = zip(*(keys[place] for place in places), strict=True)
             for row in await self._reads.fetch(snapshot, statement, tenant, *map(list, columns)):
+                # If the transaction's row was collected, the first moment that sees it gives an upper bound.
                 time = row["created_at"] or row["seen_at"]
                 if time is not None:
                     found[places[row["place"] - 1]] = StoredSince(time, is_at_latest=row["created_at"] is None)

@@ -125,7 +125,10 @@ CROSS JOIN LATERAL ((
 
 
 class PostgresVersionReader:
-    """Implements ``VersionReader`` except for heads. A name that can't be stored finds nothing."""
+    """Implements ``VersionReader`` except for heads.
+
+    A name that can't be stored finds nothing.
+    """
 
     def __init__(self, writer: Pool, reads: SnapshotReads, heads: HeadReader) -> None:
         self._writer = writer
@@ -151,6 +154,7 @@ class PostgresVersionReader:
                 yield page.raised(self._heads.id_offset)
                 if count < limit:
                     break
+                # The next page starts after the last row, whose key is the last NUL-terminated text of each column.
                 after = [*(page[each][page[each].rfind(0, 0, -1) + 1 : -1].decode() for each in key), last_expiry]
 
     async def read_changes(
@@ -161,6 +165,7 @@ class PostgresVersionReader:
         wanted = None if types is None else list(types)
         rows = await self._fetch_gap(_CHANGED_PAGES, tenant, gap, max_rows, max_bytes, wanted)
         is_too_many = rows[0][4]
+        # The statement compares the sum of the pages' sizes, which is null if there are no changes.
         if is_too_many is None:
             return ()
         pages: list[VersionPage] = []
@@ -175,11 +180,15 @@ class PostgresVersionReader:
         return counts if sum(counts.values()) <= max_rows else None
 
     async def _fetch_gap(self, statement: str, tenant: str, gap: Gap, *more: object) -> Sequence[asyncpg.Record]:
-        """Run a statement whose rows begin with ``_PROOF``. Raises SnapshotExpired if that fails."""
+        """Run a statement whose rows begin with ``_PROOF``.
+
+        Raises SnapshotExpired unless the proof shows that all changes of the gap are still there.
+        """
         offset = self._heads.id_offset
         first, last = (wire_of(raised(snapshot, -offset)) for snapshot in (gap.since, gap.until.snapshot))
         rows = await self._writer.fetch(statement, _or_null(tenant), first, last, *more)
         horizon, *found = rows[0][:4]
+        # The rows are complete only on the same timeline, with the same offset, and without a deletion of the tenant.
         if not gap.since.covers(raised(snapshot_of(horizon), offset)) or found != [gap.until.timeline, offset, False]:
             raise SnapshotExpired(f"the changes of tenant {tenant!r} after transaction {gap.since.xmax - 1} are gone")
         return rows
@@ -206,6 +215,7 @@ class PostgresVersionReader:
         for row in rows:
             place, name, first, second, third, created = row[:6]
             entity_type, entity_id = entity = asked[place - 1]
+            # Only attributes have null in place of the subject relation.
             if third is None:
                 value = decode_value(int(first), second)
                 found[entity][1].append((entity_type, entity_id, name, value, created + offset, 0))
@@ -218,8 +228,9 @@ class PostgresVersionReader:
 
 
 def _page_statement(table: Table) -> str:
-    """Return the statement for a page. Parameters: $2 the tenant, $3 the size, $4 the type to end before, then the key
-    to start behind.
+    """Return the statement for a page.
+
+    Its parameters are $2 the tenant, $3 the size, $4 the type to end before, and then the key to start after.
 
     The subquery hides the size from the planner, which would sort the tenant if it expected fewer rows than that.
     """
