@@ -76,12 +76,14 @@ class GroupCommitter:
 
     async def apply_due(self, tenant: str) -> None:
         """See VersionReader."""
-        applied, authors = TRANSITIONS_PER_COMMIT, authors_setting([(SCHEDULE_AUTHOR, ())])
+        applied = TRANSITIONS_PER_COMMIT
+        authors = authors_setting([(SCHEDULE_AUTHOR, ())])
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
             nonlocal applied
             due = await read_due(connection, tenant)
-            if not (applied := len(due)):
+            applied = len(due)
+            if not applied:
                 raise NothingDue
             return await _apply(connection, tenant, changesets=transitions_of(due), authors=authors)
 
@@ -90,7 +92,8 @@ class GroupCommitter:
                 await self._writer.commit_recorded(TransactionKind(locks_on_tenant(tenant), WITH_TIMES), work)
 
     async def _commit(self, group: WriteGroup) -> Sequence[AppliedChange]:
-        tenant, is_alone = group.tenant, len(group.writes) == 1
+        tenant = group.tenant
+        is_alone = len(group.writes) == 1
         whole = _concatenated([write.change for write in group.writes])
         is_unbounded = is_alone and not all(isinstance(where, RelationTuple) for where in whole.deletes)
         kind = TransactionKind(locks_on_change(tenant, whole), planner_settings(whole), is_unbounded)
@@ -98,9 +101,13 @@ class GroupCommitter:
 
         async def work(connection: asyncpg.Connection) -> TransactionRecord:
             writes = group.begin()
-            if whole.preconditions:  # before the transaction gets its id, so a failure uses none
+            # Tested before the transaction gets its id, so that a failed precondition uses up none.
+            if whole.preconditions:
                 writes = await _test_preconditions(connection, tenant, writes)
-            record, deleted[:] = await (_apply_alone if is_alone else _apply_together)(connection, tenant, writes)
+            apply = _apply_alone if is_alone else _apply_together
+            record, counts = await apply(connection, tenant, writes)
+            # Replaced, not extended, since a retry runs this function again.
+            deleted[:] = counts
             group.seal(writes)
             return record
 
@@ -127,7 +134,8 @@ async def _test_preconditions(
             precondition.ensure(exists=exists)
         except FailedPrecondition as error:
             write.refusal = write.refusal or error
-    if not (passed := [write for write in writes if write.is_wanted and write.refusal is None]):
+    passed = [write for write in writes if write.is_wanted and write.refusal is None]
+    if not passed:
         raise Regroup
     return passed
 
@@ -211,7 +219,9 @@ async def _apply(
 ) -> TransactionRecord:
     """Record the transaction, delete by filter, apply the changesets, and update the schedule."""
     expiries = deletion_statements(deletions)
-    if is_timed := has_periods(changesets):  # which tuples to write depends on the time in the record
+    is_timed = has_periods(changesets)
+    if is_timed:
+        # Which tuples to write depends on the time in the record, so no change can be sent together with it.
         await connection.execute(WITH_TIMES + FENCE)
         record = await record_transaction(connection, tenant, schema=schema, authors=authors)
         time = record.created_at.timestamp()

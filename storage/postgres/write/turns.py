@@ -87,20 +87,26 @@ class WriteTurns:
         locks = lock_statement(kind.locks, self._stalled.node_lock)
         is_locked = False
         with ExitStack() as until_end, ExitStack() as until_locked:
+            is_long = False
             if locks:
                 until_locked.callback(self._stalled.watch(kind.locks.keys))
-            if is_long := bool(locks) and await self._take_long_turn(pause_s):
-                (until_end if kind.is_unbounded else until_locked).callback(self._long_turns.release)
-                locks += _NO_TIME_LIMIT if kind.is_unbounded else ""
-            elif locks:
-                locks = _SHORT_LOCK.format(locks)
+                is_long = await self._take_long_turn(pause_s)
+                if not is_long:
+                    locks = _SHORT_LOCK.format(locks)
+                elif kind.is_unbounded:
+                    until_end.callback(self._long_turns.release)
+                    locks += _NO_TIME_LIMIT
+                else:
+                    # Only the wait for the locks can be long, so the long turn ends once they are held.
+                    until_locked.callback(self._long_turns.release)
             try:
                 async with self._transaction(kind.setup + locks) as connection:
                     is_locked = True
                     until_locked.close()
                     if not kind.is_unbounded:
                         return await work(connection)
-                    return await (_without_limit if is_long else _briefly)(connection, work)
+                    run = _without_limit if is_long else _briefly
+                    return await run(connection, work)
             except Unavailable as error:
                 if not is_locked and isinstance(error.__cause__, asyncpg.LockNotAvailableError):
                     raise _LockBusy from error
