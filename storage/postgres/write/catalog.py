@@ -82,7 +82,7 @@ _BUNDLES_FROM = "SELECT name, payload FROM ringward.bundles WHERE tenant = $1 AN
 
 
 class _CatalogPart:
-    """Reads from the writer, since a replica may lack a change that was acknowledged."""
+    """The base of the catalog's stores, which read from the writer, since a replica may lack acknowledged changes."""
 
     def __init__(self, pools: Pools, heads: HeadReader, writer: PostgresWriter) -> None:
         self._pools = pools
@@ -91,7 +91,11 @@ class _CatalogPart:
 
 
 class PostgresSchemas(_CatalogPart):
-    """Implements ``SchemaStore``. clock: Unix seconds."""
+    """Implements ``SchemaStore``.
+
+    Args:
+        clock: Returns Unix seconds.
+    """
 
     def __init__(self, pools: Pools, heads: HeadReader, writer: PostgresWriter, clock: Callable[[], float]) -> None:
         super().__init__(pools, heads, writer)
@@ -129,9 +133,13 @@ class PostgresSchemas(_CatalogPart):
         await self._writer.run(work, locks_on_schemas(tenant), author=author)
 
     async def read(self, tenant: str, version: str) -> SchemaRecord | None:
-        """See SchemaStore. While the writer is lost the replica is read, which may lack the newest versions."""
+        """See SchemaStore.
+
+        While the writer is lost, this reads the replica, which may lack the newest versions.
+        """
         on_replica = is_writer_lost() and self._pools.reader is not self._pools.writer
         rows = await (self._pools.reader if on_replica else self._pools.writer).fetch(_SCHEMA, tenant, version)
+        # The version may exist on the writer, so this must not be reported as not found.
         if on_replica and not rows:
             raise Unavailable(f"schema version {version!r} is not on the replica, and the writer cannot be reached")
         return SchemaRecord(*rows[0]) if rows else None
@@ -203,6 +211,7 @@ class PostgresTenants(_CatalogPart):
                 statuses.add(await connection.execute(f"DELETE FROM ringward.{table} WHERE tenant = $1", tenant_id))  # noqa: S608 - names are constants
             if statuses == {"DELETE 0"}:
                 raise NotFound(f"there is no tenant {tenant_id!r}", ErrorCode.NOT_FOUND)
+            # The rows are gone at once, so this record makes every read reject the tenant's earlier snapshots.
             await connection.execute("INSERT INTO ringward.deletions_of_tenants (tenant) VALUES ($1)", tenant_id)
 
         await self._heads.ensure_usable()
@@ -213,7 +222,7 @@ class PostgresBundles(_CatalogPart):
     """Implements ``BundleStore``."""
 
     async def write(self, tenant: str, bundles: Sequence[Bundle], *, author: Author = UNKNOWN_AUTHOR) -> None:
-        """See BundleStore. The last of several with one name counts."""
+        """See BundleStore; of several bundles with one name, the last is stored."""
         texts = {bundle.name: encode_bundle(bundle) for bundle in bundles}
 
         async def work(connection: asyncpg.Connection) -> None:
@@ -243,7 +252,7 @@ class PostgresBundles(_CatalogPart):
 
 
 def _first_of(page: PageRequest) -> str:
-    """The name or id that a page begins with."""
+    """Return the name or id that a page begins with."""
     first = lower_bound_of(page.token) if page.token else ""
     if "\0" in first:
         raise bad_token(page.token)
@@ -251,6 +260,9 @@ def _first_of(page: PageRequest) -> str:
 
 
 async def _ensure_latest(connection: asyncpg.Connection, tenant: str, version: str) -> None:
-    """Raise StorageFailed if a new version would be ignored, as a running node may meet after a switch of servers."""
+    """Raise StorageFailed if a new version is not the latest.
+
+    That happens if its sequence is behind the rows, which a running node may meet after a switch of servers.
+    """
     if not await connection.fetchval(_IS_LATEST, tenant, version):
         raise sequence_behind("schemas")

@@ -98,8 +98,10 @@ _ROWS_PER_STATEMENT = 1000  # what the event loop encodes in about a millisecond
 class ChangeStatement(NamedTuple):
     """A statement that changes rows of the tenant ``$1``.
 
-    template: SQL that changes nothing unless the condition put in place of ``{guard}`` holds. arguments: from ``$2``.
-    is_counted: it returns the column that ``COUNT_DELETED`` reads.
+    Attributes:
+        template: SQL that changes nothing unless the condition put in place of ``{guard}`` holds.
+        arguments: The parameters from ``$2`` on.
+        is_counted: Whether it returns the column that ``COUNT_DELETED`` reads.
     """
 
     template: str
@@ -145,7 +147,10 @@ def changeset_statements(changesets: Sequence[Changeset]) -> Iterator[ChangeStat
 
 
 def deletion_statements(deletions: Sequence[Deletion]) -> Iterator[ChangeStatement]:
-    """Yield the statements for deletions, before the transaction creates rows; single rows share them."""
+    """Yield the statements for deletions, which must run before the transaction creates rows.
+
+    Deletions that name a single row share statements.
+    """
     keys = [_single_key(each.where) for each in deletions]
     for kind, template in ((RelationTuple, _EXPIRE_TUPLES), (EntityAttribute, _EXPIRE_ATTRIBUTES)):
         for part in _parts([key for key in keys if key and isinstance(key, kind) and is_searchable(*key)]):
@@ -156,9 +161,13 @@ def deletion_statements(deletions: Sequence[Deletion]) -> Iterator[ChangeStateme
 def expiry_statement(
     where: DataFilter, kept: Sequence[RelationTuple] = (), *, of_times: bool = False
 ) -> ChangeStatement:
-    """Return the statement that deletes what matches a filter except ``kept``, before the transaction creates rows.
+    """Return the statement that deletes what matches a filter, except ``kept``.
 
-    of_times: it deletes from the schedule instead, where only a pending row is an item without a tuple.
+    It must run before the transaction creates rows.
+
+    Args:
+        of_times: Delete from the schedule instead. Only pending rows count as deleted items there, since the others
+            have a tuple that is counted.
     """
     is_item = f"state = '{PENDING}'" if of_times else "true"
     table, more = (SCHEDULE, ", due_at = NULL") if of_times else (table_of(where), "")
@@ -196,6 +205,7 @@ class _StatementBuilder:
 
     def write_attributes(self, attributes: Iterable[Attribute]) -> Iterator[ChangeStatement]:
         last = last_values(attributes)
+        # A new value replaces the old one, whose row must expire first: only one live row may have the key.
         yield from self.delete_attributes(tuple(last))
         for part in _parts([(*key, *encode_value(value)) for key, value in last.items()]):
             yield _over_rows(_WRITE_ATTRIBUTES, part)
@@ -220,7 +230,10 @@ def _over_rows(template: str, rows: Sequence[Sequence[object]]) -> ChangeStateme
 
 
 def _array_literal(texts: Sequence[str]) -> str:
-    """Return texts without NUL as an array. The driver's own encoding takes ten times as long, while locks are held."""
+    """Return texts without NUL as the literal of an array.
+
+    The driver's own encoding takes ten times as long, and locks are held meanwhile.
+    """
     return '{"' + "\0".join(texts).replace("\\", "\\\\").replace('"', '\\"').replace("\0", '","') + '"}'
 
 

@@ -9,7 +9,7 @@ only stores a moment.
 Ids belong to the server, so a write's snapshot may list another database's transaction as in progress. A moment keeps
 those of the newest write in its own list. Otherwise that write's snapshot would expire although it shows the same data.
 
-The last moment of each hour is kept for ever: by it ``times.py`` knows about when a transaction of long ago committed.
+The last moment of each hour is kept for ever, so that ``read/times.py`` can estimate when an old transaction committed.
 
 Moments are compared by number, not by clock: one that follows a younger one counts as equally young. So after a clock
 was set back, the horizon stays where it is for as long.
@@ -79,15 +79,21 @@ _REMOVE_TRANSACTIONS = _REMOVE_ROWS.format(table="transactions", ended="id", con
 
 
 class Collector:
-    """Collects the garbage of one database, through a writer. rows_per_step: removed of each table at a time."""
+    """Collects the garbage of one database.
+
+    Args:
+        rows_per_step: How many rows of each table one transaction removes.
+    """
 
     def __init__(self, writer: PostgresWriter, *, rows_per_step: int = _ROWS_PER_STEP) -> None:
         self._writer = writer
         self._rows_per_step = rows_per_step
 
     async def collect(self, window_s: float) -> CollectionReport:
-        """See Storage. While another node collects it does nothing; cancelled or failed half way it leaves expired
-        rows for the next pass. Raises as ``PostgresWriter.run``.
+        """See ``Storage.collect_garbage``.
+
+        It does nothing while another node collects. If it is cancelled or fails, it leaves expired rows for the next
+        pass. Raises as ``PostgresWriter.run``.
         """
         horizon = await self._writer.run(partial(_move_horizon, window_s=window_s))
         tuples = attributes = 0
@@ -120,10 +126,13 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
         return horizon
     view = snapshot_of(now["view"])
     noted = snapshot_of(now["noted"]) if now["noted"] else None
-    hidden = (xid for xid in now["unrecorded"] if not (noted or horizon).sees(xid))  # moments must cover earlier ones
+    # Ids that were in progress beside the newest write stay hidden (see the top), unless an earlier moment sees them:
+    # each moment must cover those before it.
+    hidden = (xid for xid in now["unrecorded"] if not (noted or horizon).sees(xid))
     moment = trimmed(view._replace(in_progress=view.in_progress.union(hidden)), now["newest"] or 0)
     if noted != moment:  # an idle database needs no writes
         await connection.execute(_NOTE, wire_of(moment))
+    # The statement returns one row, or none if no moment is old enough.
     for number, wire in await connection.fetch(_NEWEST_OLD_MOMENT, window_s):
         await connection.execute(_FORGET_MOMENTS, number)
         moved = snapshot_of(wire)
@@ -135,7 +144,10 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
 
 
 async def _remove(connection: asyncpg.Connection, *, horizon: Snapshot, limit: int) -> _CollectedRows:
-    """Remove some of the rows that no snapshot from the horizon on can see. The horizon must be committed."""
+    """Remove some of the rows that no snapshot from the horizon on can see.
+
+    The horizon must be committed.
+    """
     if not await connection.fetchval(_TRY_LOCK):
         return _NOTHING
     wire = wire_of(horizon)

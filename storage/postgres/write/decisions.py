@@ -1,4 +1,4 @@
-"""The rows of the decision log."""
+"""Reads and writes the table of the decision log."""
 
 from __future__ import annotations
 
@@ -32,13 +32,19 @@ _ROWS_PER_STEP = 1000
 
 
 class PostgresDecisions:
-    """Reads and writes the table through a pool. Raises as ``Pool.transaction`` and ``Pool.fetch``."""
+    """Reads and writes the table through a pool.
+
+    Raises as ``Pool.transaction`` and ``Pool.fetch``.
+    """
 
     def __init__(self, pool: Pool) -> None:
         self._pool = pool
 
     async def add(self, records: Sequence[StoredDecision]) -> None:
-        """Add records, but for those that are there. The commit is flushed even if the server's default is not to."""
+        """Add records, skipping those that are stored already.
+
+        The commit is flushed even if ``synchronous_commit`` is off on the server.
+        """
         columns = list(zip(*(_row(record) for record in records), strict=True))
         async with self._pool.transaction(_FLUSH_COMMIT) as connection:
             await connection.execute(_ADD, *columns)
@@ -46,15 +52,15 @@ class PostgresDecisions:
     async def read(
         self, query: DecisionQuery, after: RecordPlace | None, most: int
     ) -> Sequence[tuple[RecordPlace, str]]:
-        """At most so many records that a query wants, in order, from the one after a place on."""
+        """Return up to ``most`` records that match a query, oldest first, beginning after a place."""
         return await self._read(query, after, most, "ASC")
 
     async def read_newest(self, query: DecisionQuery) -> Sequence[tuple[RecordPlace, str]]:
-        """The ``most`` newest records that a query wants, in order."""
+        """Return the newest ``query.most`` records that match a query, oldest first."""
         return (await self._read(query, None, query.most, "DESC"))[::-1]
 
     async def remove(self, before: datetime) -> int:
-        """Remove the records from before a time; how many there were."""
+        """Remove the records from before a time; return how many there were."""
         removed = 0
         while True:
             async with self._pool.transaction() as connection:
@@ -80,7 +86,8 @@ def _row(record: StoredDecision) -> tuple[object, ...]:
 
 
 def _conditions(query: DecisionQuery, after: RecordPlace | None) -> tuple[list[str], list[object]]:
-    """Conditions for all that a query gives, and their arguments."""
+    """Return the SQL conditions for the fields that a query sets, and their arguments."""
+    # An id contains its second, which narrows the search in the primary key.
     time = second_of_id(query.id) if query.id else None
     wanted: list[tuple[str, object]] = [
         ("tenant = {}", query.tenant),
@@ -109,5 +116,5 @@ def _conditions(query: DecisionQuery, after: RecordPlace | None) -> tuple[list[s
 
 
 def _of_type_or_id(column: str, text: str) -> tuple[str, str]:
-    """The condition that an entity or subject is the one named, or of the type named."""
+    """Return the condition that an entity or subject is the one named, or is of the type named."""
     return (f"{column} = {{}}", text) if ":" in text or not text else (f"starts_with({column}, {{}})", f"{text}:")

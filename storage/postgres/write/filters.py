@@ -1,4 +1,7 @@
-"""Finds the live rows that match filters, inside a write transaction. Filters of one form share a statement."""
+"""Finds the live rows that match filters, inside a write transaction.
+
+Filters of the same form share a statement.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +64,12 @@ def live_matching(restriction: Restriction) -> tuple[str, list[object]]:
 
 
 class _FilterBatch(NamedTuple):
-    """given: SQL for a row of each filter, with its ``place``. condition: for the rows that match that filter."""
+    """Filters that one statement can test.
+
+    Attributes:
+        given: SQL for a table with a row for each filter, which has the filter's ``place``.
+        condition: SQL for the rows that match the filter in a row of ``given``.
+    """
 
     table: Table
     given: str
@@ -70,7 +78,10 @@ class _FilterBatch(NamedTuple):
 
 
 def _batches(filters: Sequence[DataFilter]) -> Iterator[_FilterBatch]:
-    """Yield a batch for the filters that differ only in single values. The planner sees the values that they share."""
+    """Yield a batch for each set of filters that differ only in single values.
+
+    The values that they share are plain parameters, so that the planner sees them.
+    """
     by_form: dict[tuple[Table, object], dict[int, Restriction]] = {}
     for place, where in enumerate(filters):
         restriction = _storable(restriction_of(where))
@@ -90,5 +101,8 @@ def _batches(filters: Sequence[DataFilter]) -> Iterator[_FilterBatch]:
 
 
 def _storable(restriction: Restriction) -> Restriction:
-    """Leave out values with NUL, which no stored name has. A list that becomes empty matches nothing."""
+    """Return a restriction without values that contain NUL, which no stored name does.
+
+    A list that becomes empty matches nothing.
+    """
     return {column: tuple(value for value in values if "\0" not in value) for column, values in restriction.items()}

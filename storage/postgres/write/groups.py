@@ -59,11 +59,14 @@ from ringward.storage.schedule import (
 from ringward.storage.write_queue import MAX_GROUP_ROWS, QueuedWrite, QueueLimits, Regroup, WriteGroup, WriteQueue
 
 _NO_CHANGES = Changeset()
-_RECORD_HISTORY_NOW = "SET CONSTRAINTS ALL IMMEDIATE"  # COMMIT has a time limit, and cannot be cancelled
+_RECORD_HISTORY_NOW = "SET CONSTRAINTS ALL IMMEDIATE"  # runs the history's deferred trigger
 
 
 class GroupCommitter:
-    """Commits the groups of its ``queue``, and due starts and ends. Raises as ``PostgresWriter.commit``."""
+    """Commits the groups of its ``queue``, and the starts and ends that are due.
+
+    Raises as ``PostgresWriter.commit``.
+    """
 
     def __init__(self, writer: PostgresWriter, settings: PostgresSettings) -> None:
         self._writer = writer
@@ -88,13 +91,16 @@ class GroupCommitter:
             return await _apply(connection, tenant, changesets=transitions_of(due), authors=authors)
 
         with suppress(NothingDue):
+            # A full transaction may have left further transitions that are due.
             while applied == TRANSITIONS_PER_COMMIT:
                 await self._writer.commit_recorded(TransactionKind(locks_on_tenant(tenant), WITH_TIMES), work)
 
     async def _commit(self, group: WriteGroup) -> Sequence[AppliedChange]:
+        """Commit a group, and return a result for each write that was sealed; see ``CommitGroup``."""
         tenant = group.tenant
         is_alone = len(group.writes) == 1
         whole = _concatenated([write.change for write in group.writes])
+        # Only a write that runs alone may delete any number of rows. A group with too many is split.
         is_unbounded = is_alone and not all(isinstance(where, RelationTuple) for where in whole.deletes)
         kind = TransactionKind(locks_on_change(tenant, whole), planner_settings(whole), is_unbounded)
         deleted: list[int] = []
@@ -115,18 +121,25 @@ class GroupCommitter:
             with suppress(TransitionsDue):
                 record = await self._writer.commit_recorded(kind, work)
                 return [AppliedChange(record.snapshot, count) for count in deleted]
-            group.has_begun = False  # a failure from here on is no write's fault
+            # Preconditions must see the starts and ends that are due, so apply those and try again. If that fails, no
+            # write of the group is at fault, and the queue must not split the group.
+            group.has_begun = False
             try:
                 await self.apply_due(tenant)
             except OutcomeUnknown as error:
+                # Only the outcome of the transitions is unknown. The group's own writes were not applied.
                 raise Unavailable(f"a start or end of a relationship is due: {error}") from error
 
 
 async def _test_preconditions(
     connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
 ) -> Sequence[QueuedWrite]:
-    """Refuse each write for its first failed precondition, and return the others. Raises TransitionsDue, Regroup."""
+    """Refuse each write with its first failed precondition, and return the others.
+
+    Raises TransitionsDue if starts or ends have to be applied first, and Regroup if no write is left.
+    """
     await ensure_none_due(connection, tenant)
+    # No write of a group reads what an earlier one changes, so all can be tested before any change is made.
     tested = [(write, precondition) for write in writes for precondition in write.change.preconditions]
     found = await have_matches(connection, tenant, [precondition.where for _, precondition in tested])
     for (write, precondition), exists in zip(tested, found, strict=True):
@@ -143,6 +156,7 @@ async def _test_preconditions(
 async def _apply_alone(
     connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
 ) -> tuple[TransactionRecord, Sequence[int]]:
+    """Apply a single write; return the record, and a list with how many items its filters deleted."""
     (write,) = writes
     change = write.change
     authors = authors_setting([(write.author, ())])
@@ -150,6 +164,8 @@ async def _apply_alone(
     record = await _apply(
         connection, tenant, deletions=deletions, changesets=change.writes, schema=write.schema, authors=authors
     )
+    # Copying a large deletion to the history takes long. Do it before COMMIT, which has a time limit and cannot be
+    # cancelled.
     if record.deleted > MAX_GROUP_ROWS:
         await connection.execute(_RECORD_HISTORY_NOW)
     return record, [record.deleted]
@@ -158,15 +174,19 @@ async def _apply_alone(
 async def _apply_together(
     connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
 ) -> tuple[TransactionRecord, Sequence[int]]:
-    """Return the record, and how many items the filters of each write deleted."""
+    """Apply several writes; return the record, and how many items the filters of each write deleted."""
     deletions = await _matched_keys(connection, tenant, writes)
+    # The steps of a write are its deletions and then its changesets. Writes have no key in common, so the first steps
+    # of all are merged, then the second, and so on: each write keeps its order, and they share statements.
     steps = [(deletions.get(write, _NO_CHANGES), *write.change.writes) for write in writes]
     changesets = [*map(_merged, zip_longest(*steps, fillvalue=_NO_CHANGES))]
     schema = next((write.schema for write in writes if write.schema), None)
     authors = authors_setting([(write.author, own) for write, own in zip(writes, steps, strict=True)])
     try:
         record = await _apply(connection, tenant, changesets=changesets, schema=schema, authors=authors)
-    except NotFound as error:  # as after each change of the schema
+    except NotFound as error:
+        # This happens after each change of the schema. The writes that require a version all require the same, so all
+        # of them are refused without splitting the group. The others are queued again.
         for write in writes:
             write.refusal = error if write.schema else None
         raise Regroup from error
@@ -176,8 +196,12 @@ async def _apply_together(
 async def _matched_keys(
     connection: asyncpg.Connection, tenant: str, writes: Sequence[QueuedWrite]
 ) -> Mapping[QueuedWrite, Changeset]:
-    """Return what the filters of writes delete. Raises LimitExceeded, which splits the group, if it is too much."""
+    """Return the keys that the filters of each write delete.
+
+    Raises LimitExceeded, which splits the group, if there are too many.
+    """
     filters = [(write, where) for write in writes for where in write.change.deletes]
+    # ``write.rows`` counts each filter as a row already, which its matches now replace.
     room = MAX_GROUP_ROWS - sum(write.rows for write in writes) + len(filters)
     found = await read_matches(connection, tenant, [where for _, where in filters], limit=room + 1)
     if len(found) > room:
@@ -185,6 +209,7 @@ async def _matched_keys(
     matches: dict[QueuedWrite, set[RelationTuple | EntityAttribute]] = {}
     for place, key in found:
         matches.setdefault(filters[place][0], set()).add(key)
+    # A tuple that a write both matches and writes stays as it is.
     return {write: Changeset.deleting(keys.difference(write.change.tuples_written)) for write, keys in matches.items()}
 
 
@@ -234,12 +259,15 @@ async def _apply(
         changes = chain(expiries, changeset_statements(effective_at(changesets, time)))
     else:
         changes = chain(expiries, changeset_statements(changesets))
+        # Send the first change with the record, which saves a round trip.
         record = await record_transaction(
             connection, tenant, change=next(changes, None), schema=schema, authors=authors
         )
+        # The history's trigger rejects a write to a tenant with times unless it declares that it maintains them.
         if record.has_times:
             await connection.execute(WITH_TIMES)
     deleted = record.deleted + await execute_changes(connection, tenant, changes)
+    # Even a write without times replaces the times of the relationships that it names.
     if is_timed or record.has_times:
         time = record.created_at.timestamp()
         deleted += await update_schedule(connection, tenant, deletions=deletions, changesets=changesets, time=time)

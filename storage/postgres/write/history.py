@@ -56,14 +56,16 @@ def author_statement(author: Author) -> str:
 
 
 def authors_setting(writes: Sequence[tuple[Author, Sequence[Changeset]]]) -> str:
-    """Return the setting that names the author of each changed key (migration 8). A single author needs no keys.
+    """Return the setting that names the author of each changed key (migration 8).
 
-    Raises Conflict, which splits the group, if keys with spaces make it ambiguous.
+    A single author needs no keys. Raises Conflict, which splits the group, if keys with spaces make the setting
+    ambiguous.
     """
     places: dict[str, int] = {}
     for place, (_, changesets) in enumerate(writes):
         for changes in changesets:
             for key in changes.keys:
+                # The trigger joins six columns with spaces, so an attribute's shorter key is padded to match.
                 if places.setdefault(" ".join(key) + " " * (len(TUPLES.columns) - len(key)), place) != place:
                     raise Conflict(f"{key} cannot be told from the key of another write")
     authors = [stored_author(author) for author, _ in writes]
@@ -72,7 +74,10 @@ def authors_setting(writes: Sequence[tuple[Author, Sequence[Changeset]]]) -> str
 
 
 class PostgresHistory:
-    """Implements ``HistoryStore`` and ``HistoryTable`` on the writer. Raises as the methods of ``Pool``."""
+    """Implements ``HistoryStore`` and ``HistoryTable`` on the writer.
+
+    Raises as the methods of ``Pool``.
+    """
 
     window_rows = 20_000  # about 10 ms of the server
     max_rows = 1000
@@ -95,7 +100,7 @@ class PostgresHistory:
         return await read_history(self, tenant, where, page)
 
     async def remove(self, retention_s: float) -> int:
-        """See HistoryStore. Stops when it finds another node at the same work."""
+        """See HistoryStore; it stops early if another node is removing entries."""
         ((end,),) = await self._pool.fetch("SELECT now() - make_interval(secs => $1)", retention_s)
         start_us = self._progress.start_of_pass(microseconds_of(end), retention_s)
         removed = 0

@@ -29,7 +29,7 @@ MAX_STRIPES = 32
 
 _STRIPES = 1000
 _SCHEMAS = 1001
-_PLACES = 1024  # numbers of a tenant: itself, its stripes, its schemas
+_PLACES = 1024  # the lock numbers of one tenant: for itself, its stripes and its schemas
 
 
 class Locks(NamedTuple):
@@ -83,7 +83,10 @@ def locks_on_schemas(tenant: str) -> Locks:
 def lock_statement(locks: Locks, *first: str) -> str:
     """Return SQL that takes the locks in order, until the transaction ends; empty if there are none.
 
-    It has no parameters, so that it can be sent together with BEGIN. first: SQL for locks to take before.
+    It has no parameters, so that it can be sent together with BEGIN.
+
+    Args:
+        first: SQL for locks to take before these.
     """
     calls = [
         f"pg_advisory_xact_lock_shared({key:d})" if is_shared else f"pg_advisory_xact_lock({key:d})"

@@ -17,7 +17,10 @@ from ringward.storage.scans import Sql
 
 
 class PostgresRunner:
-    """Implements ``SqlRunner`` on the writer. Raises as ``Pool.fetch`` and ``PostgresWriter.commit``."""
+    """Implements ``SqlRunner`` on the writer.
+
+    Raises as ``Pool.fetch`` and ``PostgresWriter.commit``.
+    """
 
     window_rows = 5000
 
@@ -43,7 +46,8 @@ class PostgresRunner:
         counts: list[int] = []
 
         async def work(connection: asyncpg.Connection) -> None:
-            await connection.execute(WITH_TIMES)  # or the history's trigger would refuse a tenant with times
+            # Without this, the history's trigger would reject the transaction in a tenant with times.
+            await connection.execute(WITH_TIMES)
             counts[:] = await _execute(connection, statements)
 
         await self._writer.commit(tenant, locks_on_tenant(tenant), work, author=author)

@@ -91,7 +91,7 @@ async def read_due(connection: asyncpg.Connection, tenant: str) -> Sequence[Sche
 
 
 async def read_stored(connection: asyncpg.Connection, tenant: str, keys: Sequence[RelationTuple]) -> list[Relationship]:
-    """Return those of the relationships that hold or are pending."""
+    """Return the relationships among ``keys`` that hold or are pending, with their periods."""
     periods: dict[RelationTuple, Period] = {}
     for columns in _by_column(keys):
         periods |= {RelationTuple(*row): ALWAYS for row in await connection.fetch(_LIVE_TUPLES, LIVE, tenant, *columns)}
@@ -107,13 +107,18 @@ async def update_schedule(
     changesets: Sequence[Changeset],
     time: float,
 ) -> int:
-    """Replace the times of the relationships that a write names or matches. time: of the transaction.
+    """Replace the times of the relationships that a write names or matches.
 
-    Returns how many pending relationships the filters removed.
+    Args:
+        time: The Unix time of the transaction.
+
+    Returns:
+        How many pending relationships the filters removed.
     """
     of_tuples = [each for each in deletions if isinstance(each.where, TupleFilter)]
     expiries = (expiry_statement(*each, of_times=True) for each in of_tuples)
     cancelled = await execute_changes(connection, tenant, expiries)
+    # A deleted relationship keeps no times. The changesets come after the deletions, so theirs take precedence.
     deleted = {where: ALWAYS for where, _ in deletions if isinstance(where, RelationTuple)}
     periods = {**deleted, **periods_after(changesets)}
     stored: list[ScheduleRow] = []
@@ -124,11 +129,15 @@ async def update_schedule(
         await connection.execute(_EXPIRE, LIVE, tenant, *keys)
     for values in _by_column([row.values for row in added]):
         await connection.execute(_INSERT, tenant, *values)
+    # A pending relationship has no tuple, so its deletion has not been counted yet.
     return cancelled + sum(row.state == PENDING and row.relationship in deleted for row in removed)
 
 
 class PostgresSchedule:
-    """Implements ``ScheduleStore``. Raises as ``Pool.fetch`` and ``SnapshotReads.fetch``."""
+    """Implements ``ScheduleStore``.
+
+    Raises as ``Pool.fetch`` and ``SnapshotReads.fetch``.
+    """
 
     def __init__(self, writer: Pool, reads: SnapshotReads) -> None:
         self._writer = writer

@@ -1,7 +1,8 @@
-"""Records a write transaction, in one statement that also checks its preconditions and makes its first change.
+"""Records a write transaction, in one statement that also makes its first change.
 
 The statement begins when all locks are held, so its snapshot sees all transactions that held them before, including a
-deletion of the tenant. If a precondition fails, it changes nothing and uses no transaction id.
+deletion of the tenant. It also checks the required schema and the server's counter. If either check fails, it changes
+nothing and uses no transaction id.
 """
 
 from __future__ import annotations
@@ -38,10 +39,13 @@ _EXISTS = "EXISTS (SELECT FROM ringward.schemas WHERE tenant = $1 AND version = 
 
 
 class TransactionRecord(NamedTuple):
-    """A row of ``ringward.transactions``, and the snapshot that includes it, with the id offset added.
+    """A row of ``ringward.transactions``, and the snapshot that includes it.
 
-    has_times: the tenant had rows in the schedule, live or not, when the transaction held its locks. deleted: how many
-    items its filters have removed.
+    Attributes:
+        id: The transaction id, as stored.
+        snapshot: Its ids have the id offset added.
+        has_times: Whether the tenant had rows in the schedule, live or not, when the transaction held its locks.
+        deleted: How many items its filters have removed.
     """
 
     tenant: str
@@ -60,9 +64,12 @@ async def record_transaction(
     schema: RequiredSchema | None = None,
     authors: str = "",
 ) -> TransactionRecord:
-    """Give the transaction its id and its row, and make a change. authors: see ``authors_setting``.
+    """Give the transaction its id and its row, and make a change.
 
     Raises as ``ensure_counter``, and NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema.
+
+    Args:
+        authors: The result of ``authors_setting``.
     """
     template, arguments, is_counted = change or ChangeStatement("", ())
     has_schema = "true"
@@ -72,6 +79,7 @@ async def record_transaction(
     statement = _statement(template, has_schema, 1 + len(arguments), COUNT_DELETED if is_counted else "0")
     (row,) = await connection.fetch(statement, tenant, *arguments, authors)
     xid, created_at, epoch, taken, newest, id_offset, has_times, deleted, _ = row
+    # No row was inserted, so the counter is behind or the schema is missing.
     if xid is None:
         ensure_counter(next_id=snapshot_of(taken).xmax, newest_id=newest)
         assert schema is not None, "there is no other precondition"

@@ -1,8 +1,9 @@
 """Gives connections to write transactions in turn, so that those of one tenant hold up no other.
 
-Writes use at most half of the pool, which leaves connections for reading heads. Only half of their turns may last long:
-wait for a lock, or delete without a time limit. A transaction that finds the long turns taken runs all the same, since
-most are quick. If it is not, it is rolled back and waits without a connection.
+Writes use at most half of the pool, which leaves connections for reading heads. Only half of their turns may be *long*:
+wait for a lock, or delete without a time limit. A transaction that finds the long turns taken runs all the same, with
+short time limits, since most are quick. If it exceeds them, it is rolled back, and waits for a long turn without
+holding a connection.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from ringward.storage.write_queue import not_begun, queue_full
 
 T = TypeVar("T")
 Work = Callable[[asyncpg.Connection], Awaitable[T]]
-"""What a transaction does; done again from the start in each attempt."""
+"""What a transaction does; each attempt runs it again from the start."""
 
 _SHORT_LOCK = "SET LOCAL lock_timeout = '20ms'; {}; SET LOCAL lock_timeout = 0"
 _SHORT_WORK_S = 0.25
@@ -35,7 +36,12 @@ _MAX_PAUSE_S = 1.0  # long enough for a search for stalled sessions
 
 
 class TransactionKind(NamedTuple):
-    """setup: SQL that is sent together with BEGIN. is_unbounded: it holds locks, and deletes any number of rows."""
+    """What a transaction needs before its work begins.
+
+    Attributes:
+        setup: SQL that is sent together with BEGIN.
+        is_unbounded: Whether it holds locks and may delete any number of rows.
+    """
 
     locks: Locks = NO_LOCKS
     setup: str = ""
@@ -76,14 +82,23 @@ class WriteTurns:
             try:
                 return await self._attempt(kind, work, pause_s)
             except _WorkTooLong:
+                # Another short turn would time out too, so wait for a long one without a limit.
                 pause_s = None
             except _LockBusy:
                 if now_s() - began_s > self._patience_s:
                     raise not_begun(self._patience_s) from None
+                # The lock may be free again before a long turn is. So wait for one only for a time that grows, and then
+                # try another short turn.
                 pause_s = min(now_s() - began_s, _MAX_PAUSE_S)
 
     async def _attempt(self, kind: TransactionKind, work: Work[T], pause_s: float | None) -> T:
-        """pause_s: how long to wait for a long turn; None for as long as it takes."""
+        """Run the transaction once, in a long turn if one becomes free and otherwise in a short one.
+
+        Raises _LockBusy or _WorkTooLong if a short turn was not enough.
+
+        Args:
+            pause_s: How long to wait for a long turn; None for as long as it takes.
+        """
         locks = lock_statement(kind.locks, self._stalled.node_lock)
         is_locked = False
         with ExitStack() as until_end, ExitStack() as until_locked:
@@ -108,19 +123,22 @@ class WriteTurns:
                     run = _without_limit if is_long else _briefly
                     return await run(connection, work)
             except Unavailable as error:
+                # A lock timeout during the work, as from the fence, is not one that a long turn would avoid.
                 if not is_locked and isinstance(error.__cause__, asyncpg.LockNotAvailableError):
                     raise _LockBusy from error
                 raise
 
     @asynccontextmanager
     async def _transaction(self, first: str) -> AsyncIterator[PooledConnection]:
-        """A transaction keeps its turn until its commit ends, even if the caller leaves."""
+        """Take a turn, and yield a connection in a transaction."""
         await self._take_turn()
         connection: PooledConnection | None = None
         try:
             async with self._pool.transaction(first) as connection:
                 yield connection
         finally:
+            # An unanswered COMMIT still occupies its connection after the caller has left. It keeps its turn, or such
+            # commits would fill the pool and leave no connection for head reads.
             if connection is not None and connection.commit is not None:
                 connection.commit.add_done_callback(lambda _: self._turns.release())
             else:
@@ -143,6 +161,7 @@ class WriteTurns:
 
 
 async def _acquire(turns: asyncio.Semaphore, within_s: float | None) -> bool:
+    """Acquire a turn within a time, and return whether that succeeded; 0 does not wait, and None has no limit."""
     if not turns.locked():
         return await turns.acquire()  # does not wait, so it needs no timer
     if within_s != 0:

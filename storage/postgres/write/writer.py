@@ -7,7 +7,7 @@ An attempt ends in one of these ways:
   a conflict, and once if the connection turned out to be dead.
 - The server acknowledges the commit: it is durable.
 - The connection is lost during the commit. Then the present writer is asked for the result. Each transaction leaves a
-  row with its id and the time it was made, which no other transaction has, not even one that got the same id after a
+  row with its id and the time it was made. No other transaction has both, not even one that got the same id after a
   crash or a failover. If the row is there, and a later commit is acknowledged, it is durable. If it is missing, and no
   transaction of this id is in progress, it was never committed, and is tried again.
 - The server does not acknowledge the commit, or cannot tell, in the time of a statement: OutcomeUnknown.
@@ -63,7 +63,10 @@ ROLLBACK TO SAVEPOINT trial
 class PostgresWriter:
     """Runs transactions on the writer.
 
-    announce is called with the tenant of each recorded transaction. pause and chance (0 to 1) are given by tests.
+    Args:
+        announce: Called with the tenant of each recorded transaction, after its commit.
+        pause: Sleeps between retries; tests replace it.
+        chance: Returns a random number from 0 to 1 for the jitter; tests replace it.
     """
 
     def __init__(
@@ -101,7 +104,7 @@ class PostgresWriter:
         return (await self.commit_recorded(kind, record_and_work)).snapshot
 
     async def commit_recorded(self, kind: TransactionKind, work: Work[TransactionRecord]) -> TransactionRecord:
-        """As ``commit``, for work that records the transaction itself."""
+        """Commit as ``commit`` does, with work that records the transaction itself."""
         record = await self._with_retries(lambda: self._attempt_recorded(kind, work))
         self._announce(record.tenant)
         return record
@@ -109,21 +112,22 @@ class PostgresWriter:
     async def run(self, work: Work[T], locks: Locks = NO_LOCKS, *, author: Author = UNKNOWN_AUTHOR) -> T:
         """Run ``work`` in a transaction, and return its result once it is durable; for data outside snapshots.
 
-        It leaves no record to find out by, so the outcome is unknown whenever the connection is lost during the commit.
-        Raises as ``commit``.
+        The transaction leaves no record to look up, so its outcome is unknown whenever the connection is lost during
+        the commit. Raises as ``commit``.
         """
         return await self._with_retries(lambda: self.turns.run(TransactionKind(locks, author_statement(author)), work))
 
     async def ensure_disk(self) -> None:
-        """Raise StorageFailed if a transaction met a full disk and there still is no room. Raises as ``run``, too.
+        """Raise StorageFailed if a transaction has met a full disk, and there is still no room.
 
-        A disk that was never full is not tried, since that costs a transaction.
+        A disk that was never full is not tested, since that costs a transaction. Also raises as ``run``.
         """
         if self._has_met_full_disk:
             await self.run(_try_disk)
             self._has_met_full_disk = False
 
     async def _attempt_recorded(self, kind: TransactionKind, work: Work[TransactionRecord]) -> TransactionRecord:
+        """Run one attempt, and look up its outcome if the connection was lost during COMMIT."""
         record: TransactionRecord | None = None
 
         async def work_and_remember(connection: asyncpg.Connection) -> TransactionRecord:
@@ -135,20 +139,27 @@ class PostgresWriter:
             return await self.turns.run(kind, work_and_remember)
         except OutcomeUnknown as unknown:
             lost = unknown.__cause__
+            # Only a lost connection leaves a cause. After a timeout or a warning, it is the standby's confirmation that
+            # is missing, and a lookup would not supply it.
             if lost is None or record is None:
                 raise
             if not await self._is_applied(record):
+                # The lost connection as the cause makes ``_with_retries`` try again.
                 raise Unavailable(
                     "the connection was lost before the write was committed", ErrorCode.DATASTORE
                 ) from lost
         return record
 
     async def _is_applied(self, record: TransactionRecord) -> bool:
-        """Return whether a transaction was committed whose connection was lost meanwhile. Raises OutcomeUnknown."""
+        """Return whether a transaction was committed, after its connection was lost during COMMIT.
+
+        Raises OutcomeUnknown if that cannot be found out within ``statement_timeout_s``.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(self._patience_s):
                 for attempt in count(1):
-                    with suppress(AuthzError):  # the server may be on its way back, or another one taking over
+                    # Keep trying after errors: the server may be restarting, or another one taking over.
+                    with suppress(AuthzError):
                         is_applied = await self.turns.run(TransactionKind(), partial(_outcome_of, record))
                         if is_applied is not None:
                             return is_applied
@@ -156,6 +167,7 @@ class PostgresWriter:
         raise outcome_unknown(CONNECTION_LOST)
 
     async def _with_retries(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Run an attempt, and retry it after conflicts and after one lost connection."""
         conflicts = losses = 0
         while True:
             try:
@@ -165,6 +177,7 @@ class PostgresWriter:
                 if _is_conflict(error):
                     conflicts += 1
                 elif is_lost_connection(error.__cause__) and not losses:
+                    # The connection may have died while idle, so retry at once. A second loss suggests an outage.
                     losses += 1
                     continue
                 else:
@@ -176,16 +189,19 @@ class PostgresWriter:
             await self._back_off(conflicts)
 
     async def _back_off(self, attempts: int) -> None:
-        """Wait: longer after each attempt, and for a random time, so that two writers do not meet again."""
+        """Sleep before a retry, with exponential backoff and jitter, so that two writers do not conflict again."""
         await self._pause(_BACKOFF.pause_s(attempts, self._chance))
 
 
 async def _outcome_of(record: TransactionRecord, connection: asyncpg.Connection) -> bool | None:
     """Return True if a transaction is committed, False if it never will be, None if that is not known now."""
-    if await connection.fetchval(_IS_IN_PROGRESS, record.id):  # each statement sees what was committed before it began
+    # The order matters: each statement sees what was committed before it began. Looking for the row first could miss a
+    # commit that ends between the two.
+    if await connection.fetchval(_IS_IN_PROGRESS, record.id):
         return None
     if await connection.fetchval(_FIND_RECORD, record.tenant, record.id, record.created_at):
         return True
+    # A missing row proves a rollback only if garbage collection cannot have removed it.
     return None if await connection.fetchval(_IS_COLLECTED, record.id) else False
 
 
@@ -194,4 +210,6 @@ async def _try_disk(connection: asyncpg.Connection) -> None:
 
 
 def _is_conflict(error: AuthzError) -> bool:
+    """Return whether an error is a conflict with another transaction, which a retry may avoid."""
+    # A taken row id is a unique violation too, but comes from a sequence that is behind and needs a repair.
     return isinstance(error.__cause__, _CONFLICTS) and not table_with_taken_id(error.__cause__)
