@@ -86,7 +86,8 @@ def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTempla
         name = known(*(f"{word}_id" for word in words))
         if kind and name:
             return f"{{{kind}}}:{{{name}}}"
-        return f"{{{whole}}}" if (whole := known(*words)) else ""
+        whole = known(*words)
+        return f"{{{whole}}}" if whole else ""
 
     entity = owner(_ENTITIES)
     subject = owner(_SUBJECTS)
@@ -143,7 +144,9 @@ def _maker(pattern: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataIt
     relation_text, at_sign, subject_text = rest.partition("@")
     if not (owner and at_sign and relation_text and subject_text):
         raise InvalidRequest(f"expected {SHAPE}, got {text!r}")
-    entity, relation, subject = _entity(owner), _part(relation_text), _subject(subject_text)
+    entity = _entity(owner)
+    relation = _part(relation_text)
+    subject = _subject(subject_text)
 
     def make(cells: Cells) -> Relationship:
         key = _new_tuple(RelationTuple, (*entity(cells), relation(cells), *subject(cells)))
@@ -158,7 +161,9 @@ def _attribute_maker(pattern: str, text: str, kind_of: KindOf) -> Callable[[Cell
     kind_text, colon, value_text = typed.partition(":")
     if not (owner and name_text and bar and typed):
         raise InvalidRequest(f"expected {SHAPE}, got {text!r}")
-    entity, name, value = _entity(owner), _part(name_text), _part(value_text if colon else typed)
+    entity = _entity(owner)
+    name = _part(name_text)
+    value = _part(value_text if colon else typed)
     kind = _part(kind_text) if colon else lambda _: ""
 
     def make(cells: Cells) -> Attribute:
@@ -221,7 +226,8 @@ def _part(pattern: str) -> Callable[[Cells], str]:
 
 def _entity(pattern: str) -> Callable[[Cells], tuple[str, str]]:
     kind_text, colon, id_text = pattern.partition(":")
-    kind, name = _part(kind_text), _part(id_text)
+    kind = _part(kind_text)
+    name = _part(id_text)
     if colon:
         return lambda cells: (kind(cells), name(cells))
     return lambda cells: EntityRef.part_of_text(kind(cells))
@@ -230,7 +236,9 @@ def _entity(pattern: str) -> Callable[[Cells], tuple[str, str]]:
 def _subject(pattern: str) -> Callable[[Cells], tuple[str, str, str]]:
     owner, _, relation_text = pattern.partition("#")
     kind_text, colon, id_text = owner.partition(":")
-    kind, name, relation = _part(kind_text), _part(id_text), _part(relation_text)
+    kind = _part(kind_text)
+    name = _part(id_text)
+    relation = _part(relation_text)
     if not (colon or relation_text):
         return lambda cells: SubjectRef.part_of_text(kind(cells))
     if not colon:

@@ -188,9 +188,12 @@ def _openfga_write(fields: Mapping[str, Any]) -> Body:
 def _tuple_keys(name: str, part: Any) -> Sequence[object]:
     if part is None or isinstance(part, list):
         return part or ()
-    if isinstance(part, dict) and (unknown := _without_comments(part).keys() - _PART_KEYS):
-        raise InvalidRequest(f"unexpected key {min(unknown)!r} in {name!r}")
-    lists = [part[key] for key in _PART_LISTS if part.get(key) is not None] if isinstance(part, dict) else [part]
+    if isinstance(part, dict):
+        if unknown := _without_comments(part).keys() - _PART_KEYS:
+            raise InvalidRequest(f"unexpected key {min(unknown)!r} in {name!r}")
+        lists = [part[key] for key in _PART_LISTS if part.get(key) is not None]
+    else:
+        lists = [part]  # not a list, so it is refused below
     if not all(isinstance(each, list) for each in lists):
         raise InvalidRequest(f"expected a list under 'tuple_keys' in {name!r}")
     return [row for rows in lists for row in rows]

@@ -40,13 +40,12 @@ def json_texts(file: TextFile) -> Iterator[tuple[int, str]]:
             return
         for number, line in enumerate(file.lines(text), 1):
             if value := line.strip().removesuffix(","):
-                if (
-                    ('ilter"' in value or "delete" in value)
-                    and (key := _DELETION.search(value))
-                    and not _is_json(value)
-                ):
-                    problem = f"invalid JSON with {key[1] or key[2]!r}; put each value on one line"
-                    raise UnusableFile(f"{file.place}:{number}: {problem}")
+                # The substring tests spare most lines the slower search.
+                if 'ilter"' in value or "delete" in value:
+                    key = _DELETION.search(value)
+                    if key and not _is_json(value):
+                        problem = f"invalid JSON with {key[1] or key[2]!r}; put each value on one line"
+                        raise UnusableFile(f"{file.place}:{number}: {problem}")
                 yield number, value
 
 

@@ -113,7 +113,7 @@ class RowMapper:
             for column in columns
         ]
 
-    def items(self, cells: Cells, line: int) -> Sequence[RowItem]:
+    def items(self, cells: Cells, line: int) -> Sequence[RowItem]:  # noqa: C901, PLR0912 - runs for every row
         """Return the items of a row. The result is empty only if the user asked to skip such rows.
 
         Raises UnusableFile for the errors of ``check``.
@@ -129,11 +129,18 @@ class RowMapper:
             return [Rejected(str(error))]
         if not items:
             return [] if self._context.options.skip_unmatched else [Rejected(self._why_unmatched(cells))]
-        if not self._context.is_checked and (errors := self.check(cells, line)):
-            raise UnusableFile(*errors.values())
-        for place in self._unused if len(items) == len(self.templates) else self._unused_in(cells):
-            if (cells[place] or place in self._must_grant) and (fault := self._check_unused(cells, place, line)):
-                return [Rejected(fault)]
+        if not self._context.is_checked:
+            errors = self.check(cells, line)
+            if errors:
+                raise UnusableFile(*errors.values())
+        # If a template did not match this row, the columns that only it reads are unused too.
+        unused = self._unused if len(items) == len(self.templates) else self._unused_in(cells)
+        for place in unused:
+            # An empty cell restricts nothing, except in a flag such as ``active``, which must be true.
+            if cells[place] or place in self._must_grant:
+                fault = self._check_unused(cells, place, line)
+                if fault:
+                    return [Rejected(fault)]
         if self._flags != self._first_row.flags:
             self._warn_of_missing_flags()
         if period == ALWAYS and not self._conditions.parts:

@@ -128,8 +128,10 @@ class TableFile(FileReader):
     def _begin(self, text: Iterator[str]) -> tuple[_TableLayout | None, Iterator[str]]:
         """Return the layout, or None for an empty file, and all lines."""
         blank = 0
-        while (first := next(text, "")) and not first.strip(' \t\r\n,;|"\xa0'):
+        first = next(text, "")
+        while first and not first.strip(' \t\r\n,;|"\xa0'):
             blank += 1
+            first = next(text, "")
         if not first:
             return None, text
         head = [*["\n"] * blank, first, *islice(text, _HEAD_LINES)]
@@ -175,7 +177,9 @@ class TableFile(FileReader):
             if line > begins:
                 self._context.warnings.add("a quoted cell spans several lines, which are read as one row", begins)
             begins = line + 1
-            if line > after and line != layout.header_line and (record := self._record(line, cells, layout)):
+            if line <= after or line == layout.header_line:
+                continue
+            if record := self._record(line, cells, layout):
                 yield record
 
     def _record(self, line: int, cells: list[str], layout: _TableLayout) -> _Record | None:

@@ -127,7 +127,8 @@ def _unambiguous_date(text: str, date_format: str) -> date:
         if found := pattern.fullmatch(text):
             return date(int(found["year"]), _MONTHS.get(found["month"]) or int(found["month"]), int(found["day"]))
     # A date that contradicts the given format shows that the format is wrong, so it is not read in the other order.
-    if not date_format and (found := _YEAR_LAST.fullmatch(text)) and len(found["year"]) == 4:
+    found = None if date_format else _YEAR_LAST.fullmatch(text)
+    if found and len(found["year"]) == 4:
         month, day = sorted((int(found["first"]), int(found["second"])))
         if day > 12 or day == month:
             return date(int(found["year"]), month, day)

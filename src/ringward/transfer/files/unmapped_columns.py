@@ -135,8 +135,11 @@ class UnmappedColumn:
         return (self._may_name_a_time and not self._is_label) or bool(not cell.isdecimal() and _DATE(cell))
 
     def _is_state(self, cell: str) -> bool:
-        if cell[0] in "{[" and (strings := _JSON_STRING.findall(cell)):
-            return any((_names_a_limit if is_key else _IS_STATE)(words_of(text)) for text, is_key in strings)
+        if cell[0] in "{[":
+            # In JSON, judge keys like the names of columns, and strings like values.
+            strings = _JSON_STRING.findall(cell)
+            if strings:
+                return any((_names_a_limit if is_key else _IS_STATE)(words_of(text)) for text, is_key in strings)
         if self._is_label or cell[0].isdecimal():
             return bool(_IS_ENDED(cell.lower()))
         words = words_of(cell)

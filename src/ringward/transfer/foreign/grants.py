@@ -170,7 +170,10 @@ def _grant_types(schema: CompiledSchema) -> Mapping[tuple[str, str], list[_Grant
     counts = Counter(target.type for _, _, target in uses)
     found: dict[tuple[str, str], list[_GrantType]] = {}
     for type_, relation, target in uses:
-        if counts[target.type] == 1 and (grant := _grant_type(schema, target)):
+        # A type that several relations share would mix their grants up, since a grant's id omits the relation.
+        if counts[target.type] != 1:
+            continue
+        if grant := _grant_type(schema, target):
             found.setdefault((type_, relation), []).append(grant)
     return found
 

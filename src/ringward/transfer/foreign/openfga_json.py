@@ -134,7 +134,8 @@ class _ModelReader:
         """Return the values of keys, null for missing ones. Other keys are refused, as they may restrict access."""
         found = {}
         for key, value in self._entries(node).items():
-            if (name := _snake_case(key)) in found or name not in (*keys, *_WITHOUT_MEANING):
+            name = _snake_case(key)
+            if name in found or name not in (*keys, *_WITHOUT_MEANING):
                 raise self._fault(value, f"unexpected key {key!r}")
             found[name] = value
         return [found.get(key, _null(node)) for key in keys]

@@ -65,7 +65,8 @@ class _StoreFile(FileReader):
         """Return the text under a key, or in the file that another key names, with its first line."""
         node = self._entries.get(key)
         file = self._entries.get(file_key)
-        if node and (text := _text(self._document, node, key)):
+        text = _text(self._document, node, key) if node else ""
+        if node and text:
             if file:
                 self._context.warnings.add(f"{file_key} is not read, because the file has a {key} of its own")
             return SourceDocument(self._document.place, text), node.line + ("\n" in text)
@@ -148,11 +149,14 @@ class SpiceDbFile(_StoreFile):
             for node in _items(self._entries.get(key)):
                 block = _text(self._document, node, key)
                 for number, line in enumerate(block.split("\n"), node.line + ("\n" in block)):
-                    if (text := line.strip()) and not text.startswith("//"):
-                        item = _item_of(text)
-                        if self._expiring and (relation := _lacks_required_end(item, self._expiring)):
-                            self._context.warnings.add(_NO_END.format(relation), number, text)
-                        yield Row(number, [item], [text])
+                    text = line.strip()
+                    if not text or text.startswith("//"):
+                        continue
+                    item = _item_of(text)
+                    relation = _lacks_required_end(item, self._expiring) if self._expiring else ""
+                    if relation:
+                        self._context.warnings.add(_NO_END.format(relation), number, text)
+                    yield Row(number, [item], [text])
 
 
 class OpenFgaFile(_StoreFile):
@@ -252,7 +256,10 @@ def _item_of(text: str) -> RowItem:
 
 def _lacks_required_end(item: RowItem, expiring: _Expiring) -> str:
     """Return the relation of an item, as ``type#relation``, if that requires an end which the item lacks."""
-    item, condition = (item.relationship, item.condition) if isinstance(item, Conditional) else (item, "")
+    condition = ""
+    if isinstance(item, Conditional):
+        condition = item.condition
+        item = item.relationship
     if not isinstance(item, Relationship) or item.period.ends_at is not None:
         return ""
     row = item.key

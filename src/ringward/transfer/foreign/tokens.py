@@ -59,7 +59,10 @@ class Tokens:
 
     def skip(self, token: str) -> bool:
         """Take the next word or sign if it is this one; return whether it was."""
-        return self.next == token and bool(self.take())
+        if self.next != token:
+            return False
+        self.take()
+        return True
 
 
 def tokenize(text: str, line: int, *, word: str) -> Iterator[Token]:

@@ -95,13 +95,15 @@ class Translation:
             target = target._replace(is_wildcard=bool(tokens.take("*")))
         elif tokens.skip("#"):
             target = target._replace(relation=self.take_member(tokens))
-        if tokens.skip("with") and not (has_expiration and tokens.skip("expiration")):
-            if tokens.skip("$"):
-                self.complain(line, f"{target} with ${tokens.take()}: conditions must be defined in the model")
-                return target
-            target = target._replace(condition=self._take_name(tokens, "condition"))
-            if has_expiration and tokens.skip("and"):
-                tokens.take("expiration")
+        if tokens.skip("with"):
+            is_only_expiration = tokens.skip("expiration") if has_expiration else False
+            if not is_only_expiration:
+                if tokens.skip("$"):
+                    self.complain(line, f"{target} with ${tokens.take()}: conditions must be defined in the model")
+                    return target
+                target = target._replace(condition=self._take_name(tokens, "condition"))
+                if has_expiration and tokens.skip("and"):
+                    tokens.take("expiration")
         if target not in targets:
             targets.append(target)
         return target
@@ -232,7 +234,8 @@ class Translation:
             operands = {holds: holder} | {name: f"{holder}.{name}" for name in passed}
             taken = {*self.relations, *(rule_name(each, self.relations) for each in self._conditions)}
             grant = generated_name("{}_{}_with_{}", type_, origin.name, condition, taken=taken)
-            self.relations[grant], self._attributes[grant] = {holder: holders}, stored
+            self.relations[grant] = {holder: holders}
+            self._attributes[grant] = stored
             self.permissions[grant] = {name: Operation("and", (each, call)) for name, each in operands.items()}
             self._defined["", grant] = origin
             targets.append(ForeignTarget(grant, holds))
