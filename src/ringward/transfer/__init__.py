@@ -1,1 +1,17 @@
-"""Imports, exports, restores and compares the data of tenants."""
+"""Imports, exports, restores and compares the data of tenants.
+
+It reaches a node only through its API. Each row of an import is written, rejected with a reason, or skipped on request
+or with a warning, and an interrupted import can resume. A condition or time limit is kept or reported, since dropping
+it would widen a grant.
+
+    import       source.py defines rows, importing.py batches them, writing.py sends them, import_log.py saves progress
+    files        opening.py detects the format, files/ reads CSV and JSON, foreign/ translates SpiceDB and OpenFGA;
+                 file_source.py checks their rows, and unused_options.py the options
+    databases    permify/ imports from Permify, reconcile/ compares with an application's own tables
+    backup/      export files, and restoring them
+    validation   store_validation.py and validation_folder.py prepare files for ``ringward validate``
+    others       comparing.py compares large sets, orphans.py finds the rows that a new schema drops,
+                 change_copier.py copies a node's changes to a second system
+
+Start at source.py, then read importing.py.
+"""

@@ -1,7 +1,7 @@
 """Builds relationships and attributes from rows, by templates such as ``document:{id}#owner@user:{owner}``.
 
-The separators of a template divide it into parts before any cell is put in, so a cell cannot say more than its part.
-Only where a template has no colon, the cell brings type and id: ``{entity}#{relation}@{subject}``.
+A template is split at its separators before any cell is filled in, so a separator in a cell cannot change the shape of
+the result. Only where a template has no colon does the cell supply both type and id: ``{entity}#{relation}@{subject}``.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from ringward.node_access.data_text import DataItem, parse_item
 from ringward.text.limits import parse_json
 
 KindOf = Callable[[str, str], AttributeKind | None]
-"""The kind of an entity type's attribute by the schema; None if it has none of this name."""
+"""Returns the kind that the schema declares for an entity type and attribute name, or None if it has none."""
 
 Cells = Sequence[str]
 
 SHAPE = "TYPE:ID#RELATION@TYPE:ID[#RELATION] or TYPE:ID$ATTRIBUTE|[KIND:]VALUE, with {COLUMN} for what a column holds"
 
 _REFERENCE = re.compile(r"\{([^{}]+)\}")
-_PLACEHOLDERS = range(0xE000, 0xF900)  # private characters, which stand for columns while a template is taken apart
+_PLACEHOLDERS = range(0xE000, 0xF900)  # private-use characters, which stand for columns while a template is parsed
 
 _ENTITIES = ("entity", "object", "resource")  # the first is ours, the others are OpenFGA's and SpiceDB's
 _SUBJECTS = ("subject", "user")
@@ -42,9 +42,12 @@ _new_tuple = tuple.__new__  # creates a named tuple in half the time of its cons
 
 @dataclass(frozen=True, slots=True)
 class RowTemplate:
-    """Makes a relationship or attribute of a row's cells. needed: the columns without which a row has none.
+    """Builds a relationship or attribute from a row's cells.
 
-    used: all columns that it reads. make raises InvalidRequest for cells that cannot be read.
+    Attributes:
+        make: Builds the item. Raises InvalidRequest for cells that cannot be parsed.
+        needed: The indexes of the columns that must be filled for the template to match.
+        used: The indexes of all columns that it reads.
     """
 
     make: Callable[[Cells], DataItem]
@@ -52,7 +55,7 @@ class RowTemplate:
     used: Sequence[int]
 
     def __call__(self, cells: Cells) -> DataItem | None:
-        """What the row says; None if a cell that is needed is empty. Raises as ``make``."""
+        """Return the row's item, or None if a needed cell is empty, raising as ``make`` does."""
         for place in self.needed:
             if not cells[place]:
                 return None
@@ -60,12 +63,12 @@ class RowTemplate:
 
 
 def column_name(cell: str) -> str:
-    """A column's name as it is compared: ``Entity Type`` and ``entity-type`` are ``entity_type``."""
+    """Return a column's normalized name: ``Entity Type`` and ``entity-type`` become ``entity_type``."""
     return re.sub(r"[\s\-]+", "_", cell.strip().lower())
 
 
 def template_of(text: str, columns: Sequence[str], kind_of: KindOf) -> RowTemplate:
-    """The template of a text. Raises InvalidRequest for another shape, and for a column that is not there."""
+    """Parse a template, or raise InvalidRequest if it is malformed or names an unknown column."""
     places = {name: place_of(name, columns) for name in _REFERENCE.findall(text)}
     pattern = _with_placeholders(text, places)
     required = pattern
@@ -75,7 +78,8 @@ def template_of(text: str, columns: Sequence[str], kind_of: KindOf) -> RowTempla
 
 
 def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTemplate]:
-    """The templates for columns with names that are known, such as ``entity_type``; none if some are missing."""
+    """Return the templates that well-known column names such as ``entity_type`` imply; none if some are missing."""
+    # Reversed, so that the first of two columns with the same name wins.
     places = {column_name(name): place for place, name in reversed(list(enumerate(columns)))}
 
     def known(*names: str) -> str:
@@ -92,6 +96,7 @@ def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTempla
     entity = owner(_ENTITIES)
     subject = owner(_SUBJECTS)
     userset = known(*(f"{word}_relation" for word in _SUBJECTS))
+    # Each entry is a template, and the one column that must be filled for a row to match it.
     found = []
     if whole := known(*_WHOLE):
         found.append((f"{{{whole}}}", whole))
@@ -109,12 +114,12 @@ def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTempla
 
 
 def references_in(templates: Sequence[str]) -> Sequence[str]:
-    """The columns that templates name."""
+    """Return the names of the columns that the templates refer to."""
     return [name for text in templates for name in _REFERENCE.findall(text)]
 
 
 def place_of(name: str, columns: Sequence[str]) -> int:
-    """Where a column is, by its name or by its number from 1. Raises InvalidRequest."""
+    """Return the index of a column, given its name or its number from 1, or raise InvalidRequest."""
     names = [column_name(column) for column in columns]
     if column_name(name) in names:
         return names.index(column_name(name))
@@ -125,7 +130,7 @@ def place_of(name: str, columns: Sequence[str]) -> int:
 
 
 def _with_placeholders(text: str, places: dict[str, int]) -> str:
-    """The template with one character for each reference, so that none of its separators is part of a name."""
+    """Replace each reference with one placeholder character, so that a column's name cannot act as a separator."""
     return _REFERENCE.sub(lambda found: chr(_PLACEHOLDERS[places[found[1]]]), text)
 
 
@@ -134,7 +139,7 @@ def _places_in(pattern: str) -> Sequence[int]:
 
 
 def _maker(pattern: str, text: str, kind_of: KindOf) -> Callable[[Cells], DataItem]:
-    """Takes a template apart."""
+    """Compile a pattern with placeholders into a function that builds an item; ``text`` is quoted in errors."""
     owner, hash_sign, rest = pattern.partition("#")
     if "$" in owner:
         return _attribute_maker(pattern, text, kind_of)
@@ -174,10 +179,18 @@ def _attribute_maker(pattern: str, text: str, kind_of: KindOf) -> Callable[[Cell
 
 
 def read_value(kind_text: str, value: str, declared: AttributeKind | None) -> AttributeValue:
-    """A value in a cell: a list is ``a,b``, ``["a", "b"]`` or PostgreSQL's ``{a,b}``. Raises InvalidRequest."""
+    """Parse the attribute value in a cell, or raise InvalidRequest.
+
+    A list is ``a,b``, ``["a", "b"]`` or PostgreSQL's ``{a,b}``.
+
+    Args:
+        kind_text: The kind that the row gives; empty to use the declared one.
+        declared: The kind that the schema declares, if any.
+    """
     kind = AttributeKind.parse(kind_text) if kind_text else declared
     if kind is None:
         raise InvalidRequest("the schema has no such attribute, and the row does not say of which kind it is")
+    # Spreadsheets in many locales write 1,5 for 1.5.
     if kind is AttributeKind.DOUBLE and _DECIMAL_COMMA.fullmatch(value):
         value = value.replace(",", ".")
     if not kind.is_array:
@@ -189,6 +202,7 @@ def read_value(kind_text: str, value: str, declared: AttributeKind | None) -> At
             raise InvalidRequest(f"expected a list, got {value[:200]!r}: {error}") from error
         if any(item is None or isinstance(item, list | dict) for item in items):
             raise InvalidRequest(f"expected a flat list without null, got {value!r}")
+        # Turn the items back into text, so that they are converted like those of the other forms.
         return AttributeValue.parse(kind, [item if isinstance(item, str) else json.dumps(item) for item in items])
     if value.startswith("{") and value.endswith("}"):
         return AttributeValue.parse(kind, _postgres_array(value))
@@ -196,7 +210,7 @@ def read_value(kind_text: str, value: str, declared: AttributeKind | None) -> At
 
 
 def _postgres_array(value: str) -> list[str]:
-    """Return the items of an array such as ``{"New York",Rome}``. Raises InvalidRequest."""
+    """Return the items of an array such as ``{"New York",Rome}``, or raise InvalidRequest."""
     text = f"{value[1:-1]}," if value[1:-1].strip() else ""
     items = []
     start = 0
@@ -210,7 +224,7 @@ def _postgres_array(value: str) -> list[str]:
 
 
 def _part(pattern: str) -> Callable[[Cells], str]:
-    """What makes one part of the cells: a constant, a cell, or both together."""
+    """Return a function that builds one part of an item from the cells: a constant, a cell, or a mix of both."""
     places = [
         ord(character) - _PLACEHOLDERS.start if ord(character) in _PLACEHOLDERS else None for character in pattern
     ]

@@ -24,7 +24,10 @@ _UNSET = ("", "null", "{}", "[]")
 
 
 def parse_limited_item(text: str) -> DataItem | Conditional:
-    """As ``parse_item``, and a relationship may end in ``[caveat:{"a": 1}][expiration:TIME]`` or either part."""
+    """Parse an item as ``parse_item`` does, also accepting SpiceDB's suffixes.
+
+    A relationship may end in ``[caveat:{"a": 1}][expiration:TIME]``, or in either part.
+    """
     limited = _LIMITED.fullmatch(text)
     if limited is None:
         return parse_item(text)
@@ -37,9 +40,13 @@ def parse_limited_item(text: str) -> DataItem | Conditional:
 
 
 class ConditionColumns:
-    """Those of some columns that hold a condition's name, its values, or an object with both.
+    """The columns that hold a condition's name, its values, or an object with both.
 
-    parts: by place, ``name``, ``context``, or None for a column that holds a name or an object.
+    Args:
+        places: The indexes of the columns to consider.
+
+    Attributes:
+        parts: What each such column holds, by index: ``name``, ``context``, or None for either a name or an object.
     """
 
     def __init__(self, columns: Sequence[str], places: Iterable[int]) -> None:
@@ -47,7 +54,14 @@ class ConditionColumns:
         self.parts = {place: found[1] for place in places if (found := _COLUMN.fullmatch(words_of(columns[place])))}
 
     def attach(self, item: DataItem, cells: Sequence[str], unused: Iterable[int]) -> DataItem | Conditional:
-        """Return an item with the condition of its row, if there is one. Raises InvalidRequest."""
+        """Return an item with the condition of its row, if there is one.
+
+        Args:
+            unused: The indexes of the columns that are not imported.
+
+        Raises:
+            InvalidRequest: The condition is malformed or contradictory, or the item is an attribute.
+        """
         found: dict[str, str] = {}
         for place, column in self.parts.items():
             for part, text in _parts_of(column, cells[place]):
@@ -65,7 +79,7 @@ class ConditionColumns:
 
 
 def _holds_values(column: str | None, cell: str) -> bool:
-    """Whether a cell is where a condition's values belong, even if it has none."""
+    """Return whether a cell is where a condition's values belong, even if it has none."""
     return column == "context" or (column is None and cell.startswith("{"))
 
 

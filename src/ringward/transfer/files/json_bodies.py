@@ -38,9 +38,12 @@ _BODY_KEYS = frozenset({*_PAGE_LISTS, *_WRITE_PARTS, *_DELETE_FILTERS, "schema",
 
 
 class Body(NamedTuple):
-    """What a page or a request holds. tenants: those that it names. warnings: about its keys without an effect.
+    """The content of a response page or a request.
 
-    keeps_first_value: of several values for an attribute the first counts, as in Permify's data write.
+    Attributes:
+        tenants: The tenants that it names.
+        warnings: Warnings, such as about keys that have no effect.
+        keeps_first_value: Whether the first of several values for an attribute counts, as in Permify's data write.
     """
 
     rows: Sequence[object]
@@ -51,20 +54,31 @@ class Body(NamedTuple):
 
 
 class RefusedRow(NamedTuple):
-    """A row that its call would refuse. body: a body with only this row, so that a second import rejects it too."""
+    """A row that the API call of its body would refuse.
+
+    Attributes:
+        body: A body with only this row, so that a second import rejects it too.
+    """
 
     reason: str
     body: Mapping[str, object]
 
 
 class InvalidSchemaBody(InvalidRequest):
-    """A body with a schema that cannot be read. It stops an import, since later rows may need that schema."""
+    """A body that has a schema cannot be read.
+
+    This stops an import, since later rows may need that schema.
+    """
 
 
 def body_of(value: object, named: Set[str]) -> Body | None:
-    """Return what a value holds; None if it is a row itself. Raises InvalidRequest.
+    """Return the content of a JSON value, or None if the value is itself a row.
 
-    named: the columns that the options name. They show that a key such as ``schema`` is a column.
+    Args:
+        named: The columns that the options name. They show that a key such as ``schema`` is a column.
+
+    Raises:
+        InvalidRequest: The value is a malformed body, or that of a call that cannot be imported.
     """
     if not isinstance(value, dict):
         return None
@@ -84,9 +98,10 @@ def body_of(value: object, named: Set[str]) -> Body | None:
 
 
 def _refuse_other_calls(fields: Mapping[str, Any], named: Set[str]) -> None:
-    """A filter has the keys of a tuple, so not even a template may read it."""
+    """Raise InvalidRequest for the body of a read, a delete or a partial schema write."""
     is_request = fields.keys() <= {*_TENANT_KEYS, "metadata", "filter", "partials"}
     has_filter = is_request and isinstance(fields.get("filter"), dict) and "entity" in fields["filter"]
+    # A filter has the keys of a tuple, so a template could turn a deletion into a write. Refuse it even then.
     if has_filter or any(isinstance(fields.get(key), dict) for key in _DELETE_FILTERS):
         raise InvalidRequest(
             "is the body of a delete or a read, which cannot be imported; to delete, use `ringward data delete`"
@@ -103,7 +118,7 @@ def _page(fields: Mapping[str, Any]) -> Body:
 
 
 def _is_permify_write(fields: Mapping[str, Any], named: Set[str]) -> bool:
-    """A row may have a column ``schema`` or ``attributes`` too."""
+    """Return whether an object is the body of a Permify write, not a row with a ``schema`` or ``attributes`` key."""
     schema = fields.get("schema")
     lists = [fields[key] for key in _PERMIFY_LISTS if isinstance(fields.get(key), list)]
     if fields.keys() <= _PERMIFY_KEYS:
@@ -148,7 +163,7 @@ def _permify_row(list_name: str, row: object) -> object:
 
 
 def _permify_problem(fields: Mapping[str, Any]) -> str:
-    """Return why the body of a write cannot be read; empty if it can."""
+    """Return why the body of a write cannot be read, or "" if it can."""
     if unknown := fields.keys() - _PERMIFY_KEYS:
         return f"unexpected key {min(unknown)!r} in the body of a write; remove it, or rename it to _comment"
     shapes = (("tuples", list, "a list"), ("attributes", list, "a list"), ("metadata", dict, "an object"))
@@ -161,18 +176,21 @@ def _permify_problem(fields: Mapping[str, Any]) -> str:
 
 
 def _is_openfga_write(fields: Mapping[str, Any]) -> bool:
-    """A row may have a column ``writes`` too. OpenFGA's SDKs list the tuples without ``tuple_keys``."""
+    """Return whether an object is the body of an OpenFGA write, not a row with a ``writes`` key."""
     parts = [fields.get(name) for name in _WRITE_PARTS]
     if any(isinstance(part, dict) and part.keys() & _PART_LISTS for part in parts):
         return True
+    # OpenFGA's SDKs list the tuples directly, without ``tuple_keys``.
     return fields.keys() <= _WRITE_KEYS and any(isinstance(part, list) for part in parts)
 
 
 def _openfga_write(fields: Mapping[str, Any]) -> Body:
-    """Deletions get an ``operation``, as in a change feed. So they are rejected, also in the file of rejected rows."""
+    """Return the content of an OpenFGA write."""
     if unknown := fields.keys() - _WRITE_KEYS:
         raise InvalidRequest(f"unexpected key {min(unknown)!r} in the body of a Write call")
     writes, deletes = (_tuple_keys(name, fields.get(name)) for name in _WRITE_PARTS)
+    # Mark deletions with an ``operation``, as in a change feed. That rejects them, now and when the file of rejected
+    # rows is imported.
     deletions = [{"operation": "OPERATION_DELETE", "tuple": each} for each in deletes if not _is_comment(each)]
     warnings = [
         f"{key} has no effect: the rows go to the command's tenant, and must fit its latest schema"
@@ -186,6 +204,7 @@ def _openfga_write(fields: Mapping[str, Any]) -> Body:
 
 
 def _tuple_keys(name: str, part: Any) -> Sequence[object]:
+    """Return the tuples of ``writes`` or ``deletes``, which is either a list or an object with ``tuple_keys``."""
     if part is None or isinstance(part, list):
         return part or ()
     if isinstance(part, dict):
@@ -200,7 +219,7 @@ def _tuple_keys(name: str, part: Any) -> Sequence[object]:
 
 
 def _is_comment(value: object, named: Set[str] = frozenset()) -> bool:
-    """Whether a value is an object that has nothing but comments."""
+    """Return whether a value is an object that has nothing but comments."""
     return isinstance(value, dict) and bool(value) and all(is_comment_key(key) and key not in named for key in value)
 
 
@@ -209,7 +228,7 @@ def _without_comments(value: Mapping[str, Any], named: Set[str] = frozenset()) -
 
 
 def _bare_row(row: object, named: Set[str]) -> object:
-    """Return a row without its comments and those of its parts. The values of a condition stay as they are."""
+    """Return a row without its comments and those of its parts, leaving the values of a condition as they are."""
     if not isinstance(row, dict):
         return row
     fields = _without_comments(row, named)

@@ -31,7 +31,7 @@ _LATER_VALUE = (
 
 
 class JsonFile(FileReader):
-    """The values of a JSON file, as a Source."""
+    """Reads the values of a JSON file as rows."""
 
     columns: Sequence[str] = ("json",)
 
@@ -41,26 +41,26 @@ class JsonFile(FileReader):
         self._schemas: Sequence[tuple[int, str]] = ()
 
     def has_schema(self) -> bool:
-        """As FileReader says."""
+        """See ``FileReader``."""
         return bool(self._schemas)
 
     def check_columns(self) -> Sequence[str]:
-        """As FileReader says."""
+        """See ``FileReader``."""
         self._context = replace(self._context, is_checked=True)
         with self._file.reading_ahead():
             return self._new_mapper().check(json_texts(self._file), self._file.place)
 
     def schemas(self) -> Sequence[str]:
-        """Return the schemas of the file's bodies. Raises UnusableFile if one does not compile."""
+        """Return the schemas of the file's bodies, or raise UnusableFile if one does not compile."""
         files = (SchemaFile(f"{self._file.place}:{line}", text, None) for line, text in self._schemas)
         return [checked_schema(file, self._context) for file in files]
 
     def share_read(self) -> float | None:
-        """As Source says."""
+        """See ``ImportSource``."""
         return self._file.share_read()
 
     def rows(self, after: int) -> Iterator[Row]:
-        """As Source says."""
+        """See ``ImportSource``."""
         mapper = self._new_mapper()
         rows = (row for line, text in json_texts(self._file) for row in mapper.rows(text, line))
         return with_unique_positions(rows, after)
@@ -72,9 +72,10 @@ class JsonFile(FileReader):
 
 
 class JsonMapper:
-    """Maps JSON values to rows. The keys of an object are its columns.
+    """Maps JSON values to rows, with the keys of an object as its columns.
 
-    schemas: the line and the text of each schema in the bodies that it has seen.
+    Attributes:
+        schemas: The line and the text of each schema in the bodies seen so far.
     """
 
     def __init__(self, context: ReadContext) -> None:
@@ -151,7 +152,7 @@ class JsonMapper:
         return body
 
     def _objects_in(self, text: str, place: str, line: int) -> Sequence[Mapping[str, Any]]:
-        """Return the object of a JSON text, or those that it lists. Raises as ``check``."""
+        """Return the object of a JSON text, or the objects that it lists, raising as ``check`` does."""
         try:
             # The faster decoder takes the last of two equal keys. Such rows are rejected later, but a schema is not.
             value = parse_json(text, self._decode if '"schema"' in text else json.loads)
@@ -193,6 +194,7 @@ class JsonMapper:
             for column, each in self._unnest(key, item, value) if isinstance(item, dict) else ((key, item),):
                 columns.append(column)
                 cells.append(_cell(each))
+        # Pad for the columns that ``_new_mapper`` adds: those that the options name and the object lacks.
         return self._mapper_for(tuple(columns)), cells + [""] * len(self._named)
 
     def _unnest(self, key: str, item: Any, row: Mapping[str, Any]) -> list[tuple[str, Any]]:
@@ -204,12 +206,13 @@ class JsonMapper:
             return [(key, item)]
         parts = [pair for part, each in item.items() for pair in self._unnest(f"{key}_{part}", each, row)]
         new = [pair for pair in parts if pair[0] not in row]
+        # Also keep the object whole if one of its columns would collide with a key of the row.
         if column_name(key) in self._whole or restriction_of(key) or len(new) < len(parts):
             return [(key, item), *(pair for pair in new if column_name(pair[0]) in self._named_columns)]
         return parts
 
     def _new_mapper(self, keys: tuple[str, ...]) -> RowMapper:
-        """Columns that the options name and the object lacks are empty."""
+        """Return a mapper for objects with these keys, adding the columns that the options name and the object lacks."""
         present = set(map(column_name, keys))
         for each in self._context.options.filters:
             if each.value and column_name(each.column) not in present:
@@ -270,7 +273,7 @@ def _cell(value: Any) -> str:
 
 
 def _kind_of_message(type_url: str) -> AttributeKind:
-    """The kind of a value by its message, such as ``type.googleapis.com/base.v1.StringArrayValue``."""
+    """Return the kind of a value from its type URL, such as ``type.googleapis.com/base.v1.StringArrayValue``."""
     name = type_url.rpartition(".")[2].removesuffix("Value")
     scalar = name.removesuffix("Array").lower()
     return AttributeKind.parse(f"{scalar}[]" if name.endswith("Array") else scalar)

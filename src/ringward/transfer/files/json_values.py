@@ -50,7 +50,7 @@ def json_texts(file: TextFile) -> Iterator[tuple[int, str]]:
 
 
 def _spans_lines(head: str) -> bool:
-    """Whether a file that begins so is anything but JSON lines."""
+    """Return whether a file with this head has values that span lines, unlike JSON lines."""
     if _SPANS_LINES.match(head) or _WRITE_CALL.search(head) or _BROKEN_SCHEMA.match(head):
         return True
     head = head.lstrip()
@@ -68,7 +68,7 @@ def _spans_lines(head: str) -> bool:
 
 
 def _may_continue(error: json.JSONDecodeError) -> bool:
-    """Whether more text could make the document valid."""
+    """Return whether more text could make the document valid."""
     return error.msg.startswith("Unterminated") or error.pos > len(error.doc) - _MAX_TOKEN
 
 
@@ -137,7 +137,8 @@ class _Scanner:
                 reason = TOO_DEEP if isinstance(error, RecursionError) else error
                 raise UnusableFile(f"{self._place}:{self._line}: invalid JSON: {reason}") from error
             else:
-                if end < len(self._buffer) - _MAX_TOKEN or not self._refill():  # a number may continue
+                # Near the end of the buffer, a number may continue in the next chunk.
+                if end < len(self._buffer) - _MAX_TOKEN or not self._refill():
                     return end
 
     def _take(self, end: int) -> str:
@@ -150,6 +151,7 @@ class _Scanner:
         unread = len(self._buffer) - self._start
         if unread > _MAX_VALUE:
             raise UnusableFile(f"{self._place}:{self._line}: a JSON value exceeds 64 MiB; use a list or JSON lines")
+        # Double the unread text: each refill decodes the value from its start, which would otherwise be quadratic.
         if more := self._text.read(max(_CHUNK, unread)):
             self._buffer = self._buffer[self._start :] + more
             self._start = 0

@@ -22,7 +22,12 @@ _MAX_WARNINGS = 100
 
 
 class RowFilter(NamedTuple):
-    """A condition of ``--where``. value: as of ``filter_value``. is_negated: the cell must not be empty."""
+    """A condition of ``--where``.
+
+    Attributes:
+        value: The value to match, normalized by ``filter_value``.
+        is_negated: Whether the condition is ``COLUMN!=``, which requires a cell that is not empty.
+    """
 
     column: str
     value: str
@@ -30,7 +35,7 @@ class RowFilter(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> RowFilter:
-        """Read ``status=active`` or ``accepted_at!=``; the value may be quoted. Raises InvalidRequest."""
+        """Parse ``status=active`` or ``accepted_at!=``, whose value may be quoted, or raise InvalidRequest."""
         found = re.fullmatch(r"""([^=]+?)\s*(!?)==?\s*(["']?)(.*)\3""", text.strip(), re.DOTALL)
         if found is None:
             raise InvalidRequest(f"expected COLUMN=VALUE or COLUMN!=, got {text!r}")
@@ -48,7 +53,10 @@ def filter_value(text: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class FileOptions:
-    """How to read a file; each field is an option of ``ringward import``. Empty values are detected."""
+    """The options of ``ringward import`` that say how to read a file.
+
+    What is left empty is detected from the file.
+    """
 
     columns: Sequence[str] = ()
     templates: Sequence[str] = ()
@@ -66,7 +74,10 @@ class FileOptions:
 
 
 class InputWarnings:
-    """Collects warnings about the input. Equal messages are counted, and reported once with their first line."""
+    """Collects warnings about the input.
+
+    Equal messages are counted, and reported once with their first line.
+    """
 
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()
@@ -96,9 +107,13 @@ class InputWarnings:
 
 @dataclass(slots=True)
 class InputShape:
-    """What the readers have found in an input. columns: of all its rows, as ``column_name`` spells them.
+    """What the readers have found in an input.
 
-    has_table: it has CSV or TSV. has_times: a column holds a start or an end. is_retry: it is a file of rejected rows.
+    Attributes:
+        columns: The columns of all its rows, normalized by ``column_name``.
+        has_table: Whether it has CSV or TSV.
+        has_times: Whether a column holds a start or an end.
+        is_retry: Whether it is a file of rejected rows.
     """
 
     columns: set[str] = field(default_factory=set)
@@ -109,10 +124,13 @@ class InputShape:
 
 @dataclass(frozen=True, slots=True)
 class ReadContext:
-    """The state of reading one input. files: the input and the data files that it refers to, as they are opened.
+    """The state of reading one input.
 
-    renamed: the names that the translation of the input's schema has changed. is_checked: ``check_columns`` has
-    seen all rows, so they need not be examined again. tenant: the one that gets the rows, if any.
+    Attributes:
+        files: The input and the files that it refers to, in the order in which they are opened.
+        renamed: The new name for each name that the translation of the input's schema has changed.
+        is_checked: Whether ``check_columns`` has seen all rows, so that they need not be examined again.
+        tenant: The tenant that gets the rows, if any.
     """
 
     options: FileOptions
@@ -126,27 +144,34 @@ class ReadContext:
 
 
 class FileReader(ImportSource):
-    """Defaults for a Source that has rows only. tenant: the one that the file names, if any."""
+    """The base class of readers, with the defaults for a file that has only rows.
+
+    Attributes:
+        tenant: The tenant that the file names, if any.
+    """
 
     columns: Sequence[str] = ("text",)
     tenant = ""
     _context: ReadContext
 
     def check_columns(self) -> Sequence[str]:
-        """Read ahead, and return an error for each unmapped column that stops the import. Raises UnusableFile.
+        """Read ahead, and return an error for each unmapped column that stops the import.
 
         Without this check, ``rows`` raises UnusableFile when it reaches such a value.
+
+        Raises:
+            UnusableFile: The file cannot be read with these options.
         """
         if self._context.options.filters:
             raise UnusableFile(f"{self._context.files[0].place} has no columns for --where to test")
         return ()
 
     def has_schema(self) -> bool:
-        """Whether the file has a schema. Call ``check_columns`` or read the rows first."""
+        """Return whether the file has a schema, which is known after ``check_columns`` or ``rows``."""
         return False
 
     def schemas(self) -> Sequence[str]:
-        """Return the schema texts in the file. Call ``check_columns`` first."""
+        """Return the schema texts in the file, which are known after ``check_columns``."""
         return ()
 
     def share_read(self) -> float | None:
@@ -155,7 +180,11 @@ class FileReader(ImportSource):
 
 
 def checked_schema(file: SchemaFile, context: ReadContext) -> str:
-    """Return the text that a node stores for a schema, and record its warnings. Raises UnusableFile."""
+    """Return the text that a node stores for a schema, and record its warnings.
+
+    Raises:
+        UnusableFile: The schema does not compile.
+    """
     try:
         composed = ComposedSchema([file])
         compiled = composed.compile()

@@ -51,9 +51,12 @@ _END = re.compile(
 
 @dataclass(slots=True)
 class FirstRow:
-    """The first imported row of a file. granting: the place and value of its unmapped cells that grant, by column.
+    """The first imported row of a file, with which later rows are compared.
 
-    flags: its columns that must be true, such as ``active``.
+    Attributes:
+        line: Its line; None until there is one.
+        granting: The index and value of each of its unmapped cells that is known to grant, by column name.
+        flags: Its columns that must be true, such as ``active``.
     """
 
     line: int | None = None
@@ -62,13 +65,19 @@ class FirstRow:
 
 
 class RowMapper:
-    """Maps rows with the given columns. Raises InvalidRequest for a template that does not fit the columns.
+    """Maps rows with the given columns to items.
 
-    templates: those of the options, else those for well-known columns; empty if there are neither.
-    unmapped: the columns that may stop the import, by place.
-    has_times: a column holds a start or an end.
-    min_cells: a shorter row lacks a cell that may limit it.
-    first_row: shared by the mappers of a file whose rows have different columns.
+    Args:
+        first_row: Shared by the mappers of a file whose rows have different columns.
+
+    Attributes:
+        templates: The templates of the options, else those for well-known columns; empty if there are neither.
+        unmapped: The columns that may stop the import, by index.
+        has_times: Whether a column holds a start or an end.
+        min_cells: A row with fewer cells lacks one that may limit it.
+
+    Raises:
+        InvalidRequest: A template or an option does not fit the columns.
     """
 
     def __init__(self, columns: Sequence[str], context: ReadContext, *, first_row: FirstRow | None = None) -> None:
@@ -90,10 +99,13 @@ class RowMapper:
         self._filters: dict[tuple[int, bool], set[str]] = {}
         for column, value, is_negated in options.filters:
             self._filters.setdefault((place_of(column, columns), is_negated), set()).add(value)
+        # These columns need no template: times, conditions, and those that --where pins to given values. A negated
+        # filter only requires some value, which may still limit access.
         settled = {*self._bounds, *(place for place, is_negated in self._filters if not is_negated)}
         settled |= self._conditions.parts.keys()
         self._used = [place for place in checked if place in used - settled]
         self._unused = [place for place in checked if place not in used | settled]
+        # A column with the name of an earlier, mapped column is harmless as long as both have the same value.
         firsts = {place: names.index(names[place]) for place in self._unused if names[place]}
         self._repeated = {place: first for place, first in firsts.items() if first in used | settled}
         self._restrictions = [restriction_of(column) for column in columns]
@@ -102,6 +114,8 @@ class RowMapper:
         self._flags = {columns[place] for place in self._must_grant}
         limiting = [*self._bounds, *self._conditions.parts, *restricting, *(place for place, _ in self._filters)]
         self.min_cells = max((place + 1 for place in limiting if place is not None), default=0)
+        # A column with a known restriction rejects single rows in ``_check_unused``, so it stops the whole import only
+        # under --strict.
         self.unmapped = {
             place: UnmappedColumn(columns[place])
             for place in self._unused
@@ -114,9 +128,10 @@ class RowMapper:
         ]
 
     def items(self, cells: Cells, line: int) -> Sequence[RowItem]:  # noqa: C901, PLR0912 - runs for every row
-        """Return the items of a row. The result is empty only if the user asked to skip such rows.
+        """Return the items of a row, which are none only if the user asked to skip such rows.
 
-        Raises UnusableFile for the errors of ``check``.
+        Raises:
+            UnusableFile: ``check`` reports an error for this row.
         """
         if self._filters and not self._passes_filters(cells):
             return []
@@ -158,12 +173,14 @@ class RowMapper:
             if name in self._reported:
                 continue
             limit = column.limit_in(cell)
+            # A value such as status=active passes, provided that the column grants in every imported row.
             if limit and not is_strict and column.grants(cell) and self._columns.count(name) == 1:
                 granting[name] = place, cell
             elif (limit or is_strict) and self._is_imported(cells):
                 errors[name] = f"line {line}: {describe_unmapped(name, number=place + 1, cell=cell, limit=limit)}"
                 self._reported.add(name)
         first = self._first_row
+        # A column that grants in only some rows is empty or unknown in the others, which may mean no access.
         if (first.line is None or granting.keys() != first.granting.keys()) and self._is_imported(cells):
             errors |= self._compare_with_first(granting, line)
         return errors
@@ -183,7 +200,7 @@ class RowMapper:
         return errors
 
     def _warn_of_missing_flags(self) -> None:
-        """Warn of each flag that only one of this row and the first has. JSON encoders may leave out a false value."""
+        """Warn of each flag that only one of this row and the first has, since JSON encoders may omit false values."""
         if self._first_row.flags is None:
             self._first_row.flags = self._flags
         for name in sorted(self._flags ^ self._first_row.flags):
@@ -211,7 +228,7 @@ class RowMapper:
         return all((filter_value(cells[place]) in values) != is_negated for (place, is_negated), values in tests)
 
     def _find_bounds(self, unused: Sequence[int]) -> list[int | None]:
-        """Return the places of the start and the end: as the options name them, or else by their usual names."""
+        """Return the indexes of the start and the end: as the options name them, or else by their usual names."""
         options = self._context.options
         columns = self._columns
         named = [place_of(name, columns) if name else None for name in (options.start_column, options.end_column)]
@@ -222,7 +239,7 @@ class RowMapper:
         ]
 
     def _period(self, cells: Cells, line: int) -> Period:
-        """Return the times of a row. Raises InvalidRequest."""
+        """Return the period of a row, or raise InvalidRequest."""
         times = []
         for place, read in zip(self._bounds, (self._start, self._end), strict=True):
             try:
@@ -259,7 +276,7 @@ class RowMapper:
         return [*self._unused, *(place for place in self._used if place not in used)]
 
     def _check_unused(self, cells: Cells, place: int, line: int) -> str:
-        """Return why an unused cell rejects its row; empty if it does not."""
+        """Return why an unused cell rejects its row, or "" if it does not."""
         column = self._columns[place]
         cell = cells[place]
         if place in self._repeated:

@@ -45,9 +45,11 @@ _Record = tuple[int, list[str], str]  # the line in which a row ends, its cells,
 class _TableLayout:
     """How a table is read.
 
-    header_line: where its header ends, 0 if it has none. is_escaped: as COPY writes text. first_cell: where the data of
-    a row begins, which in a file of rejected rows is after the line and the reason. mapped_names: those of the columns
-    that templates use, in lower case, by which a second header is recognized.
+    Attributes:
+        header_line: The line in which the header ends; 0 if there is none.
+        is_escaped: Whether cells have backslash escapes, as in the text format of COPY.
+        first_cell: The index at which a row's data begins. In a file of rejected rows, line and reason come first.
+        mapped_names: The lower-case names of the columns that templates use, by which a second header is recognized.
     """
 
     delimiter: str
@@ -59,9 +61,10 @@ class _TableLayout:
     mapped_names: frozenset[str] = frozenset()
 
     def items(self, cells: Cells, line: int) -> Sequence[RowItem]:
-        """The items of a row. A rejected row of a JSON file has its text in one cell."""
+        """Return the items of a row."""
         if isinstance(self.mapper, RowMapper):
             return self.mapper.items(cells, line)
+        # This is a rejected row of a JSON file, which has its JSON text in one cell.
         self.mapper.schemas.clear()
         rows = self.mapper.rows(cells[0], line)
         if len(rows) == 1 and not self.mapper.schemas:
@@ -69,10 +72,11 @@ class _TableLayout:
         return [Rejected("expected one relationship or attribute; import a whole body from a JSON file")]
 
     def is_other_header(self, cells: Cells) -> bool:
-        """Whether a row is a header whose columns, or their order, differ from the first."""
+        """Return whether a row is a header whose columns, or their order, differ from the first."""
         if not self.mapped_names:
             return False
-        for name in self.mapped_names:  # data fails at the first; ``issubset`` would hash every cell
+        # A data row fails at the first name, whereas ``issubset`` would hash every cell.
+        for name in self.mapped_names:
             if name not in map(str.lower, cells):
                 return False
         names = [*map(column_name, cells)]
@@ -80,14 +84,17 @@ class _TableLayout:
         return len({*names} & {*first} - {""}) > 1 and names[: len(first)] != first
 
     def reader(self, lines: Iterable[str]) -> Any:
-        """The rows of some lines, as ``csv.reader``."""
+        """Return a ``csv.reader`` for the lines."""
         if self.is_escaped or self.delimiter == _NO_DELIMITER:
             return csv.reader(lines, delimiter=self.delimiter, quoting=csv.QUOTE_NONE, strict=True)
         return csv.reader(lines, delimiter=self.delimiter, strict=True)
 
 
 class TableFile(FileReader):
-    """The rows of a table, as a Source. Reading raises UnusableFile if the columns are not recognized."""
+    """Reads the rows of a table.
+
+    Reading raises UnusableFile if the columns are not recognized.
+    """
 
     def __init__(self, file: TextFile, context: ReadContext) -> None:
         self._file = file
@@ -95,11 +102,11 @@ class TableFile(FileReader):
         self._last_line = "\n"
 
     def share_read(self) -> float | None:
-        """As Source says."""
+        """See ``ImportSource``."""
         return self._file.share_read()
 
     def check_columns(self) -> Sequence[str]:
-        """As FileReader says."""
+        """See ``FileReader``."""
         self._context = replace(self._context, is_checked=True)
         with self._file.reading_ahead(), self._file.opened() as text:
             layout, lines = self._begin(self._file.lines(text))
@@ -116,7 +123,7 @@ class TableFile(FileReader):
             return [f"{place}: {error}" for line, cells in rows for error in mapper.check(cells, line).values()]
 
     def rows(self, after: int) -> Iterator[Row]:
-        """As Source says; a position is the number of the line in which a row ends."""
+        """Yield the rows after a position, which is the number of the line in which a row ends."""
         with self._file.opened() as text:
             layout, lines = self._begin(self._file.lines(text))
             if layout is None:
@@ -134,12 +141,14 @@ class TableFile(FileReader):
             first = next(text, "")
         if not first:
             return None, text
+        # Keep an empty line for each skipped one, so that line numbers stay right.
         head = [*["\n"] * blank, first, *islice(text, _HEAD_LINES)]
         try:
             layout = self._layout(head)
         except (InvalidRequest, csv.Error) as error:
             raise UnusableFile(f"{self._file.place}: {wrapped_json_problem(''.join(head)) or error}") from error
         self._record_shape(layout)
+        # A cell \N among tabs marks the text format of COPY, which escapes with backslashes and does not quote.
         if layout.delimiter == "\t" and any(_NULL in line.rstrip("\r\n").split("\t") for line in head):
             layout = replace(layout, is_escaped=True)
         return layout, self._noting_the_last(chain(head, text))
@@ -164,7 +173,8 @@ class TableFile(FileReader):
             try:
                 cells = next(reader, None)
             except csv.Error as error:
-                if "expected after" not in str(error) or reader.line_num > begins:  # the cell has swallowed other rows
+                # A stray quote within one line spoils only that row. Any other error may have swallowed later rows.
+                if "expected after" not in str(error) or reader.line_num > begins:
                     message = f"{self._file.place}:{begins}: a quoted cell does not end; is the file whole?"
                     raise UnusableFile(message) from error
                 if begins > after:
@@ -194,6 +204,7 @@ class TableFile(FileReader):
         if line > layout.header_line and layout.is_other_header(cells):
             raise UnusableFile(f"{self._file.place}:{line}: a second header has other columns; split the file there")
         width = len(layout.columns)
+        # A short row is padded, unless the file may be truncated or a missing cell could limit access.
         if len(cells) < width:
             if not self._last_line.endswith(("\n", "\r")):
                 return line, cells, "the file ends within this row; is it whole?"
@@ -226,11 +237,12 @@ class TableFile(FileReader):
         return None
 
     def _layout(self, head: Sequence[str]) -> _TableLayout:
-        """Detect how the table is written from its first lines. Raises InvalidRequest."""
+        """Detect the layout of a table from its first lines, or raise InvalidRequest."""
         options = self._context.options
         first = 0
         delimiters: Sequence[str] = [options.delimiter] if options.delimiter else _DELIMITERS
-        if head[0].lower().startswith("sep=") and len(head[0].strip()) == 5:  # written for Excel
+        # A first line such as "sep=;" tells Excel the delimiter.
+        if head[0].lower().startswith("sep=") and len(head[0].strip()) == 5:
             first = 1
             delimiters = [head[0][4]]
             head = ["\n", *head[1:]]
@@ -241,22 +253,25 @@ class TableFile(FileReader):
         if options.columns:
             delimiter = max(delimiters, key=lambda each: len(tops[each]) == len(options.columns))
             return self._layout_of(delimiter, options.columns, first)
+        # The header is the first row whose columns can be mapped; a title may stand above it.
         for delimiter in delimiters:
             for line, cells in rows[delimiter]:
                 with suppress(InvalidRequest):
                     layout = self._layout_of(delimiter, cells, line)
+                    # Templates that refer to columns only by number fit any row, so this one may be data.
                     if options.templates and all(map(str.isdecimal, references_in(options.templates))):
                         message = "the first row is taken as the header; if it is data, pass --columns"
                         self._context.warnings.add(message, line, delimiter.join(cells))
                         return replace(layout, mapped_names=frozenset())
                     return layout
+        # Without a header, the file may still have one item per line in the text form.
         if not options.templates and _is_stored(next(filter(str.strip, head), "").strip()):
             return self._layout_of(_NO_DELIMITER, ["relationship"], first)
         delimiter = max(delimiters, key=lambda each: len(tops[each]))
         return self._layout_of(delimiter, tops[delimiter], first)  # raises, naming what the likeliest header lacks
 
     def _layout_of(self, delimiter: str, header: Sequence[str], header_line: int) -> _TableLayout:
-        """Return the layout for a header. Raises InvalidRequest if its columns cannot be mapped."""
+        """Return the layout for a header, or raise InvalidRequest if its columns cannot be mapped."""
         columns = list(header)
         while columns and not columns[-1]:
             columns.pop()
@@ -282,7 +297,7 @@ class TableFile(FileReader):
 
 
 def _first_rows(head: Sequence[str], delimiter: str) -> list[tuple[int, list[str]]]:
-    """The rows of the first lines that are not empty, each with the line it ends in."""
+    """Return the non-empty rows of the first lines, each with the line in which it ends."""
     reader = csv.reader(head, delimiter=delimiter)
     return [(reader.line_num, [cell.strip() for cell in cells]) for cells in reader if any(map(str.strip, cells))]
 
@@ -296,7 +311,7 @@ def _is_stored(text: str) -> bool:
 
 
 def _unescaped(cells: list[str], *, is_escaped: bool) -> list[str]:
-    """Cells without what programs write for nothing, for control characters, and lest a cell is taken for a formula."""
+    """Return the cells without null markers, backslash escapes, and the apostrophe that guards against formulas."""
     cells = ["" if cell == _NULL else cell for cell in cells]
     if is_escaped:
         cells = [_ESCAPE.sub(lambda found: _ESCAPED.get(found[1], found[1]), cell) for cell in cells]

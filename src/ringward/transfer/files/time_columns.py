@@ -34,7 +34,7 @@ _YEAR_LAST = re.compile(r"(?P<first>\d\d?)(?P<sign>[-/.] ?)(?P<second>\d\d?)(?P=
 
 
 def parse_zone(text: str) -> tzinfo:
-    """Read ``Europe/Berlin``, ``UTC`` or ``+01:00``. Raises InvalidRequest."""
+    """Parse ``Europe/Berlin``, ``UTC`` or ``+01:00``, or raise InvalidRequest."""
     try:
         if text.upper() in ("UTC", "Z") or text.startswith(("+", "-")):
             zone = datetime.fromisoformat(f"2000-01-01T00:00{text.upper().replace('UTC', 'Z')}").tzinfo
@@ -46,7 +46,7 @@ def parse_zone(text: str) -> tzinfo:
 
 
 def parse_date_format(text: str) -> str:
-    """Validate a format for ``read_time``. Raises InvalidRequest if it would lose a part of the time."""
+    """Return a format for ``read_time`` unchanged, or raise InvalidRequest if it would lose a part of the time."""
     if text in _SERIAL_EPOCHS:
         return text
     sample = datetime(2027, 11, 23, 17, tzinfo=UTC)
@@ -63,9 +63,10 @@ def parse_date_format(text: str) -> str:
 
 
 def read_time(cell: str, date_format: str = "") -> datetime:
-    """Read a date or time, which has a zone only if the cell does. Raises InvalidRequest.
+    """Parse a date or time, which has a zone only if the cell does, or raise InvalidRequest.
 
-    date_format: for dates that would be ambiguous. A time of day may follow without being part of it.
+    Args:
+        date_format: The format of dates that would be ambiguous. A time of day may follow without being part of it.
     """
     text = " ".join(cell.upper().split())
     if date_format:
@@ -86,14 +87,16 @@ def read_time(cell: str, date_format: str = "") -> datetime:
 
 
 def is_midnight(time: datetime) -> bool:
-    """Whether a time is the beginning of its day."""
+    """Return whether a time is the beginning of its day."""
     return not (time.hour or time.minute or time.second or time.microsecond)
 
 
 def in_zone(time: datetime, zone: tzinfo | None, *, includes_day: bool = False) -> datetime:
-    """Give a zone to a time that has none. Raises InvalidRequest where it would have to guess.
+    """Give a zone to a time that has none, or raise InvalidRequest where that would be a guess.
 
-    includes_day: a date means the end of that day. Midnight counts as a date, since spreadsheets save dates that way.
+    Args:
+        includes_day: Whether a date means the end of that day. Midnight counts as a date, since spreadsheets save dates
+            that way.
     """
     if time.tzinfo is not None:
         return time
@@ -130,6 +133,7 @@ def _unambiguous_date(text: str, date_format: str) -> date:
     found = None if date_format else _YEAR_LAST.fullmatch(text)
     if found and len(found["year"]) == 4:
         month, day = sorted((int(found["first"]), int(found["second"])))
+        # The order of day and month is clear only if one number cannot be a month, or both are equal.
         if day > 12 or day == month:
             return date(int(found["year"]), month, day)
     raise ValueError(text)

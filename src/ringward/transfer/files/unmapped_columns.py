@@ -107,7 +107,7 @@ class UnmappedColumn:
         self._granting = {value for values in known for value in values.split("|")}
 
     def grants(self, cell: str) -> bool:
-        """Whether a cell is known not to limit its row, as ``status=active`` and ``archived=false`` are."""
+        """Return whether a cell is known not to limit its row, as ``status=active`` and ``archived=false`` are."""
         return cell.strip().lower() in self._granting
 
     def limit_in(self, cell: str) -> str:
@@ -126,6 +126,8 @@ class UnmappedColumn:
         if not self._is_label:
             if self._names_a_time or _PARTIAL_TIME(cell) or _NUMERIC_DATE(cell):
                 return True
+            # A serial date looks like any five-digit number. Once the column has shown more than a few other numbers,
+            # it is taken as numeric.
             if len(self._numbers) <= _PLACEHOLDERS and _NUMBER(cell):
                 if _SERIAL_DATE(cell):
                     return True
@@ -152,7 +154,12 @@ def words_of(text: str) -> str:
 
 
 def describe_unmapped(name: str, *, number: int, cell: str, limit: str) -> str:
-    """Return the error for a column, with the options that settle it. limit: as of ``limit_in``."""
+    """Return the error for a column, with the options that resolve it.
+
+    Args:
+        number: The column's number from 1, which is suggested if its name cannot be used in an option.
+        limit: The result of ``UnmappedColumn.limit_in`` for the cell.
+    """
     reference = name if name and "=" not in name and not name.endswith("!") else str(number)
     column = shlex.quote(reference)
     if limit == "dates":

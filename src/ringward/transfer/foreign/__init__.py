@@ -1,1 +1,14 @@
-"""Translates schemas and relationships of SpiceDB and OpenFGA, where they mean the same here."""
+"""Translates the schemas and relationships of SpiceDB and OpenFGA.
+
+What has no exact translation is refused with its file and line, since leaving it out would change answers. Names are
+mapped by fixed rules, so rows that are imported later need only the translated schema.
+
+    files         store_file.py reads the YAML files of both systems, and assertions.py their tests
+    parsers       spicedb.py with spicedb_composition.py (imports and partials), openfga.py with openfga_json.py;
+                  both read the tokens of tokens.py
+    translation   translation.py collects and prints the schema, with expressions.py, all_arrows.py (``.all()``)
+                  and conditions.py (conditions become rules)
+    rows          names.py maps names, and grants.py stores a relationship that has a condition
+
+Start at store_file.py, then read translation.py.
+"""

@@ -21,9 +21,13 @@ _Member = tuple[str, str]
 
 
 class AllArrows:
-    """The uses of ``.all()`` in a schema whose arrows have their names in all of their types.
+    """The uses of ``.all()`` in a schema.
 
-    relations, permissions: by type and name; ``replace`` changes the permissions.
+    Every type that an arrow leads to must already have the arrow's name.
+
+    Args:
+        relations: The relations, by type and name.
+        permissions: The permissions, by type and name. ``replace`` changes them in place.
     """
 
     def __init__(
@@ -43,7 +47,8 @@ class AllArrows:
     def refusals(self, original: Callable[[str], str]) -> Iterator[tuple[_Member, str, str]]:
         """Yield permission, relation and message for each use that has no exact translation.
 
-        original: returns the user's spelling of a name.
+        Args:
+            original: Returns the user's spelling of a name.
         """
         cycles = self._cycles() if self._uses else {}
         for type_, permission, relation, name in self._uses:
@@ -60,7 +65,9 @@ class AllArrows:
     def replace(self, taken: Set[str]) -> list[str]:
         """Replace each use, add the complements, and return the rule that they need, if any.
 
-        taken: all names that the schema defines or mentions; a mention must not come to mean a complement.
+        Args:
+            taken: All names that the schema defines or mentions, since a mention must not start to refer to a
+                complement.
         """
         rule = unused_name("always", taken)
         complements: dict[str, str] = {}
@@ -74,7 +81,7 @@ class AllArrows:
         return [f"rule {rule}() {{\n  true\n}}\n"] if self._uses else []
 
     def _owners(self, type_: str, relation: str) -> Iterable[str]:
-        """Return the types that an arrow leads to. The compiler reports wildcards and names that are not defined."""
+        """Return the types that an arrow leads to, leaving wildcards and undefined names for the compiler to report."""
         targets = self._relations[type_].get(relation, ())
         return (each.type for each in targets if each.type in self._relations and not each.is_wildcard)
 

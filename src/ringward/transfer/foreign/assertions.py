@@ -3,8 +3,8 @@
 A list of subjects that has a wildcard becomes checks: the wildcard and the listed subjects are allowed, and the
 excepted ones denied. Both systems may leave out of such a list the subjects that the wildcard covers.
 
-Usersets in SpiceDB's lists become checks too: it lists those that tuples name, and a lookup here also implied ones.
-So does a list with a subject marked ``[...]``. This says that a caveat is on the way, not what it comes to.
+Usersets in SpiceDB's lists become checks too: it lists only those that tuples name, while a lookup here also lists
+implied ones. So does a list with a subject marked ``[...]``, which says that a caveat applies but not its result.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _EXPECTED_SUBJECT = re.compile(
 
 
 class _Assertions:
-    """Builds cases with mapped names. What is invalid goes to the problems of ``fields``."""
+    """Builds cases with mapped names, and records what is invalid among the problems of ``fields``."""
 
     def __init__(self, fields: FieldReader, names: RowNames) -> None:
         self._fields = fields
@@ -71,7 +71,11 @@ class _Assertions:
     def _subject_list(
         self, entity: EntityRef, name: str, kind: SubjectReference, expected: Mapping[SubjectRef, bool], *, line: int
     ) -> Iterator[Case]:
-        """Yield the cases for the subjects of one kind. expected: True for listed subjects, False for exceptions."""
+        """Yield the cases for the subjects of one kind.
+
+        Args:
+            expected: True for each listed subject, and False for each exception.
+        """
         of_kind = {each: is_allowed for each, is_allowed in expected.items() if (each.type, each.relation) == kind}
         if any(each.id == WILDCARD for each in of_kind):
             for subject, is_allowed in of_kind.items():
@@ -88,7 +92,11 @@ class SpiceDbAssertions(_Assertions):
     _has_paths = False
 
     def scenarios(self, sections: Mapping[str, Field], *, subject_types: Sequence[str]) -> list[Scenario]:
-        """Return the scenarios of a file. subject_types: those for which an empty list is implied."""
+        """Return the scenarios of a file.
+
+        Args:
+            subject_types: The types that are expected to have no subjects if a list names none of them.
+        """
         found = []
         if "assertions" in sections:
             found.append(Scenario("assertions", "", tuple(self._checks(sections["assertions"]))))
@@ -126,11 +134,13 @@ class SpiceDbAssertions(_Assertions):
                 expected |= self._fields.parsed(item, self._expected) or {}
             entity = self._entity(owner)
             line = listed.node.line
+            # The verdict for a caveated subject is unknown, so the list cannot be compared as a whole.
             if any(_CAVEATED in self._fields.text(item) for item in self._fields.items(listed)):
                 place = self._fields.place_of(listed)
                 self._fields.warnings.append(f"{place}: only the listed subjects without {_CAVEATED} are checked")
                 yield from (self._check(entity, name, each, is_allowed=expected[each], line=line) for each in expected)
                 continue
+            # A lookup here would also list implied usersets, so check the listed ones singly.
             for userset in (each for each in expected if each.relation):
                 yield self._check(entity, name, userset, is_allowed=expected[userset], line=line)
             kinds = [SubjectReference(each.type) for each in expected if not each.relation]
@@ -148,10 +158,14 @@ class SpiceDbAssertions(_Assertions):
 
 
 class OpenFgaAssertions(_Assertions):
-    """Reads ``tests``. The tuples of a test become the context of its cases."""
+    """Reads ``tests``, where the tuples of a test become the context of its cases."""
 
     def scenarios(self, tests: Field | None, *, tuples_of: Callable[[YamlMap], Context]) -> list[Scenario]:
-        """Return a scenario for each test. tuples_of: reads a map that has only the keys for tuples."""
+        """Return a scenario for each test.
+
+        Args:
+            tuples_of: Reads a map that has only the keys for tuples, and returns them as a context.
+        """
         kinds = {"check": self._checks, "list_objects": self._object_lists, "list_users": self._user_lists}
         found = []
         for test in self._fields.items(tests):

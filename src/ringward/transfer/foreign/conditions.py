@@ -28,7 +28,12 @@ _CONVERSIONS = {"timestamp": "timestamp({})", "duration": "duration({})", "uint"
 
 
 class ForeignCondition(NamedTuple):
-    """A condition as written. title: such as ``caveat at_night``. declaration: as ``parameters`` takes it."""
+    """A condition as it was written.
+
+    Attributes:
+        title: Names it in messages, such as ``caveat at_night``.
+        declaration: Its parameters, in the form that the rule function ``parameters`` takes.
+    """
 
     title: str
     declaration: str
@@ -41,7 +46,8 @@ class ForeignCondition(NamedTuple):
 def take_condition(tokens: Tokens, title: str, *, needs_all_values: bool) -> ForeignCondition:
     """Take the parameters and the expression that follow a condition's name.
 
-    needs_all_values: a missing value fails the condition even if the others decide it, as in OpenFGA.
+    Args:
+        needs_all_values: Whether a missing value fails the condition even if the others decide it, as in OpenFGA.
     """
     line = tokens.line
     parameters = []
@@ -63,8 +69,13 @@ def take_condition(tokens: Tokens, title: str, *, needs_all_values: bool) -> For
 
 
 def rule_body(condition: ForeignCondition, stored: str) -> str:
-    """Return the body of a rule whose attribute ``stored`` has a grant's values. Raises UnusableFile."""
+    """Return the body of a rule whose attribute ``stored`` has a grant's values.
+
+    Raises:
+        UnusableFile: The condition is invalid, or would mean something else here.
+    """
     pieces = list(split_at_strings(condition.body))
+    # Blank out strings but keep their line breaks, so that searches see only code and line numbers stay right.
     code = "".join(part + re.sub(r"[^\n]+", '""', string) for part, string in pieces)
     variable = unused_name("p", set(re.findall(r"\w+", code)))
     try:
@@ -89,7 +100,7 @@ def rule_body(condition: ForeignCondition, stored: str) -> str:
 
 
 def _converted(value: str, type_: str) -> str:
-    """Return the CEL that gives a value of ``parameters`` its declared type. Raises ValueError."""
+    """Return the CEL that gives a value of ``parameters`` its declared type, or raise ValueError."""
     outer, _, inner = type_.removesuffix(">").partition("<")
     if not inner:
         return _CONVERSIONS.get(type_, "{}").format(value)
@@ -101,7 +112,12 @@ def _converted(value: str, type_: str) -> str:
 
 
 def _differences(code: str, types: Mapping[str, str], *, reserved: Container[str]) -> Iterator[tuple[int, str]]:
-    """Yield offset and reason for what would compile here with another meaning. code: without the strings' content."""
+    """Yield the offset and reason of everything that would compile here with another meaning.
+
+    Args:
+        code: The expression without the content of its strings.
+        reserved: The names that the rule itself defines.
+    """
     yield from _stray_parentheses(code)
     for found in _MACRO_VARIABLE.finditer(code):
         if found[1] in types:
@@ -116,13 +132,14 @@ def _differences(code: str, types: Mapping[str, str], *, reserved: Container[str
         name = found[0]
         if name in reserved and name not in types:
             yield found.start(), f"{name!r} is not a parameter"
-        is_address = name == "ipaddress" or "ipaddress" in types.get(name, "")  # here it would equal a string
+        # An address is a string here, so among dynamically typed values it could equal one.
+        is_address = name == "ipaddress" or "ipaddress" in types.get(name, "")
         if is_address and is_dynamic and not re.match(r"\s*\.\s*in_cidr\b", code[found.end() :]):
             yield found.start(), f"beside values of any type, {name!r} is supported only before .in_cidr()"
 
 
 def _stray_parentheses(code: str) -> Iterator[tuple[int, str]]:
-    """As ``_differences``, for a parenthesis that would close the macro around the expression."""
+    """Yield the offset and reason of each parenthesis that would close the macro around the expression."""
     depth = 0
     for found in re.finditer(r"[()]", code):
         depth += 1 if found[0] == "(" else -1

@@ -18,7 +18,7 @@ class ForeignTarget(NamedTuple):
     condition: str = ""
 
     def __str__(self) -> str:
-        """The text without the condition."""
+        """Return the text without the condition."""
         return self.type + (":*" if self.is_wildcard else self.relation and f"#{self.relation}")
 
 

@@ -42,7 +42,10 @@ from ringward.transfer.source import Conditional, has_ended
 
 
 def grant_id(row: RelationTuple) -> str:
-    """Return the id of a relationship's grant. The grant's type stands for the relation, which may be renamed."""
+    """Return the id of a relationship's grant.
+
+    The id leaves out the relation, which may be renamed; the grant's type stands for it.
+    """
     return sha256(f"{row.entity}@{row.subject}".encode()).hexdigest()[:32]
 
 
@@ -57,7 +60,7 @@ class _GrantType(NamedTuple):
     parameters: Mapping[str, Parameter]
 
     def rows(self, relationship: Relationship, values: str) -> tuple[Relationship, *tuple[DataItem, ...]]:
-        """Return the rows of a grant. Only the first has the relationship's times."""
+        """Return the rows of a grant, of which only the first has the relationship's times."""
         row, period = relationship
         id_ = grant_id(row)
         return (
@@ -68,10 +71,12 @@ class _GrantType(NamedTuple):
 
 
 class Grants:
-    """Makes the changes that store the relationships of one input, in relations that take conditions.
+    """Builds the changes that store one input's relationships in relations that take conditions.
 
     As in OpenFGA and SpiceDB, a relationship has one form: plain, or with one condition. A change deletes the others.
-    versions: the tenant's schemas, which are read only if a relation does not admit a row's plain form now.
+
+    Args:
+        versions: The tenant's schemas, which are read only if a relation does not admit a row's plain form now.
     """
 
     def __init__(
@@ -84,17 +89,20 @@ class Grants:
         self._seen: dict[bytes, bytes] = {}  # digests of each relationship and of its form
 
     def __bool__(self) -> bool:
-        """Whether the schema has any type of grants."""
+        """Return whether the schema has any grant types."""
         return bool(self._types)
 
     def takes_condition(self, row: RelationTuple) -> bool:
-        """Whether the relationship could have a condition."""
+        """Return whether the relationship could have a condition."""
         return bool(self._types_for(row))
 
     def change(self, item: Conditional) -> PatternChange | Relationship:
-        """Return the change for a relationship, which is plain if its condition is empty. Raises InvalidRequest.
+        """Return the change that stores a relationship, in its plain form if its condition is empty.
 
-        One that has ended changes nothing: the result is its ended row, which an import skips.
+        A relationship that has ended changes nothing: the result is its ended row, which an import skips.
+
+        Raises:
+            InvalidRequest: The relationship cannot be stored in this form, or contradicts an earlier row.
         """
         relationship = item.relationship
         row = item.relationship.key
@@ -103,6 +111,8 @@ class Grants:
         types = self._types_for(row)
         rule = rule_name(item.condition, self._schema.entities)
         values = _stored_values(item, types[rule].parameters) if rule in types else ""
+        # The rows of every form that the relationship can have, by rule; "" is the plain form. One form is written, and
+        # the others are deleted.
         forms = {name: each.rows(relationship, values) for name, each in types.items()}
         if types and self._schema.entities[row.entity_type].admits(row.relation, row.subject):
             forms[""] = (relationship,)
@@ -116,15 +126,17 @@ class Grants:
         if (relationship.period.starts_at or 0) > time.time():
             raise InvalidRequest(f"starts later, but {owner} takes conditions, so it would replace what holds now")
         form = _digest((rule, values, relationship.period))
+        # Batches are written concurrently, so of two different forms either could win.
         if self._seen.setdefault(_digest(row), form) != form:
             raise InvalidRequest("an earlier row has this relationship with another condition, values or times")
         self._warn(f"{owner} takes conditions, so a row of this file overwrites the same stored relationship")
+        # A plain row may still be stored from an older schema version, so delete that too.
         if rule and "" not in forms and self._was_admitted(row):
             forms[""] = (relationship,)
         return PatternChange(delete=tuple(_pattern(each) for rows in forms.values() for each in rows), write=written)
 
     def _was_admitted(self, row: RelationTuple) -> bool:
-        """Whether any version admits the plain row. A node refuses to delete one that none does."""
+        """Return whether any version admits the plain row, since a node refuses to delete one that none does."""
         types = (row.subject_type, f"{row.subject_type}:{row.subject_id}")  # the latter matches a wildcard
         return any((row.entity_type, row.relation, each, row.subject_relation) in self._admitted for each in types)
 
@@ -144,7 +156,7 @@ class Grants:
 
 
 def _stored_values(item: Conditional, parameters: Mapping[str, Parameter]) -> str:
-    """Return the values in one spelling, whatever the file's. Raises InvalidRequest."""
+    """Return a condition's values as canonical JSON, or raise InvalidRequest."""
     for column, cell in item.unused:
         words = f" {words_of(column)} "  # the keys of a nested object are columns such as context_ceiling
         if cell.startswith("{") or any(f" {words_of(name)} " in words for name in ("context", *parameters)):
@@ -160,7 +172,7 @@ def _stored_values(item: Conditional, parameters: Mapping[str, Parameter]) -> st
 
 
 def _grant_types(schema: CompiledSchema) -> Mapping[tuple[str, str], list[_GrantType]]:
-    """Return the types of grants by entity type and relation. One that relations share would mix their grants up."""
+    """Return the grant types by entity type and relation."""
     uses = [
         (type_, relation, target)
         for type_, entity in schema.entities.items()

@@ -31,7 +31,7 @@ def local_name(name: str) -> str:
 
 
 def rule_name(condition: str, types: Container[str]) -> str:
-    """Return the name of a condition's rule. Rules and types share their names here."""
+    """Return the name of a condition's rule, with a suffix if a type has that name: both share one namespace."""
     name = local_name(condition)
     return f"{name}_condition" if name in types else name
 
@@ -44,7 +44,7 @@ def unused_name(name: str, taken: Container[str]) -> str:
 
 
 def generated_name(pattern: str, *parts: str, taken: Container[str]) -> str:
-    """Return the pattern with the parts filled in. A name that is taken or too long ends in a hash instead."""
+    """Return the pattern with the parts filled in, ending in a hash if the name is taken or too long."""
     name = pattern.format(*parts)
     if len(name) > MAX_NAME_LENGTH or name in taken:
         name = f"{name[: MAX_NAME_LENGTH - 12]}_{sha256(' '.join(parts).encode()).hexdigest()[:8]}"
@@ -54,8 +54,9 @@ def generated_name(pattern: str, *parts: str, taken: Container[str]) -> str:
 class RowNames:
     """Maps the names in rows to those of a schema, and reports each change to ``warn``.
 
-    renamed: what the translation of the file's own schema has changed. Without it, a name is changed if the schema has
-    its ``local_name``.
+    Args:
+        renamed: The names that the translation of the file's own schema has changed. If it is None, a name is changed
+            if the schema has its ``local_name``.
     """
 
     def __init__(self, schema: CompiledSchema, renamed: Mapping[str, str] | None, warn: Callable[[str], None]) -> None:
@@ -67,16 +68,16 @@ class RowNames:
         self._shapes: dict[_Shape, _Shape] = {}
 
     def type(self, name: str) -> str:
-        """Return the name of a type. Raises InvalidRequest if another name was mapped to the same."""
+        """Return the mapped name of a type, or raise InvalidRequest if another name was mapped to the same."""
         return self._mapped("", name, self._schema.entities.__contains__)
 
     def member(self, type_: str, name: str) -> str:
-        """Return the name of a relation or permission of a mapped type. Raises as ``type``."""
+        """Return the mapped name of a relation or permission of a mapped type, raising as ``type`` does."""
         entity = self._schema.entities.get(type_)
         return self._mapped(type_, name, entity.has_member) if entity else name
 
     def relationship(self, row: RelationTuple) -> RelationTuple:
-        """Return the row as it is stored; the same object if nothing changes. Raises as ``type``."""
+        """Return the row with mapped names, or the same object if nothing changes, raising as ``type`` does."""
         given = (row[0], row[2], row[3], row[5])
         shape = self._shapes.get(given) or self._shape(*given)
         return row if shape == given else RelationTuple(shape[0], row[1], shape[1], shape[2], row[4], shape[3])
@@ -111,6 +112,7 @@ def direct_relations(schema: CompiledSchema) -> Mapping[tuple[str, str], str]:
 
     A relation qualifies only if nothing but that permission uses it, so a tuple never grants more than it names.
     """
+    # The (type, member) pairs that have another use: as a target, on either side of an arrow, or in another permission.
     shared: set[tuple[str, str]] = set()
     found = {}
     for type_, entity in schema.entities.items():

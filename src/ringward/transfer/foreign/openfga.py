@@ -23,12 +23,16 @@ _COMMENT = re.compile(r"(^|\s)#[^\n]*")
 
 
 def translate_openfga(text: str, place: str, first_line: int = 1) -> Translated:
-    """Return the model in our language. Raises UnusableFile for what is not supported, with each line."""
+    """Return the model in Ringward's schema language.
+
+    Raises:
+        UnusableFile: Something is not supported. Each problem names its line.
+    """
     return translate_modules([SourceDocument(place, text)], place, first_line)
 
 
 def translate_modules(modules: Sequence[SourceDocument], place: str, first_line: int = 1) -> Translated:
-    """As ``translate_openfga``, for a model in several files."""
+    """Translate a model that is in several files, as ``translate_openfga`` does."""
     schema = Translation(place)
     files = [_tokens(module, first_line) for module in modules]
     taken = {local_name(word) for tokens in files for word in tokens if "direct" in word}
@@ -74,6 +78,7 @@ def _define(tokens: Tokens, schema: Translation, type_: str, taken: set[str]) ->
     direct = f"{longest}_" if longest else f"{name}_direct"
     targets: list[ForeignTarget] = []
     expression = _expression(tokens, schema, direct, targets)
+    # A relation that is only stored needs no permission, and keeps its name.
     if expression == direct:
         schema.relations[type_][name] = targets
         return
@@ -84,7 +89,12 @@ def _define(tokens: Tokens, schema: Translation, type_: str, taken: set[str]) ->
 
 
 def _expression(tokens: Tokens, schema: Translation, direct: str, targets: list[ForeignTarget]) -> Expression:
-    """Operands with one operator between them, as the language demands. targets: receives what is stored directly."""
+    """Parse operands that are joined by one kind of operator, as the language demands.
+
+    Args:
+        direct: The name that stands for the directly stored tuples in the expression.
+        targets: Receives the targets of these tuples.
+    """
     operands = [_operand(tokens, schema, direct, targets)]
     operator = tokens.next
     if operator not in ("or", "and", "but"):

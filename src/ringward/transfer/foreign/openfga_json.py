@@ -22,12 +22,14 @@ _WITHOUT_MEANING = ("id", "module", "source_info", "metadata", "object")
 
 
 def json_tokens(text: str, place: str, first_line: int) -> list[Token]:
-    """Return the tokens of a model, or of an API response with one model. Raises UnusableFile."""
+    """Return the tokens of a model, or of an API response with one model, or raise UnusableFile."""
     text = "\n" * (first_line - 1) + text
     try:
-        parse_json(text, json.JSONDecoder(parse_int=str).decode)  # read_yaml refuses long numbers, with their line
+        # Check the syntax as JSON. Numbers stay text, since read_yaml refuses long ones and can name their line.
+        parse_json(text, json.JSONDecoder(parse_int=str).decode)
         text = _ESCAPE.sub(lambda found: json.loads(f'"{found[1]}"') if found[1] else found[0], text)
-        return list(_ModelReader(place).model(read_yaml(text.replace("\t", " "), name=place)))  # YAML keeps lines
+        # Read it again as YAML, whose reader keeps line numbers.
+        return list(_ModelReader(place).model(read_yaml(text.replace("\t", " "), name=place)))
     except json.JSONDecodeError as error:
         problem = "; ".join(filter(None, [error.msg, why_not_json(text[error.pos :])]))
         raise UnusableFile(f"{place}:{error.lineno}: not valid JSON: {problem}") from None
@@ -131,7 +133,10 @@ class _ModelReader:
         return node.text
 
     def _fields(self, node: YamlNode, *keys: str) -> list[YamlNode]:
-        """Return the values of keys, null for missing ones. Other keys are refused, as they may restrict access."""
+        """Return the values of the keys, with null for missing ones.
+
+        Other keys are refused, as they may restrict access.
+        """
         found = {}
         for key, value in self._entries(node).items():
             name = _snake_case(key)

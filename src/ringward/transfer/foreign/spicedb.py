@@ -40,15 +40,19 @@ _LOOSE = {"&": "and", "-": "not"}
 def translate_spicedb(
     text: str, place: str, first_line: int = 1, *, read: Callable[[str], SourceDocument] = read_document
 ) -> Translated:
-    """Return the schema in our language. Raises UnusableFile for what is not supported, with each file and line.
+    """Return the schema in Ringward's schema language.
 
-    read: returns an imported file.
+    Args:
+        read: Returns an imported file.
+
+    Raises:
+        UnusableFile: Something is not supported. Each problem names its file and line.
     """
     return read_spicedb(text, place, first_line, read=read).finish(allows_dangling_arrows=True)
 
 
 def read_spicedb(text: str, place: str, first_line: int, *, read: Callable[[str], SourceDocument]) -> Translation:
-    """As ``translate_spicedb``, but return the unfinished translation, which may have unsupported features."""
+    """Parse a schema like ``translate_spicedb``, but return the unfinished translation, which may have problems."""
     blocks = list(ImportResolver(read, _parse).blocks(_parse(SourceDocument(place, text), first_line)))
     partials = Partials(blocks)
     if blocks and all(block.keyword == "partial" for block in blocks):
@@ -68,7 +72,10 @@ def read_spicedb(text: str, place: str, first_line: int, *, read: Callable[[str]
 
 
 def _parse(document: SourceDocument, first_line: int = 1) -> ZedFile:
-    """``use import`` and ``use partial`` are optional, as they were in earlier versions of zed."""
+    """Check the syntax of one file, and return its statements.
+
+    ``use import`` and ``use partial`` are optional, as they were in earlier versions of zed.
+    """
     tokens = Tokens(tokenize(with_line_feeds(document.text), first_line, word=_WORD), document.place)
     imports = []
     blocks = []
@@ -150,7 +157,7 @@ def _targets(tokens: Tokens, schema: Translation) -> tuple[list[ForeignTarget], 
 
 
 def _expression(tokens: Tokens, schema: Translation) -> Expression:
-    """Parse intersections or exclusions of unions. Mixing the two needs parentheses."""
+    """Parse intersections or exclusions of unions; mixing the two needs parentheses."""
     line = tokens.line
     found = _union(tokens, schema)
     signs = set()

@@ -22,14 +22,24 @@ _MAX_IMPORTED_CHARACTERS = 8 << 20
 
 
 class Inclusion(NamedTuple):
-    """``import "name"`` or ``...name``. place: as ``file:line``, like all places of statements."""
+    """A statement ``import "name"`` or ``...name``.
+
+    Attributes:
+        place: Where it stands, as ``file:line``.
+    """
 
     name: str
     place: str
 
 
 class ZedMember(NamedTuple):
-    """A relation or permission. start: at its keyword. size: in characters. included_at: the place of its ``...``."""
+    """A relation or permission.
+
+    Attributes:
+        start: A cursor at its keyword.
+        size: Its length in characters.
+        included_at: The place of the ``...`` that included it from a partial; empty if it is the block's own.
+    """
 
     name: str
     start: Tokens
@@ -38,7 +48,11 @@ class ZedMember(NamedTuple):
 
 
 class ZedBlock(NamedTuple):
-    """A definition, caveat or partial. start: at its name."""
+    """A definition, caveat or partial.
+
+    Attributes:
+        start: A cursor at its name.
+    """
 
     keyword: str
     start: Tokens
@@ -68,7 +82,7 @@ class ImportResolver:
         self._characters = 0
 
     def blocks(self, file: ZedFile, importers: Sequence[str] = ()) -> Iterator[ZedBlock]:
-        """Yield the blocks that a file imports, then its own. Raises UnusableFile."""
+        """Yield the blocks that a file imports, then its own, or raise UnusableFile."""
         chain = [*importers, file.document.place]
         for path, place in file.imports:
             try:
@@ -98,7 +112,11 @@ class ImportResolver:
 
 
 class Partials:
-    """The partials among a schema's blocks. Raises UnusableFile if one cannot be expanded, even an unused one."""
+    """The partials among a schema's blocks.
+
+    Raises:
+        UnusableFile: A partial cannot be expanded, even an unused one.
+    """
 
     def __init__(self, blocks: Sequence[ZedBlock]) -> None:
         self._members: dict[str, list[ZedMember]] = {}
@@ -112,13 +130,14 @@ class Partials:
             self._members[block.name] = self.expand(block)
 
     def expand(self, block: ZedBlock) -> list[ZedMember]:
-        """Return a block's own members and those that it includes. Raises UnusableFile."""
+        """Return a block's own members and those that it includes, or raise UnusableFile."""
         members: list[ZedMember] = []
         for item in block.body:
             members += self._included(item) if isinstance(item, Inclusion) else [item]
         by_name: dict[str, ZedMember] = {}
         for member in members:
             first = by_name.setdefault(member.name, member)
+            # Duplicates among a definition's own members are left for the translation to report.
             if first is not member and (first.included_at or member.included_at or block.keyword == "partial"):
                 raise UnusableFile(
                     f"{member.start.where}: {member.name!r}{inclusion_note(member)} is already defined at "

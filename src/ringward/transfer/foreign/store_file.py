@@ -44,7 +44,10 @@ _NO_END = (
 
 
 class _StoreFile(FileReader):
-    """A YAML map with the given keys. Raises UnusableFile for a misspelt key, and warns about other unknown ones."""
+    """A store file, which is a YAML map with the given keys.
+
+    A misspelt key raises UnusableFile, and any other unknown key gives a warning.
+    """
 
     def __init__(self, document: SourceDocument, root: YamlMap, context: ReadContext, *, keys: Sequence[str]) -> None:
         reader = FieldReader(document.place)
@@ -58,7 +61,7 @@ class _StoreFile(FileReader):
         self._context = context
 
     def has_schema(self) -> bool:
-        """As FileReader says."""
+        """See ``FileReader``."""
         return not self._entries.keys().isdisjoint(("schema", "schemaFile", "model", "model_file"))
 
     def _schema(self, key: str, file_key: str) -> tuple[SourceDocument, int] | None:
@@ -69,6 +72,7 @@ class _StoreFile(FileReader):
         if node and text:
             if file:
                 self._context.warnings.add(f"{file_key} is not read, because the file has a {key} of its own")
+            # A text of several lines begins in the line after its key.
             return SourceDocument(self._document.place, text), node.line + ("\n" in text)
         if not file:
             return None
@@ -84,7 +88,7 @@ class _StoreFile(FileReader):
         return read_document(place)
 
     def _value_in(self, document: SourceDocument, key: str, *, harmless: Sequence[str] = ()) -> YamlNode:
-        """Return the one value that is read of a named YAML file, and warn of its other keys."""
+        """Return the value of one key of a named YAML file, and warn of its other keys."""
         root = parse_yaml(document)
         if not (isinstance(root, YamlMap) and key in root.entries):
             raise UnusableFile(f"{document.place}: {key} is missing")
@@ -104,12 +108,12 @@ class _StoreFile(FileReader):
 
 
 class SpiceDbFile(_StoreFile):
-    """A file as of ``zed import``, or one with data and no schema, as a Source."""
+    """Reads a file in the format of ``zed import``, or one with data and no schema."""
 
-    _expiring: _Expiring | None = None  # as of Translation, once the schema is read
+    _expiring: _Expiring | None = None  # ``Translation.expiring``, once the schema is read
 
     def schemas(self) -> Sequence[str]:
-        """Return the translated schema. Raises UnusableFile for what is not supported."""
+        """Return the translated schema, or raise UnusableFile for what is not supported."""
         translation = self._read_schema()
         if translation is None:
             return []
@@ -136,11 +140,12 @@ class SpiceDbFile(_StoreFile):
         return translation
 
     def rows(self, after: int) -> Iterator[Row]:
-        """As Source says."""
+        """See ``ImportSource``."""
         return with_unique_positions(self._rows(), after)
 
     def _rows(self) -> Iterator[Row]:
-        if self._expiring is None:  # the tenant keeps its own schema
+        # ``schemas`` is not called if the tenant keeps its own schema, but the file's still says what must expire.
+        if self._expiring is None:
             try:
                 self._read_schema()
             except UnusableFile as error:
@@ -160,7 +165,10 @@ class SpiceDbFile(_StoreFile):
 
 
 class OpenFgaFile(_StoreFile):
-    """A file as of ``fga store export``, as a Source. Its tuple files are opened before anything is written."""
+    """Reads a file in the format of ``fga store export``.
+
+    Its tuple files are opened before anything is written.
+    """
 
     columns: Sequence[str] = ("json",)
 
@@ -174,13 +182,13 @@ class OpenFgaFile(_StoreFile):
         self._tuple_files = {name: open_file(place_beside(document, name)) for name in dict.fromkeys(names)}
 
     def check_columns(self) -> Sequence[str]:
-        """As FileReader says."""
+        """See ``FileReader``."""
         texts = ((node.line, json.dumps(_as_written(node))) for node in _items(self._entries.get("tuples")))
         errors = JsonMapper(self._context).check(texts, self._document.place)
         return [*errors, *(error for file in self._tuple_files.values() for error in file.check_columns())]
 
     def schemas(self) -> Sequence[str]:
-        """Return the translated model. Raises UnusableFile for what is not supported."""
+        """Return the translated model, or raise UnusableFile for what is not supported."""
         found = self._schema("model", "model_file")
         if found is None:
             return []
@@ -197,7 +205,7 @@ class OpenFgaFile(_StoreFile):
         return self._reported(translate_modules(modules, document.place))
 
     def rows(self, after: int) -> Iterator[Row]:
-        """As Source says."""
+        """See ``ImportSource``."""
         return with_unique_positions(self._rows(), after)
 
     def _rows(self) -> Iterator[Row]:
@@ -224,14 +232,16 @@ class OpenFgaFile(_StoreFile):
 def store_file_of(
     document: SourceDocument, root: YamlNode, context: ReadContext, *, open_file: OpenFile
 ) -> FileReader | None:
-    """Return the file as a Source; None if it may be a validation file."""
-    if isinstance(root, YamlList) or (isinstance(root, YamlScalar) and root.value is None):  # tuples alone, if any
+    """Return a reader for a store file, or None if it may be a validation file."""
+    # A bare list, or an empty file, is a tuple file of OpenFGA.
+    if isinstance(root, YamlList) or (isinstance(root, YamlScalar) and root.value is None):
         root = YamlMap({"tuples": root}, {"tuples": root.line}, root.line)
     if not isinstance(root, YamlMap):
         return None
     if root.entries.keys() & _OPENFGA_KEYS:
         return OpenFgaFile(document, root, context, open_file=open_file)
     schema = root.entries.get("schema")
+    # Validation files have the keys ``schema`` and ``relationships`` too, so the schema's language decides.
     has_other_schema = isinstance(schema, YamlScalar) and schema.text and not _SPICEDB_SCHEMA.search(schema.text)
     if has_other_schema or isinstance(schema, YamlList) or not root.entries.keys() & _SPICEDB_KEYS:
         return None

@@ -14,7 +14,11 @@ _MAX_NESTING = 250  # the parsers are recursive
 
 
 class Tokens:
-    """A cursor over tokens; a shallow copy moves independently. place: their file."""
+    """A cursor over tokens, of which a shallow copy moves independently.
+
+    Attributes:
+        place: The file that the tokens come from.
+    """
 
     def __init__(self, tokens: Iterable[Token], place: str) -> None:
         self.place = place
@@ -28,7 +32,7 @@ class Tokens:
 
     @property
     def next(self) -> str:
-        """The next word or sign, which stays; empty at the end."""
+        """The next word or sign, without taking it; empty at the end."""
         return self._found[self._next][0] if self._next < len(self._found) else ""
 
     @property
@@ -46,7 +50,7 @@ class Tokens:
         return [text for text, _ in self._found[earlier._next : self._next]]
 
     def take(self, *expected: str) -> str:
-        """Take the next word or sign. Raises UnusableFile if something else is expected, or if there is none."""
+        """Take the next word or sign, or raise UnusableFile if there is none or it is not among the expected ones."""
         token = self.next
         if not token or (expected and token not in expected):
             wanted = " or ".join(map(repr, expected)) or "more"

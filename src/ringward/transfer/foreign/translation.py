@@ -32,11 +32,15 @@ _ADVICE = (
     "the schema cannot be translated; write a schema of your own with `ringward schema write`, then import with"
     " --schema keep"
 )
-_CONDITIONS = " with "  # a scope of names that is no type
+_CONDITIONS = " with "  # the scope of conditions in _defined, which cannot be the name of a type
 
 
 class Translated(NamedTuple):
-    """A schema in our language. renamed: the new name for each name that had to change."""
+    """A schema in Ringward's schema language.
+
+    Attributes:
+        renamed: The new name for each name that had to change.
+    """
 
     text: str
     renamed: Mapping[str, str]
@@ -44,7 +48,13 @@ class Translated(NamedTuple):
 
 
 class _Definition(NamedTuple):
-    """Where a type or member is defined, as ``file:line``. mentions: the same for each name that it uses."""
+    """Where a type or member is defined.
+
+    Attributes:
+        place: The place of the definition, as ``file:line``.
+        mentions: The place of each name that it uses.
+        note: A suffix for messages about it.
+    """
 
     name: str
     place: str
@@ -57,9 +67,12 @@ class _Definition(NamedTuple):
 
 @dataclass(slots=True)
 class Translation:
-    """The types of a schema with their relations and permissions, by name. problems: what is not supported.
+    """The types of a schema with their relations and permissions, by name.
 
-    expiring: by type and relation, the targets that SpiceDB takes only with an expiration.
+    Attributes:
+        place: The file that is being parsed.
+        expiring: The targets that SpiceDB takes only with an expiration, by type and relation.
+        problems: A message for each thing that is not supported.
     """
 
     place: str
@@ -69,10 +82,10 @@ class Translation:
     problems: list[str] = field(default_factory=list)
     _warnings: list[str] = field(default_factory=list)
     _conditions: dict[str, ForeignCondition] = field(default_factory=dict)
-    _attributes: dict[str, str] = field(default_factory=dict)  # of each type of grants
-    _defined: dict[tuple[str, str], _Definition] = field(default_factory=dict)
-    _mentions: dict[str, str] = field(default_factory=dict)  # of the latest definition
-    _originals: dict[tuple[str, str], str] = field(default_factory=dict)
+    _attributes: dict[str, str] = field(default_factory=dict)  # grant type -> the name of its attribute
+    _defined: dict[tuple[str, str], _Definition] = field(default_factory=dict)  # types have the scope ""
+    _mentions: dict[str, str] = field(default_factory=dict)  # those of the latest definition
+    _originals: dict[tuple[str, str], str] = field(default_factory=dict)  # (kind, name here) -> the user's spelling
 
     def take_type(self, tokens: Tokens) -> str:
         """Take the name of a type, and return it as it is spelt here."""
@@ -85,9 +98,11 @@ class Translation:
     def take_target(
         self, tokens: Tokens, targets: list[ForeignTarget], *, has_expiration: bool = False
     ) -> ForeignTarget:
-        """Take a target of a relation, add it to targets, and return it.
+        """Take a target of a relation, add it to ``targets``, and return it.
 
-        has_expiration: ``with expiration`` is no condition. Any relationship may have an end here.
+        Args:
+            has_expiration: Whether the language has ``with expiration``. That is skipped and not taken for a condition,
+                since any relationship may have an end here.
         """
         line = tokens.line
         target = ForeignTarget(self.take_type(tokens))
@@ -109,7 +124,11 @@ class Translation:
         return target
 
     def take_condition(self, tokens: Tokens, keyword: str, *, needs_all_values: bool) -> None:
-        """Take the definition that follows the keyword of a condition. needs_all_values: see conditions.py."""
+        """Take the definition that follows the keyword of a condition.
+
+        Args:
+            needs_all_values: See ``take_condition`` in conditions.py.
+        """
         line = tokens.line
         title = f"{keyword} {tokens.next}"
         name = self._take_name(tokens, "condition")
@@ -117,7 +136,10 @@ class Translation:
         self._conditions[name] = take_condition(tokens, title, needs_all_values=needs_all_values)
 
     def _take_name(self, tokens: Tokens, kind: str) -> str:
-        """Members of different types collide too, because an arrow can lead to both."""
+        """Take a name and return its spelling here, recording a problem if another name of its kind has the same.
+
+        Members of different types collide too, because an arrow can lead to both.
+        """
         line = tokens.line
         name = tokens.take()
         local = local_name(name)
@@ -128,7 +150,7 @@ class Translation:
         return local
 
     def begin_type(self, name: str, line: int, *, is_extension: bool = False) -> None:
-        """Add a type. An extension adds members to a type that is defined before or after it."""
+        """Add a type, or with ``is_extension`` begin adding members to one that is defined before or after it."""
         if not is_extension:
             self.begin_member("", name, line)
         self.relations.setdefault(name, {})
@@ -137,7 +159,9 @@ class Translation:
     def begin_member(self, type_: str, name: str, line: int, *, part_of: str = "", note: str = "") -> None:
         """Record where a name is defined, and report it if it is invalid or taken.
 
-        part_of: the user's member. note: ends the messages that depend on the type's other members.
+        Args:
+            part_of: For a generated name, the user's member that it belongs to.
+            note: A suffix for the messages that depend on the type's other members.
         """
         if fault := name_fault(name):
             self.complain(line, f"{fault}; rename it, in tuples too")
@@ -158,22 +182,30 @@ class Translation:
             self.permissions[type_].setdefault(name, name)  # a cycle contributes nothing
 
     def finish(self, *, allows_dangling_arrows: bool = False) -> Translated:
-        """Return the schema. Raises UnusableFile if anything is not supported: leaving it out would change answers.
+        """Return the translated schema.
 
-        allows_dangling_arrows: an arrow to a name that none of its types has gives a warning instead of an error.
+        Args:
+            allows_dangling_arrows: Whether an arrow to a name that none of its types has is a warning instead of an
+                error.
+
+        Raises:
+            UnusableFile: Something is not supported. Leaving it out would change answers.
         """
         for type_ in self.relations:
             if ("", type_) not in self._defined:
                 self.problems.append(f"{self.place}: type {type_!r} is extended, but no module defines it")
             self._complete_arrows(type_, allows_dangling=allows_dangling_arrows)
+        # Grant types get a permission for each arrow that passes through them, so their attribute needs another name.
         stored = unused_name("stored", {name for type_ in self.relations for _, _, name in self._arrows(type_)})
         rules = [*self._rules(stored), *self._replace_all_arrows()]
+        # Iterate over a copy, since each grant type is added to ``relations``.
         for type_, relation in [(type_, name) for type_, relations in self.relations.items() for name in relations]:
             self._add_grant_types(type_, relation, stored=stored)
         if self.problems:
             raise UnusableFile(*dict.fromkeys(self.problems), _ADVICE)
         lines = [line for type_ in self.relations for line in self._entity(type_)]
         text = "\n".join([*(line for line, _ in lines), *rules])
+        # The compiler finds the remaining mistakes, such as undefined names.
         try:
             compile_schema(text)
         except InvalidSchema as error:
