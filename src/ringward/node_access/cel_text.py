@@ -113,7 +113,8 @@ def _macro(fold: Expr.Comprehension) -> str:
             # Both filter(x, p) and map(x, p, e) append under a condition; filter appends the loop variable itself.
             kept = _only_element(step.args[1].call_expr.args[1])
             is_filter = kept.ident_expr.name == fold.iter_var
-            macro, arguments = ("filter", [step.args[0]]) if is_filter else ("map", [step.args[0], kept])
+            macro = "filter" if is_filter else "map"
+            arguments = [step.args[0]] if is_filter else [step.args[0], kept]
         case _:
             raise NotPrintable("the expression has a macro that is not known here")
     return f"{_print(fold.iter_range, _MEMBER)}.{macro}({fold.iter_var}, {_listed(arguments)})"
