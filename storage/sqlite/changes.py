@@ -113,8 +113,11 @@ def ensure_applicable(connection: sqlite3.Connection, tenant: str, *, change: At
     rows = sum(len(changes.tuples_written) + len(changes.attributes_written) for changes in change.writes)
     if rows >= ROWS_PER_COMMIT:
         raise LimitExceeded(f"{rows} rows in one write", ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)
-    if change.preconditions and (due_at := schedule.next_due(connection, tenant)) is not None and due_at <= time:
-        raise TransitionsDue
+    # Preconditions must see the starts and ends that are due, so those are applied first.
+    if change.preconditions:
+        due_at = schedule.next_due(connection, tenant)
+        if due_at is not None and due_at <= time:
+            raise TransitionsDue
     for precondition in change.preconditions:
         precondition.ensure(exists=_has_match(connection, tenant, precondition.where))
 
@@ -167,9 +170,8 @@ class _CommitWriter:
 
     def write_tuples(self, tuples: Iterable[RelationTuple]) -> None:
         tenant = self._tenant
-        rows = [
-            (*item, tenant, row_id) for item, row_id in zip(tuples, self._row_ids, strict=False)
-        ]  # the ids never end
+        # Not strict, since ``_row_ids`` is endless.
+        rows = [(*item, tenant, row_id) for item, row_id in zip(tuples, self._row_ids, strict=False)]
         self._connection.executemany(_WRITE_TUPLE, rows)
 
     def write_attributes(self, attributes: Iterable[Attribute]) -> None:

@@ -61,7 +61,8 @@ class SqliteCommitter:
             work(connection, number)
             return number
 
-        return self._commit_range.snapshot_at(await self.run(numbered, author, publish=partial(self._publish, tenant)))
+        number = await self.run(numbered, author, publish=partial(self._publish, tenant))
+        return self._commit_range.snapshot_at(number)
 
     async def run(
         self, work: Callable[[Connection], T], author: Author, *, publish: Callable[[T], object] | None = None

@@ -14,9 +14,8 @@ from ringward.storage.sqlite.layout import ensure_layout
 from ringward.storage.sqlite.settings import SqliteSettings
 
 _STATEMENTS_KEPT = 256  # prepared statements per connection: the fixed ones and the forms of filters in use
-_WAL_PAGES = (
-    10_000  # 40 MB of log before it is folded into the file; at SQLite's own 1000 a bulk load takes thrice as long
-)
+# 40 MB of log before a checkpoint. With SQLite's default of 1000 pages, a bulk load takes three times as long.
+_WAL_PAGES = 10_000
 _WAL_BYTES_KEPT = 64 * 1024 * 1024
 
 
@@ -56,9 +55,8 @@ def open_file(path: Path, settings: SqliteSettings, *, now_us: int) -> SqliteCon
     try:
         writing = _connect(str(path), settings, settings.busy_timeout_s)
         opened.append(writing)
-        ensure_layout(
-            writing, place=str(path), now_us=now_us
-        )  # first, so that a file of another program stays unchanged
+        # Before the switch to WAL, so that a file of another program stays unchanged.
+        ensure_layout(writing, place=str(path), now_us=now_us)
         writing.execute("PRAGMA journal_mode = WAL").fetchall()
         writing.execute("PRAGMA synchronous = FULL")
         writing.execute(f"PRAGMA wal_autocheckpoint = {_WAL_PAGES}")

@@ -69,9 +69,11 @@ class SqliteChangeReader:
                 sizes.append([execute(_size(each), (number, -1, limit)).fetchone()[0] for each in Section])
                 yield len(Section) * STATEMENT_COST + sum(sizes[-1]) // 10
                 snapshot = self._commit_range.snapshot_at(number)
+                # This commit does not fit. It is left for the next call, or returned in parts if it is the first.
                 if count_whole(sizes) < len(sizes):
-                    rows = _SqliteCommitRows(partial(self._read_after, tenant, first), tenant, number)
-                    commits.extend(() if commits else [first_part(snapshot, rows, sizes[0])])
+                    if not commits:
+                        rows = _SqliteCommitRows(partial(self._read_after, tenant, first), tenant, number)
+                        commits.append(first_part(snapshot, rows, sizes[0]))
                     return
                 changes = CommitChanges()
                 for section in (each for each in Section if sizes[-1][each]):
@@ -144,7 +146,8 @@ class _SqliteCommitRows(NamedTuple):
         return ids
 
     async def read(self, section: Section, ids: Sequence[int], *, twins: Sequence[Section]) -> CommitChanges:
-        changes, statement = CommitChanges(), _rows(section, ", ".join(section.table.columns))
+        changes = CommitChanges()
+        statement = _rows(section, ", ".join(section.table.columns))
 
         def steps_of(execute: Execute) -> Iterator[int]:
             for start in range(0, len(ids), _ROWS_PER_STATEMENT):

@@ -12,7 +12,8 @@ from ringward.storage.sqlite.layout import ROWS_PER_COMMIT
 from ringward.storage.sqlite.pages import condition_of, parameters_of
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
 
-_MAX_ROWS, _MAX_COUNTED = 500, 2000  # about a millisecond each
+_MAX_ROWS = 500  # about a millisecond
+_MAX_COUNTED = 2000  # the same
 
 
 class SqliteKeyScanner:

@@ -94,9 +94,12 @@ class _SqlitePager:
             found = await self._sorted(index, first=first, limit=limit)
             if found is not None:
                 return found
-        if self._selection.sorted_rows and (few := await self._selection.sorted_rows()) is not None:
-            return [row for row in few if row[0] >= first][:limit]
-        max_step = max([_MAX_STEP, *map(len, restriction.values())])  # each step parses the lists again
+        if self._selection.sorted_rows:
+            few = await self._selection.sorted_rows()
+            if few is not None:
+                return [row for row in few if row[0] >= first][:limit]
+        # Each step parses the filter's lists again, so longer lists get larger steps.
+        max_step = max([_MAX_STEP, *map(len, restriction.values())])
         return await scan_page(
             self._step, table=table, restriction=restriction, first=first, limit=limit, max_step=max_step
         )
@@ -134,7 +137,9 @@ class _SqlitePager:
         rest = {f"+{column}": allowed for column, allowed in restriction.items() if column not in fixed}
         rows = self._fetch(scan.index_name, fixed | rest, first=step.first, limit=step.limit, bounds=bounds)
         await self._pause()
-        return rows, None if last and not scan.fixed and last[0] >= self._end else last
+        # A scan by id can end at the first row of a later commit, since the snapshot sees none from there on.
+        is_past_snapshot = last and not scan.fixed and last[0] >= self._end
+        return rows, None if is_past_snapshot else last
 
     async def _pause(self) -> None:
         self._commit_range.ensure_readable(self._selection.number)

@@ -39,10 +39,9 @@ class SqliteTimeReader:
     async def snapshot_at(self, time: datetime) -> Snapshot:
         """See TimeReader. Commits are searched by number, in which their times ascend while the clock is right."""
         time_us = (time - _EPOCH) // timedelta(microseconds=1)
-        low, high = (
-            self._commit_range.horizon,
-            self._commit_range.head + 1,
-        )  # the first is old enough, the last too young
+        # The commit ``low`` is assumed to be old enough, and ``high`` is too young.
+        low = self._commit_range.horizon
+        high = self._commit_range.head + 1
         while high - low > 1:
             middle = (low + high) // 2
             ((number, created_at_us),) = self._reader.rows(_NEXT_COMMIT, (middle,))

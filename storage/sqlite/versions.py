@@ -148,7 +148,8 @@ class SqliteVersionReader:
             wanted = versions if types is None else versions.of_types(types.__contains__)
             for page in VersionPage.split(wanted, CHANGES_PER_PAGE):
                 pages.append(page)
-                max_rows, max_bytes = max_rows - page.rows, max_bytes - sum(map(len, page))
+                max_rows -= page.rows
+                max_bytes -= sum(map(len, page))
             return min(max_rows, max_bytes) >= 0
 
         return pages if await self._pass_gap(tenant, gap, take) else None
@@ -232,15 +233,18 @@ class SqliteVersionReader:
     async def _changes(self, tenant: str, first: int, last: int) -> Versions | None:
         """Return the changes after one commit up to another; None if there are too many. Raises SnapshotExpired."""
         numbers = self._feed.numbers_between(tenant, first, last, MAX_CHANGED_ROWS + 1) if first < last else ()
-        if not numbers or len(numbers) > MAX_CHANGED_ROWS:
-            return None if numbers else Versions()
+        if not numbers:
+            return Versions()
+        if len(numbers) > MAX_CHANGED_ROWS:
+            return None
         found: list[Versions] = []
         rows = 0
 
         def take(versions: Versions) -> bool:
             nonlocal rows
             found.append(versions)
-            return (rows := rows + sum(map(len, versions))) <= MAX_CHANGED_ROWS
+            rows += sum(map(len, versions))
+            return rows <= MAX_CHANGED_ROWS
 
         if not await self._pass_changes(tenant, numbers, first=first, last=last, take=take):
             return None
