@@ -54,7 +54,7 @@ class SqliteSchemas:
         self._versions = new_xids(committer.clock)
         ((sequence,),) = reader.rows("SELECT max(sequence) FROM schemas")
         commit_range.publish_schema(sequence or 0)
-        self._latest_versions: dict[str, str] = {}  # of tenants, for as long as nothing is written
+        self._latest_versions: dict[str, str] = {}  # by tenant; valid until anything is written
         self._state_of_versions = commit_range.state
 
     async def write(
@@ -63,6 +63,7 @@ class SqliteSchemas:
         """See SchemaStore."""
         version = self._versions.next()
         second = time_of_xid(version)
+        # A version's id has only whole seconds. Add the clock's fraction, but stay within the id's second.
         fraction_us = microseconds(self._committer.clock()) - microseconds(second.timestamp())
         record = SchemaRecord(version, text, second.replace(microsecond=min(max(fraction_us, 0), 999_999)))
 
@@ -111,8 +112,8 @@ class SqliteSchemas:
     def latest_version(self, tenant: str) -> str:
         """Return the id of the latest version; empty if there is none.
 
-        It is kept for the state that was current before it was looked up. A version that is stored meanwhile changes
-        the state, so that it is looked up again.
+        The result is cached under the state from before the lookup. A version that is stored meanwhile changes the
+        state, which invalidates the cache.
         """
         state = self._commit_range.state
         if state != self._state_of_versions or len(self._latest_versions) > _MAX_VERSIONS_KEPT:
@@ -177,6 +178,7 @@ class SqliteTenants:
         """See TenantStore."""
 
         def work(connection: Connection, number: int) -> None:
+            # Before any row goes, so that a read that misses rows also checks for the deletion.
             self._commit_range.announce_deletion(number)
             removed = connection.execute("DELETE FROM tenants WHERE id = ?", (tenant_id,)).rowcount
             for table in _TENANT_TABLES:
@@ -245,7 +247,11 @@ def _record(row: Row) -> SchemaRecord:
 
 
 async def _rows_in_order(reader: Reader, statement: str, arguments: Sequence[str], page: PageRequest) -> list[Row]:
-    """The rows of a page and the one behind it, by their first column, whose comparison the statement leaves open."""
+    """Return the rows of a page and one more, in the order of their first column.
+
+    Args:
+        statement: SQL with a placeholder for the operator that compares that column.
+    """
     first = lower_bound_of(page.token) if page.token else ""
 
     def turn(last: Row | None, limit: int) -> list[Row]:

@@ -79,6 +79,7 @@ def apply_changesets(
         for each in changesets
     ]
     is_timed = has_periods(changesets) or schedule.next_due(connection, tenant) is not None
+    # The triggers record tuples without their times. ``record_times`` adds those to the entries after this one.
     last_entry = schedule.last_history_row(connection) if is_timed else 0
     deleted = 0
     for deletion in deletions:
@@ -102,7 +103,10 @@ def apply_changesets(
 
 
 def apply_transitions(connection: sqlite3.Connection, *, tenant: str, number: int, time: float) -> None:
-    """Apply the earliest due starts and ends as commit ``number``. Raises NothingDue."""
+    """Apply the earliest due starts and ends as commit ``number``.
+
+    Raises NothingDue if there are none.
+    """
     if not (due := schedule.read_due(connection, tenant, time)):
         raise NothingDue
     apply_changesets(connection, tenant=tenant, number=number, changesets=transitions_of(due), time=time)
@@ -123,7 +127,7 @@ def ensure_applicable(connection: sqlite3.Connection, tenant: str, *, change: At
 
 
 def _stored(connection: sqlite3.Connection, tenant: str, keys: Iterable[RelationTuple]) -> Iterator[Relationship]:
-    """Yield those of the relationships that hold or are pending."""
+    """Yield the relationships among ``keys`` that hold or are pending, with their periods."""
     for key in keys:
         if (period := schedule.live_period(connection, tenant, key)) is not None:
             yield Relationship(key, period)
@@ -196,7 +200,10 @@ class _CommitWriter:
 
 
 def load_commit_range(connection: sqlite3.Connection) -> CommitRange:
-    """Return the newest commit and the horizon of an open database, in a new epoch: the file may be an old copy."""
+    """Return the newest commit and the horizon of an open database.
+
+    This begins a new epoch, since the file may be an old copy.
+    """
     ends = connection.execute("SELECT epoch, newest FROM epochs ORDER BY newest")
     epochs = Epochs(secrets.randbits(61), {epoch: Snapshot.at_commit(newest, epoch) for epoch, newest in ends})
     return CommitRange(head=_newest(connection), horizon=_horizon(connection), epochs=epochs)
@@ -244,8 +251,8 @@ class RemovedRows(NamedTuple):
 def remove_expired(connection: sqlite3.Connection, *, horizon: int, limit: int) -> RemovedRows:
     """Remove up to ``limit`` rows of each table that no snapshot from the horizon on can see.
 
-    The horizon must have been published: from then on it rejects the snapshots that a tenant's deletion rejected
-    before.
+    The horizon must have been published. This also removes the records of tenants' deletions behind it, after which
+    only the horizon rejects the snapshots from before those.
     """
     connection.execute("DELETE FROM deletions_of_tenants WHERE number <= ?", (horizon,))
     connection.execute(_KEEP_HOURS, (horizon, limit))
@@ -258,7 +265,7 @@ def remove_expired(connection: sqlite3.Connection, *, horizon: int, limit: int) 
 
 
 def _remove_rows(connection: sqlite3.Connection, table: str, horizon: int, limit: int) -> int:
-    # SQLite uses the index, which has only expired rows, because of the comparison with LIVE
+    # The index has only expired rows. SQLite can use it only because of the comparison with LIVE.
     return connection.execute(
         f"DELETE FROM {table} WHERE id IN (SELECT id FROM {table} INDEXED BY {table}_by_expiry"  # noqa: S608 - names are constants
         f" WHERE expired <= ? AND expired < {LIVE} ORDER BY expired LIMIT ?)",

@@ -28,7 +28,13 @@ LATEST_SCHEMA = "SELECT version FROM schemas WHERE tenant = ? ORDER BY sequence 
 
 
 class SqliteCommitter:
-    """Makes the commits of a store. Raises as ``SqliteWriter.run``. clock: Unix seconds."""
+    """Makes the commits of a store.
+
+    Raises as ``SqliteWriter.run``.
+
+    Args:
+        clock: Returns Unix seconds.
+    """
 
     def __init__(
         self,
@@ -53,7 +59,11 @@ class SqliteCommitter:
                 await self.commit(tenant, work, SCHEDULE_AUTHOR)
 
     async def commit(self, tenant: str, work: Callable[[Connection, int], object], author: Author) -> Snapshot:
-        """Run work as the next commit, whose number it gets; return the snapshot that includes it."""
+        """Run ``work`` as the next commit, and return the snapshot that includes it.
+
+        Args:
+            work: Called with the connection and the number of the commit.
+        """
 
         def numbered(connection: Connection) -> int:
             number = self._commit_range.head + 1  # only this thread moves the head
@@ -67,7 +77,7 @@ class SqliteCommitter:
     async def run(
         self, work: Callable[[Connection], T], author: Author, *, publish: Callable[[T], object] | None = None
     ) -> T:
-        """As ``SqliteWriter.run``; the history's triggers record the changes under the author."""
+        """Run ``work`` as ``SqliteWriter.run`` does; the history's triggers record its changes under the author."""
 
         def as_author(connection: Connection) -> T:
             with self._authored(connection, author):
@@ -76,7 +86,10 @@ class SqliteCommitter:
         return await self._writer.run(as_author, publish=publish)
 
     async def commit_group(self, group: WriteGroup) -> Sequence[AppliedChange]:
-        """See CommitGroup. The writes share the wait for the disk, but each is a commit with its own number."""
+        """See CommitGroup.
+
+        The writes share one transaction and its wait for the disk, but each is a commit with its own number.
+        """
         tenant = group.tenant
 
         def publish(results: Sequence[AppliedChange]) -> None:
@@ -85,6 +98,7 @@ class SqliteCommitter:
         while True:
             with suppress(TransitionsDue):
                 return await self._writer.run(partial(self._apply_group, group), publish=publish)
+            # Preconditions must see the starts and ends that are due, so apply those and try again.
             await self.apply_due(tenant)
 
     def _apply_group(self, group: WriteGroup, connection: Connection) -> Sequence[AppliedChange]:
@@ -92,6 +106,7 @@ class SqliteCommitter:
         results: dict[QueuedWrite, AppliedChange] = {}
         for write in group.begin():
             change = write.change
+            # The head is published only after the whole group, so count the commits that the group has made so far.
             number = self._commit_range.head + len(results) + 1
             time = self.clock()
             try:
@@ -99,6 +114,7 @@ class SqliteCommitter:
                     _ensure_schema(connection, tenant, write.schema)
                 changes.ensure_applicable(connection, tenant, change=change, time=time)
             except AuthzError as error:
+                # This write has changed nothing yet, so the others can go on without a rollback.
                 write.refusal = error
                 continue
             self._record(connection, tenant, number)
@@ -113,6 +129,7 @@ class SqliteCommitter:
 
     @contextmanager
     def _authored(self, connection: Connection, author: Author) -> Iterator[None]:
+        """Put the author into the table ``author``, where the history's triggers read it, for the time of the block."""
         row = (microseconds(self.clock()), *stored_author(author))
         connection.execute("INSERT INTO author VALUES (?, ?, ?, ?)", row)
         yield  # after an error, the rollback removes the row

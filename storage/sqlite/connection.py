@@ -20,9 +20,9 @@ _WAL_BYTES_KEPT = 64 * 1024 * 1024
 
 
 class SqliteConnections(NamedTuple):
-    """The connections of an open database: one for writes and one for reads. In memory both are the same.
+    """The connections of an open database: one for writes and one for reads.
 
-    Each has a lock, which is held while the connection is used. In memory both share one lock.
+    Each has a lock, which is held while the connection is used. In memory there is only one connection, with one lock.
     """
 
     writing: sqlite3.Connection
@@ -31,7 +31,7 @@ class SqliteConnections(NamedTuple):
     reading_gate: Lock
 
     def close(self) -> None:
-        """Close both connections. The last one to close a file writes the log back into it."""
+        """Close both connections; the last one to close a file writes the log back into it."""
         self.reading.close()
         self.writing.close()
 
@@ -45,8 +45,9 @@ def open_memory(settings: SqliteSettings, *, now_us: int) -> SqliteConnections:
 
 
 def open_file(path: Path, settings: SqliteSettings, *, now_us: int) -> SqliteConnections:
-    """Open the database in a file, and create its tables if the file is new or empty. A new file is private to its
-    owner.
+    """Open the database in a file, and create its tables if the file is new or empty.
+
+    A new file is private to its owner.
 
     Raises StorageFailed, naming the path, if it cannot be used; Unavailable if another process holds it locked.
     """
@@ -75,17 +76,20 @@ def open_file(path: Path, settings: SqliteSettings, *, now_us: int) -> SqliteCon
 
 
 def _create_private(path: Path) -> None:
-    """Create the file unless it exists. SQLite gives the files beside it, ``-wal`` and ``-shm``, the same mode."""
+    """Create the file for its owner only, unless it exists.
+
+    SQLite gives the files beside it, ``-wal`` and ``-shm``, the same mode.
+    """
     with suppress(OSError):  # if it can't be created, SQLite reports why
         os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_RDWR, mode=0o600))
 
 
 def _connect(database: str, settings: SqliteSettings, busy_timeout_s: float) -> sqlite3.Connection:
-    # check_same_thread: the locks keep threads apart
+    # check_same_thread is off, since the connection's lock keeps threads apart.
     connection = sqlite3.connect(
         database,
         timeout=busy_timeout_s,
-        isolation_level=None,  # we say BEGIN ourselves
+        isolation_level=None,  # no implicit transactions: the code sends BEGIN itself
         check_same_thread=False,
         cached_statements=_STATEMENTS_KEPT,
     )
@@ -100,9 +104,10 @@ def _connect(database: str, settings: SqliteSettings, busy_timeout_s: float) -> 
 
 
 class FileOwnership:
-    """Holds a lock on ``<path>.lock`` while the store is open. The kernel releases it when the process ends.
+    """Holds a lock on ``<path>.lock`` while the store is open.
 
-    The lock file is never removed; otherwise two processes could lock two different files of the same name.
+    The kernel releases the lock when the process ends. The lock file is never removed; otherwise two processes could
+    lock two different files of the same name.
     """
 
     def __init__(self, path: Path, lock: int) -> None:
@@ -112,7 +117,10 @@ class FileOwnership:
 
     @classmethod
     def claim(cls, path: Path) -> Self:
-        """Take the lock. Raises StorageFailed, naming the path, if another process has it or it cannot be made."""
+        """Take the lock.
+
+        Raises StorageFailed, naming the path, if another process has it or the lock file cannot be created.
+        """
         import fcntl  # noqa: PLC0415 - not there on Windows, where stores are in memory
 
         lock_path = path.with_name(path.name + ".lock")
@@ -153,7 +161,7 @@ class FileOwnership:
             )
 
     def release(self) -> None:
-        """Release the lock. Idempotent."""
+        """Release the lock; idempotent."""
         if self._lock >= 0:
             os.close(self._lock)
             self._lock = -1
@@ -168,7 +176,7 @@ def _identity_of(path: Path) -> tuple[int, int]:
 
 
 DRIVER_ERRORS = (sqlite3.Error, UnicodeEncodeError)
-"""What a statement can raise that is not ours: the driver's errors, and text that has no UTF-8 form."""
+"""The foreign errors that a statement can raise: the driver's, and that for text without a UTF-8 form."""
 
 _OTHERS_TURN = frozenset({sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED})
 
@@ -186,8 +194,12 @@ _FAILURES = {
 def translated(error: sqlite3.Error | UnicodeEncodeError, *, place: str, code: ErrorCode) -> AuthzError:
     """Return our error for an error of the driver, to be raised from it.
 
-    place names the store in the message. InvalidRequest: the caller has to change the text. Unavailable: another
-    process holds a lock, and the next attempt may succeed. StorageFailed: the operator has to act.
+    Args:
+        place: Names the store in the message.
+
+    Returns:
+        InvalidRequest if the caller has to change a text, and StorageFailed if the operator has to act. Unavailable if
+        another process holds a lock, so that the next attempt may succeed.
     """
     if isinstance(error, UnicodeEncodeError):
         return InvalidRequest(f"{error.object[:200]!r} is not valid Unicode text", ErrorCode.VALIDATION)

@@ -54,17 +54,17 @@ _UNLIMITED_PARTS = (
     _ALL_SUBJECTS.replace("{bound}", _EVERYBODY),
     _PARTS[_ATTRIBUTE],
 )
-"""The same without limits of their own, which is a tenth faster; the statement as a whole has one."""
+"""The same parts without limits of their own, which is a tenth faster; the statement as a whole has one."""
 
 MORE_SUBJECTS = _SUBJECTS.format(
     sort=_SUBJECT, name=f"?{_FIRST_NAME}", bound="(subject_relation, subject_type, subject_id) > (?6, ?4, ?5)"
 )
-"""The subjects of a relation that follow one already read, which stands in place of the subject asked for."""
+"""The subjects of a relation after one that was already read, which is passed as the subject (?4 to ?6)."""
 
 _MAX_PARTS = 100  # SQLite takes 500
 _MAX_SUBJECTS = 500
 
-_FEW = 8  # so many reads are tried without a transaction first, as for a chain of folders
+_FEW = 8  # up to this many reads, as for a chain of folders, are first tried without a transaction
 _MAX_CACHED_PARTS = 10_000  # of all cached statements, about 500 bytes each
 
 Prepared = tuple[tuple[str, tuple[str, ...]], ...]
@@ -74,7 +74,7 @@ NOTHING = Facts(frozenset(), {}, {}, {})
 
 
 class SqliteEntityReader:
-    """Reads facts about entities. Caches the SQL for each selection of facts."""
+    """Reads facts about entities, and caches the SQL for each selection of facts."""
 
     def __init__(self, reader: Reader, commit_range: CommitRange) -> None:
         self._reader = reader
@@ -84,11 +84,12 @@ class SqliteEntityReader:
         self._whole: dict[Wanted, tuple[str, tuple[str, ...]]] = {}
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> list[Facts]:
-        """Return the facts for each read, in the same order. About 90 reads that find little need no await.
+        """Return the facts for each read, in the same order.
 
-        Raises what ``CommitRange.number_of`` and ``Reader`` raise.
+        About 90 reads that find little need no await. Raises what ``CommitRange.number_of`` and ``Reader`` raise.
         """
         number = self._commit_range.number_of(snapshot)
+        # The fast path: one statement for each read. If any read has too many facts for that, all are read again below.
         if 0 < len(reads) <= _FEW and not snapshot.time:
             found = [one for read in reads if (one := self._read_one(tenant, number, read)) is not None]
             if len(found) == len(reads):
@@ -115,6 +116,7 @@ class SqliteEntityReader:
         rows = self._reader.rows(statement, scope)
         if not rows:
             return NOTHING
+        # The statement has one limit for all parts, so reaching it may have cut off any of them.
         return _facts_in(rows)[0] if len(rows) < most else None
 
     def _steps(
@@ -164,7 +166,10 @@ class SqliteEntityReader:
 
 
 def statement_of(sorts: Sequence[int], forms: Sequence[str] = _PARTS) -> str:
-    """Return the statement with these parts. It takes the parameters that all parts share, then a name for each."""
+    """Return the statement with these parts.
+
+    It takes the parameters that all parts share, and then a name for each part.
+    """
     places = enumerate(sorts, _FIRST_NAME)
     return "UNION ALL".join(forms[sort].format(sort=sort, name=f"?{place}") for place, sort in places)
 
@@ -177,7 +182,7 @@ def _parts_of(wanted: Wanted) -> tuple[list[int], tuple[str, ...]]:
 
 
 def _facts_in(rows: list[Row]) -> tuple[Facts, list[tuple[str, list[SubjectRef]]]]:
-    """Convert rows to facts. Also return the lists of subjects that may be truncated, each with its relation."""
+    """Return the facts in some rows, and the lists of subjects that may be truncated, each with its relation."""
     memberships: set[str] = set()
     listed: tuple[dict[str, list[SubjectRef]], ...] = ({}, {})
     attributes: dict[str, AttributeValue] = {}

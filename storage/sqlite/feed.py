@@ -44,19 +44,25 @@ class SqliteChangeReader:
         self._notifier = notifier
 
     async def wait_for_commit(self, tenant: str, since: Snapshot) -> None:
-        """See ChangeFeed. Raises as ``commits_since`` when it is called, and Unavailable once the store is closed."""
+        """See ChangeFeed.
+
+        Raises as ``commits_since`` when it is called, and Unavailable once the store is closed.
+        """
         await self._notifier.wait(tenant, partial(self.has_commit_since, tenant, since))
 
     def has_commit_since(self, tenant: str, since: Snapshot) -> bool:
-        """Return whether ``commits_since`` would return a commit. Raises as it does."""
+        """Return whether ``commits_since`` would return a commit, and raise as it does."""
         return bool(self.numbers_between(tenant, self._commit_range.number_of(since), self._commit_range.head, 1))
 
     async def commits_since(self, tenant: str, since: Snapshot, most: int) -> list[Commit]:
-        """See ChangeFeed. Within a commit, deleted tuples come before created ones, each in the order of writing.
+        """See ChangeFeed.
 
-        The same holds for attributes, but a replaced value comes right before its successor. A tuple that one commit
-        deletes and writes again is both deleted and created. Raises what ``CommitRange.number_of`` and ``Reader``
-        raise, and SnapshotExpired for a snapshot from before the tenant was deleted.
+        Within a commit, deleted tuples come before created ones, each in the order of writing. The same holds for
+        attributes, but a replaced value comes right before its successor. A tuple that one commit deletes and writes
+        again is both deleted and created.
+
+        Raises what ``CommitRange.number_of`` and ``Reader`` raise, and SnapshotExpired for a snapshot from before the
+        tenant was deleted.
         """
         first = self._commit_range.number_of(since)
         numbers = self.numbers_between(tenant, first, self._commit_range.head, most)
@@ -85,7 +91,10 @@ class SqliteChangeReader:
         return commits
 
     async def _read_after(self, tenant: str, first: int, steps_of: _Steps) -> None:
-        """Run steps that read changes after a commit. Raises as ``ensure_complete``."""
+        """Run steps that read changes after a commit.
+
+        Raises as ``ensure_complete``.
+        """
         await run_in_turns(self._reader, self._commit_range, first, steps_of)
         self.ensure_complete(tenant, first)
 
@@ -95,13 +104,17 @@ class SqliteChangeReader:
         return number or 0
 
     def ensure_complete(self, tenant: str, first: int) -> None:
-        """Raise SnapshotExpired if changes after a commit may have been removed. Call it after reading the rows."""
+        """Raise SnapshotExpired if changes after a commit may have been removed.
+
+        Call this after reading the rows.
+        """
         if number := self.deletion_after(tenant, first):
             raise SnapshotExpired(
                 f"the snap token for commit {first} is too old: tenant {tenant!r} was deleted in commit {number}, or"
                 " a subject of it was erased"
             )
-        self._commit_range.ensure_readable(first)  # last, since a deletion is forgotten once the horizon has passed it
+        # Checked last, since the record of a deletion is removed once the horizon has passed it.
+        self._commit_range.ensure_readable(first)
 
     async def ensure_kept(self, tenant: str, snapshot: Snapshot) -> None:
         """Raise SnapshotExpired if the tenant was deleted after a snapshot, so that rows read at it are missing.
@@ -109,16 +122,21 @@ class SqliteChangeReader:
         The head has passed the deletion by then, so a caller that reads again at the head finds the present data.
         """
         number = snapshot.xmax - 1
+        # The usual case needs no statement: no tenant at all was deleted after the snapshot.
         if number >= self._commit_range.deletion:
             return
-        while self._commit_range.head < self.deletion_after(tenant, number):  # noqa: ASYNC110 - a thread's doing
-            await asyncio.sleep(0.001)  # it is published right after COMMIT
+        # The deletion is in the file, but the writer thread may not have published it yet. It does right after COMMIT.
+        while self._commit_range.head < self.deletion_after(tenant, number):  # noqa: ASYNC110 - waits for a thread
+            await asyncio.sleep(0.001)
         self.ensure_complete(tenant, number)
 
     def numbers_between(self, tenant: str, first: int, last: int, most: int) -> list[int]:
-        """Return up to ``most`` commits of the tenant after ``first``, up to ``last``. Raises as ``ensure_complete``.
+        """Return up to ``most`` commits of the tenant after ``first``, up to ``last``.
 
-        last: the published head at most. The file may have later commits, which must not be seen yet.
+        Raises as ``ensure_complete``.
+
+        Args:
+            last: At most the published head. The file may have later commits, which must not be seen yet.
         """
         rows = self._reader.rows(_COMMITS_BETWEEN, (tenant, first, last, most))
         self.ensure_complete(tenant, first)
@@ -179,7 +197,10 @@ def _read_section(execute: Execute, section: Section, number: int, changes: Comm
 
 @cache
 def _rows(section: Section, columns: str) -> str:
-    """?1 the commit, ?2 the id to continue after, ?3 how many rows. All rows of a commit are of its tenant."""
+    """Return the statement for a section: ?1 is the commit, ?2 the id to continue after, ?3 how many rows.
+
+    It needs no tenant, since all rows of a commit have the same.
+    """
     name = section.table.name
     if section.is_created:
         found = f"WHERE id > max(?2, ?1 * {ROWS_PER_COMMIT} - 1) AND id < (?1 + 1) * {ROWS_PER_COMMIT}"
@@ -196,7 +217,7 @@ def _size(section: Section) -> str:
 
 @cache
 def _twins(section: Section) -> str:
-    """?1 the commit, ?2 the tenant, then the key."""
+    """Return the statement for the twins of a row: ?1 is the commit, ?2 the tenant, and the key follows."""
     name = section.table.name
     same_key = " AND ".join(f"{each} = ?{n}" for n, each in enumerate(section.key, 3))
     return f"""SELECT {", ".join(section.table.columns)} FROM {name} INDEXED BY {name}_by_entity
@@ -204,9 +225,9 @@ def _twins(section: Section) -> str:
 
 
 class SqliteCommitNotifier:
-    """Keeps those who wait for the next commit of a tenant, on one event loop.
+    """Wakes callers that wait for the next commit of a tenant, on one event loop.
 
-    A waiter first registers and then looks whether the commit is there; the writer thread first publishes the commit
+    A waiter first registers and then checks whether the commit is there; the writer thread first publishes the commit
     and then looks for waiters. Whichever comes first, one of them sees the other. A commit of a tenant without waiters
     costs one dict lookup and never reaches the event loop.
     """
@@ -217,7 +238,10 @@ class SqliteCommitNotifier:
         self._is_closed = False
 
     async def wait(self, tenant: str, has_come: Callable[[], bool]) -> None:
-        """Return once ``has_come()`` or a commit of the tenant is announced. Raises Unavailable once closed."""
+        """Wait until a commit of the tenant is announced, unless ``has_commit`` returns True.
+
+        Raises Unavailable once closed.
+        """
         self._ensure_open()
         self._loop = asyncio.get_running_loop()
         waiter = self._loop.create_future()
@@ -230,7 +254,10 @@ class SqliteCommitNotifier:
         self._ensure_open()
 
     def announce(self, tenant: str) -> None:
-        """Wake the waiters for a commit of the tenant. Called on the writer thread, after the head was published."""
+        """Wake the waiters for a commit of the tenant.
+
+        Called on the writer thread, after the head was published.
+        """
         if tenant in self._waiting and self._loop is not None:
             self._loop.call_soon_threadsafe(self._wake, tenant)
 

@@ -27,7 +27,10 @@ _REMOVE = f"DELETE FROM history WHERE {IS_REMOVABLE} AND"  # noqa: S608 - a cons
 
 
 class SqliteHistory:
-    """Implements ``HistoryStore`` and ``HistoryTable``. Raises as ``Reader.rows`` and ``SqliteWriter.run``."""
+    """Implements ``HistoryStore`` and ``HistoryTable``.
+
+    Raises as ``Reader.rows`` and ``SqliteWriter.run``.
+    """
 
     window_rows = 1000  # about a millisecond
     max_rows = 200
@@ -43,7 +46,7 @@ class SqliteHistory:
         return f"history INDEXED BY {index}"
 
     async def fetch(self, statement: str, arguments: Sequence[object]) -> Sequence[Sequence[Any]]:
-        """See HistoryTable. Lets the event loop run first."""
+        """See HistoryTable; it lets the event loop run first."""
         await give_way()
         plain = [microseconds_of(value) if isinstance(value, datetime) else value for value in arguments]
         return [(time_of(row[0]), *row[1:]) for row in self._reader.rows(statement.replace("$", "?"), plain)]

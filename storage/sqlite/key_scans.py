@@ -39,6 +39,7 @@ class SqliteKeyScanner:
             f"FROM {step.table.name} INDEXED BY {step.order.name} WHERE tenant = ?{equal} AND ({key}) >= ({places})"
         )
         values = (tenant, *step.start)
+        # Find the step's last key first. As a bound, it includes all versions of that key, which a LIMIT would split.
         last = self._reader.rows(f"SELECT {key} {entries} ORDER BY {key} LIMIT 1 OFFSET ?", (*values, step.size - 1))
 
         # A unary plus keeps the planner from searching by that column instead of the key.

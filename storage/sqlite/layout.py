@@ -20,7 +20,7 @@ from ringward.model.history import ItemKind
 from ringward.storage.tables import TUPLES
 
 LIVE = 2**63 - 1
-"""The ``expired`` number of a row nobody has expired; also above every row id."""
+"""The ``expired`` number of a live row; it is also above every row id."""
 
 ROWS_PER_COMMIT = 1 << 24
 CREATED = "(id >> 24)"
@@ -29,7 +29,7 @@ CREATED = "(id >> 24)"
 APPLICATION_ID = 0x52574752  # "RWGR", in the file's header
 LAYOUT_VERSION = 1
 TIMED_LAYOUT_VERSION = 2
-"""Of a file that has held times. Earlier releases, which would ignore them, refuse it."""
+"""The version of a file that has held times, so that earlier releases, which would ignore them, refuse it."""
 
 FIRST_TENANT = ("t1", "example tenant")
 
@@ -135,7 +135,7 @@ _LATER_ADDITIONS = (
     FROM (SELECT max(number, coalesce((SELECT max(number) FROM commits), 0)) AS newest FROM horizon)
     WHERE newest > coalesce((SELECT max(newest) FROM epochs), 0)""",
 )
-"""What files made by an earlier version lack; they get it when they are opened."""
+"""Statements that add what a file of an earlier release lacks; they run at every opening."""
 
 # The history has the columns of the PostgreSQL store, with times in microseconds. Its triggers are part of the file, so
 # they also record the changes of an earlier release, which names no author. The id is a column apart from the
@@ -167,7 +167,12 @@ _ATTRIBUTE = {
 
 
 def _record(kind: ItemKind, row: str, columns: Mapping[str, str], *, is_deletion: bool = False) -> str:
-    """Return the statement that records a trigger's ``new`` or ``old`` row. columns: the row's, by the history's."""
+    """Return the statement with which a trigger records a row in the history.
+
+    Args:
+        row: ``new`` or ``old``.
+        columns: Maps columns of the history to the row's columns that fill them.
+    """
     time = _COMMIT_TIME if kind <= ItemKind.ATTRIBUTE else f"coalesce((SELECT changed_at FROM author), {_NOW})"  # noqa: S608
     author = ", ".join(f"coalesce((SELECT {column} FROM author), '')" for column in _AUTHOR)  # noqa: S608
     return f"""

@@ -99,7 +99,10 @@ class SqliteListReader:
     async def list_ids(
         self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
     ) -> list[IdRange]:
-        """See SnapshotReader. Raises what ``CommitRange.number_of`` and ``Reader`` raise."""
+        """See SnapshotReader.
+
+        Raises what ``CommitRange.number_of`` and ``Reader`` raise.
+        """
         number = self._commit_range.number_of(snapshot)
         ranges: list[IdRange] = []
 
@@ -141,7 +144,7 @@ def _statements(runs: Sequence[SortedRun[RunQuery]]) -> Iterator[Sequence[Sorted
 
 @lru_cache(maxsize=1024)
 def _statement_of(run_sql: str, runs: int) -> str:
-    """Return the statement that reads so many runs."""
+    """Return the statement that reads a number of runs."""
     texts = (
         run_sql.format(
             run=number + 1, key=f"?{_FIRST_OF_RUN + 2 * number}", beyond=f"?{_FIRST_OF_RUN + 2 * number + 1}"

@@ -23,7 +23,7 @@ from ringward.storage.tokens import page_of_rows, row_id_of
 
 T = TypeVar("T")
 
-_NARROW_ROWS = 2000  # index entries looked at in one turn; more are scanned in steps
+_NARROW_ROWS = 2000  # the most index entries that one turn sorts; more are scanned in steps
 _IDS_PER_TURN = 50
 _MAX_STEP = 1000
 _ROWS_PER_TURN = 200
@@ -33,7 +33,9 @@ _ROWS_PER_TURN = 200
 class SqliteSelection:
     """Selects the rows of one tenant that are visible at a commit and match a restriction.
 
-    sorted_rows: is tried if an index finds too many rows, before any scan.
+    Attributes:
+        number: The commit to read at.
+        sorted_rows: Tried before any scan, if an index finds too many rows.
     """
 
     table: Table
@@ -51,10 +53,13 @@ async def read_page(
     page: PageRequest,
     make: Callable[[Row], T],
 ) -> Page[T]:
-    """Return one page of a selection. make: turns the columns of a row into an item.
+    """Return one page of a selection.
 
     Raises InvalidRequest (INVALID_CONTINUOUS_TOKEN) for a malformed token, SnapshotExpired if the horizon passes the
     commit meanwhile, and what ``Reader`` raises.
+
+    Args:
+        make: Turns the columns of a row into an item.
     """
     pager = _SqlitePager(reader, commit_range, selection)
     rows = await pager.rows(first=row_id_of(page.token), limit=page.size + 1)
@@ -64,7 +69,8 @@ async def read_page(
 async def rows_in_turns(turn: Callable[[Row | None, int], list[Row]], *, limit: int) -> list[Row]:
     """Fetch up to ``limit`` rows in parts, and let the event loop run between them.
 
-    turn: returns at most so many rows that follow a given row, or the first rows for None.
+    Args:
+        turn: Called with the last row so far, or None at first, and a limit. Returns the rows that follow.
     """
     rows: list[Row] = []
     while len(rows) < limit:
@@ -78,7 +84,7 @@ async def rows_in_turns(turn: Callable[[Row | None, int], list[Row]], *, limit: 
 
 
 class _SqlitePager:
-    """Finds the rows of a selection. Each row starts with its id."""
+    """Finds the rows of a selection, each of which starts with its id."""
 
     def __init__(self, reader: Reader, commit_range: CommitRange, selection: SqliteSelection) -> None:
         self._reader = reader
@@ -157,7 +163,11 @@ class _SqlitePager:
     def _fetch(
         self, index: str, restriction: Restriction, *, first: int, limit: int, bounds: Mapping[str, Row]
     ) -> list[Row]:
-        """Return the matches of lowest id from ``first`` on. bounds: further conditions, with their parameters."""
+        """Return the matches of lowest id from ``first`` on.
+
+        Args:
+            bounds: Further SQL conditions, each with its parameters.
+        """
         table = self._selection.table
         conditions = {**bounds, "+id >= ? AND +id < ? AND expired > ?": (first, self._end, self._selection.number)}
         statement = (
@@ -169,7 +179,7 @@ class _SqlitePager:
 
 
 def _leading(index: Index, restriction: Restriction) -> Restriction:
-    """Return the part of a restriction that the index can search by. The rest has to be checked for each row."""
+    """Return the part of a restriction that the index can search by; the rest has to be checked for each row."""
     led: dict[str, Sequence[str]] = {}
     for column in index.columns:
         if column not in restriction:
@@ -187,9 +197,10 @@ def condition_of(restriction: Restriction) -> str:
 
 
 def parameters_of(restriction: Restriction) -> Iterable[str]:
-    """Return the parameters of ``condition_of``, in order. A list of any length is one parameter.
+    """Yield the parameters of ``condition_of``, in order.
 
-    JSON text ends at NUL for SQLite, so values with one are left out; no stored name contains NUL.
+    A list of any length is one parameter. JSON text ends at NUL for SQLite, so values with one are left out; no stored
+    name contains NUL.
     """
     for values in restriction.values():
         if len(values) == 1:

@@ -1,4 +1,4 @@
-"""Runs reads on the event loop's thread, in turns of about a millisecond, and knows which commits can be read."""
+"""Runs reads on the event loop's thread, in turns of about a millisecond, and tracks the readable commits."""
 
 from __future__ import annotations
 
@@ -61,7 +61,10 @@ class CommitRange:
         return self._deletion
 
     def announce_deletion(self, number: int) -> None:
-        """Record that a commit deletes a tenant or an erased subject. Must be called before rows disappear."""
+        """Record that a commit deletes a tenant or an erased subject.
+
+        Must be called before the rows are removed.
+        """
         self._deletion = max(self._deletion, number)
 
     def publish_head(self, number: int) -> None:
@@ -73,7 +76,10 @@ class CommitRange:
         self._schema_sequence = sequence
 
     def publish_horizon(self, number: int) -> None:
-        """Reject snapshots older than a commit from now on. Must be called before anything they see is removed."""
+        """Reject snapshots older than a commit from now on.
+
+        Must be called before any row that they see is removed.
+        """
         self._horizon = max(self._horizon, number)
 
     def snapshot_at(self, number: int) -> Snapshot:
@@ -90,6 +96,7 @@ class CommitRange:
         number = xmax - 1
         if xmin != xmax or in_progress or number < 0:
             raise InvalidRequest(f"the snap token for {snapshot} was given by another kind of database")
+        # Behind the horizon the snapshot's epoch may have been collected, so it is reported as too old, not as lost.
         if number >= self._horizon and not self.epochs.has(snapshot):
             raise SnapshotExpired(f"the snap token {LOST}")
         if number > self._head:
@@ -118,7 +125,8 @@ class Reader:
     No statement and no transaction stays open across an await: an open one would keep this connection at the state of
     the file at which it began, and later reads would miss commits that were acknowledged since.
 
-    is_closed: True once ``close`` was called.
+    Attributes:
+        is_closed: Whether ``close`` was called.
     """
 
     def __init__(self, connection: sqlite3.Connection, *, gate: Lock, place: str) -> None:
@@ -129,7 +137,10 @@ class Reader:
         self.is_closed = False
 
     def rows(self, statement: str, parameters: Sequence[object] = ()) -> list[Row]:
-        """Return all rows of one statement. Raises Unavailable or StorageFailed (EXECUTION)."""
+        """Return all rows of one statement.
+
+        Raises Unavailable or StorageFailed (EXECUTION).
+        """
         self.ensure_open()
         with self._gate:
             try:
@@ -139,10 +150,12 @@ class Reader:
                 raise self._translated(error) from error
 
     def together(self, turn: Callable[[Execute], T]) -> T:
-        """Call ``turn`` within one read transaction, and return its result. Raises as ``rows``.
+        """Call ``turn`` within one read transaction, and return its result.
 
-        turn gets a function that runs a statement, and must fetch all rows of each. For seven point reads this costs a
-        quarter less than a transaction for each.
+        For seven point reads this costs a quarter less than a transaction for each. Raises as ``rows``.
+
+        Args:
+            turn: Gets a function that runs a statement, and must fetch all rows of each.
         """
         self.ensure_open()
         with self._gate:
@@ -159,7 +172,7 @@ class Reader:
         return result
 
     def close(self) -> None:
-        """Refuse reads from now on. The connection is closed by the caller."""
+        """Refuse reads from now on; the caller closes the connection."""
         self.is_closed = True
 
     def ensure_open(self) -> None:
@@ -179,7 +192,7 @@ class Reader:
 
 
 STATEMENT_COST = 16
-"""What running a statement costs beside the rows it gives, in rows."""
+"""The cost of running a statement, apart from the rows that it returns, counted in rows."""
 
 _COST_PER_TURN = 1500  # about a millisecond
 
@@ -222,6 +235,7 @@ async def run_in_turns(
     while not reader.together(turn):
         commit_range.ensure_readable(number)
         await give_way()
+    # Checked after the read too: rows are removed only once the horizon has passed, so none can be missing.
     commit_range.ensure_readable(number)
 
 

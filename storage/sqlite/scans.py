@@ -15,7 +15,10 @@ from ringward.storage.sqlite.writer import SqliteWriter
 
 
 class SqliteRunner:
-    """Implements ``SqlRunner``. Raises as ``Reader.rows`` and ``SqliteWriter.run``."""
+    """Implements ``SqlRunner``.
+
+    Raises as ``Reader.rows`` and ``SqliteWriter.run``.
+    """
 
     window_rows = 1000  # about a millisecond
 
@@ -29,7 +32,7 @@ class SqliteRunner:
         return f"instr(lower({column}), {{0}}) > 0"
 
     async def fetch(self, statement: Sql) -> Sequence[Sequence[Any]]:
-        """See SqlRunner. Lets the event loop run first."""
+        """See SqlRunner; it lets the event loop run first."""
         await give_way()
         return self._reader.rows(*_for_sqlite(statement))
 

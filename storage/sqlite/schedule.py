@@ -90,13 +90,14 @@ def count_cancelled(connection: sqlite3.Connection, number: int) -> int:
 def update_schedule(
     connection: sqlite3.Connection, *, tenant: str, number: int, changesets: Sequence[Changeset], time: float
 ) -> None:
-    """Replace the times of the relationships that commit ``number`` names. The first times shut out older releases."""
+    """Replace the times of the relationships that commit ``number`` names."""
     periods = periods_after(changesets)
     stored = [ScheduleRow.of(row) for key in periods for row in connection.execute(_LIVE_ROW, (tenant, *key))]
     removed, added = schedule_change(periods, stored, time)
     connection.executemany(_EXPIRE, [(number, tenant, *row.relationship) for row in removed])
     ids = count(number * ROWS_PER_COMMIT)
     connection.executemany(_INSERT, [(next(ids), tenant, *row.values) for row in added])
+    # Earlier releases would ignore the times, so the first ones raise the layout version, which shuts those out.
     if added and connection.execute("PRAGMA user_version").fetchall() != [(TIMED_LAYOUT_VERSION,)]:
         connection.execute(f"PRAGMA user_version = {TIMED_LAYOUT_VERSION}")
 
@@ -108,10 +109,13 @@ def last_history_row(connection: sqlite3.Connection) -> int:
 
 
 def record_times(connection: sqlite3.Connection, *, tenant: str, number: int, after_row: int) -> None:
-    """Add the changes that a commit made to the schedule to the history, whose triggers have recorded its tuples.
+    """Add a commit's changes of the schedule to the history, whose triggers have recorded only its tuples.
 
-    A relationship is recorded as deleted if its tuple went or its pending start was cancelled, and as written if its
-    tuple came or its times changed.
+    A relationship is recorded as deleted if its tuple was deleted or its pending start was cancelled. It is recorded as
+    written if its tuple was created or its times changed.
+
+    Args:
+        after_row: The row id of the history's last entry before the commit.
     """
     old, new = (
         {row.relationship: row for row in map(ScheduleRow.of, connection.execute(statement, (number,)))}
@@ -130,14 +134,22 @@ def record_times(connection: sqlite3.Connection, *, tenant: str, number: int, af
         went = (True, key) in entries
         came = (False, key) in entries
         state = old[key].state if key in old else None
+        # A pending relationship has no tuple. It was cancelled if it has neither started nor got new times.
         if went or (state == PENDING and not came and key not in new):
             record(key, old.get(key), is_deletion=True)
+        # An active relationship that lost its times but kept its tuple has become permanent.
         if key in new or (state == ACTIVE and not went):
             record(key, new.get(key), is_deletion=False)
 
 
 class SqliteSchedule:
-    """Implements ``ScheduleStore``. Raises as ``Reader.rows``. clock: Unix seconds."""
+    """Implements ``ScheduleStore``.
+
+    Raises as ``Reader.rows``.
+
+    Args:
+        clock: Returns Unix seconds.
+    """
 
     def __init__(
         self, reader: Reader, commit_range: CommitRange, feed: SqliteChangeReader, clock: Callable[[], float]

@@ -1,4 +1,4 @@
-"""The embedded store. Connects the parts of this package."""
+"""Connects the parts of this package into the embedded store."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ from ringward.storage.write_queue import QueueLimits, WriteQueue
 
 
 class SqliteStorage:
-    """Implements ``storage.base.Storage`` over one SQLite file, or in memory. Used from one event loop."""
+    """Implements ``storage.base.Storage`` over one SQLite file, or in memory.
+
+    Used from one event loop.
+    """
 
     def __init__(
         self,
@@ -118,11 +121,15 @@ class SqliteStorage:
         settings: SqliteSettings = SqliteSettings(),  # noqa: B008 - frozen
         clock: Callable[[], float] = time.time,
     ) -> Self:
-        """Open the store in a file, which is created if it doesn't exist, or in memory if path is None. clock: Unix
-        seconds.
+        """Open the store in a file or in memory.
 
-        The event loop waits while a log left by a crash is read back, so open before serving. Raises StorageFailed,
-        naming the path, if the file cannot be used or another process has it, Unavailable if it stays locked.
+        The event loop is blocked while a log left by a crash is replayed, so open the store before serving. Raises
+        StorageFailed, naming the path, if the file cannot be used or another process owns it, and Unavailable if it
+        stays locked.
+
+        Args:
+            path: The file, which is created if it doesn't exist; None for a store in memory.
+            clock: Returns Unix seconds.
         """
         if path is not None:
             return cls._open_file(path, settings, clock)
@@ -142,7 +149,7 @@ class SqliteStorage:
             raise
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> list[Facts]:
-        """See SnapshotReader. About 90 reads that find little are answered without an await."""
+        """See SnapshotReader; about 90 reads that find little are answered without an await."""
         facts = await self._entities.read(tenant, snapshot, reads)
         await self._feed.ensure_kept(tenant, snapshot)
         return facts
@@ -187,7 +194,7 @@ class SqliteStorage:
         return Head(self._commit_range.snapshot_at(self._commit_range.head), self._schemas.latest_version(tenant))
 
     async def collect_garbage(self, window_s: float) -> CollectionReport:
-        """See Storage. Cancelled or failed half way it leaves expired rows for the next pass, nothing else."""
+        """See Storage; if it is cancelled or fails, it only leaves expired rows for the next pass."""
         until_us = microseconds(self._clock() - window_s)
         horizon = await self._writer.run(
             partial(changes.raise_horizon, until_us=until_us), publish=self._commit_range.publish_horizon
@@ -199,19 +206,23 @@ class SqliteStorage:
         return CollectionReport(Snapshot.at_commit(horizon), tuples_removed, attributes_removed)
 
     async def erase(self, erasure: Erasure, deletion: Snapshot, *, author: Author = UNKNOWN_AUTHOR) -> None:
-        """See Storage. Also rewrites the file, whose free space and log still have the bytes; writes wait for that."""
+        """See Storage.
+
+        This also rewrites the file, whose free space and log still contain the erased bytes. Writes wait meanwhile.
+        """
         number = deletion.xmax - 1
         if not erasure.is_dry_run:
             self._commit_range.announce_deletion(number)
         await SubjectEraser(self._runner, erasure, number).erase(author, set_number="number = $2")
         try:
             if self._ownership is not None and not erasure.is_dry_run:
-                await self._writer.rewrite_file()  # even if nothing was found: an earlier attempt may have ended here
+                # Even if nothing was found: an earlier attempt may have removed the rows and then failed here.
+                await self._writer.rewrite_file()
         except (StorageFailed, Unavailable) as error:
             erasure.report.remaining.append(f"the free space of the database file has the id: {error}; erase again")
 
     async def ping(self) -> None:
-        """See Storage. Waits for its turn among the writes."""
+        """See Storage; it waits in the writer thread's queue."""
         self._writer.ensure_open()
         if self._ownership is not None:
             self._ownership.ensure_in_place()
@@ -222,6 +233,7 @@ class SqliteStorage:
         """See Storage."""
         self._reader.close()
         self._notifier.close()
+        # Closing runs in a shielded task of its own, so that it finishes even if the caller is cancelled.
         self._closing = self._closing or asyncio.create_task(self._finish_writes())
         await asyncio.shield(self._closing)
 

@@ -26,11 +26,15 @@ class SqliteTimedScanner:
     async def scan(
         self, tenant: str, snapshot: Snapshot, relation: TypedRelation, *, since: Snapshot | None = None
     ) -> AsyncGenerator[Sequence[TimedPair]]:
-        """See ``IndexedStore.scan_timed``. Raises as ``CommitRange.number_of`` and ``Reader``."""
+        """See ``IndexedStore.scan_timed``.
+
+        Raises as ``CommitRange.number_of`` and ``Reader``.
+        """
 
         async def fetch(statement: str, more: Sequence[object]) -> Sequence[Row]:
             return self._reader.rows(statement.replace("$", "?"), (None, tenant, *relation, *more))
 
+        # Called only to validate the snapshot.
         self._commit_range.number_of(snapshot)
         known = 0 if since is None else since.xmax - 1
         scan, after = (_RECENT, [(known + 1) * ROWS_PER_COMMIT - 1]) if known else (OF_SCHEDULE, [])

@@ -37,7 +37,10 @@ class SqliteTimeReader:
         self._commit_range = commit_range
 
     async def snapshot_at(self, time: datetime) -> Snapshot:
-        """See TimeReader. Commits are searched by number, in which their times ascend while the clock is right."""
+        """See TimeReader.
+
+        This is a binary search by commit number, which relies on the clock not having been set back.
+        """
         time_us = (time - _EPOCH) // timedelta(microseconds=1)
         # The commit ``low`` is assumed to be old enough, and ``high`` is too young.
         low = self._commit_range.horizon
@@ -49,12 +52,13 @@ class SqliteTimeReader:
                 low = number
             else:
                 high = middle
+        # The search never tests the horizon itself, which may be too young as well.
         if low == self._commit_range.horizon:
             self._ensure_kept(low, time, time_us)
         return self._commit_range.snapshot_at(low)
 
     async def time_of(self, snapshot: Snapshot) -> datetime | None:
-        """See TimeReader. Raises as ``CommitRange.number_of``."""
+        """See TimeReader; raises as ``CommitRange.number_of``."""
         number = self._commit_range.number_of(snapshot)
         rows = self._reader.rows(_NEXT_COMMIT, (number,)) if number else ()
         return _time_of(rows[0][1]) if rows else None
@@ -62,7 +66,7 @@ class SqliteTimeReader:
     async def stored_since(
         self, tenant: str, snapshot: Snapshot, facts: Sequence[RelationTuple | Attribute]
     ) -> list[StoredSince | None]:
-        """See TimeReader. Raises as ``CommitRange.number_of``."""
+        """See TimeReader; raises as ``CommitRange.number_of``."""
         number = self._commit_range.number_of(snapshot)
         found: list[StoredSince | None] = []
         for start in range(0, len(facts), _FACTS_PER_TURN):
@@ -94,7 +98,7 @@ def _times_of(
 
 
 def _time_of_commit(execute: Execute, number: int) -> StoredSince | None:
-    """When a commit was made; if it has been collected, the next time on record."""
+    """Return when a commit was made; if it has been collected, the next time on record."""
     for statement in (_NEXT_HOUR, _NEXT_COMMIT):
         for found, created_at_us in execute(statement, (number,)).fetchall():
             return StoredSince(_time_of(created_at_us), is_at_latest=found != number)

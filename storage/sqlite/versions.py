@@ -1,6 +1,6 @@
 """Reads heads and row versions of the embedded store.
 
-The head comes from the commit_range in memory. The file may be ahead of it, so every statement is bounded by the head.
+The head comes from the ``CommitRange`` in memory. The file may be ahead of it, so every read is bounded by the head.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from ringward.storage.versions import (
 _ROWS_PER_STATEMENT = 500  # about a millisecond
 _CHANGES_PER_STATEMENT = 2 * MAX_CHANGED_ROWS  # a head read stops after the first
 _ROWS_PER_COUNT = 2000
-_MAX_COMMITS_BETWEEN = 1000  # two heads; beyond that, any tenant may have changed
+_MAX_COMMITS_BETWEEN = 1000  # between two heads; beyond that, any tenant may have changed
 
 _CHANGED_TENANTS = """
 SELECT tenant FROM commits WHERE number > ? AND number <= ?
@@ -50,7 +50,10 @@ _SCHEMA_VERSION = "SELECT version FROM schemas WHERE tenant = ? AND sequence <= 
 
 
 class _Statements:
-    """The statements for one table. ?1 is the tenant; ?2 is the commit to read at, except in ``count``."""
+    """The statements for one table.
+
+    In each, ?1 is the tenant. ?2 is the commit to read at, except in ``count``.
+    """
 
     def __init__(self, table: Table) -> None:
         name = table.name
@@ -83,7 +86,10 @@ _TABLES = _TUPLES, _ATTRIBUTES = _Statements(TUPLES), _Statements(ATTRIBUTES)
 
 
 class SqliteVersionReader:
-    """Implements ``VersionReader``. Each opening begins a new timeline, since the file may have been replaced."""
+    """Implements ``VersionReader``.
+
+    Each opening of the file begins a new timeline, since the file may have been replaced.
+    """
 
     def __init__(
         self, reader: Reader, commit_range: CommitRange, feed: SqliteChangeReader, clock: Callable[[], float]
@@ -100,11 +106,13 @@ class SqliteVersionReader:
         tenants: Mapping[str, Snapshot | None],
         due: Mapping[str, float] = NONE_DUE,  # noqa: ARG002 - its indexes keep no entries of applied transitions
     ) -> StoreUpdate:
-        """See VersionReader. Reads nothing from the file if nothing was committed and no tenant is asked for."""
+        """See VersionReader; it reads nothing from the file if nothing was committed and no tenant is asked for."""
         self._reader.ensure_open()
+        # Commit numbers of another timeline may mean other commits, so no changes are reported for them.
         if previous and previous.timeline != self._timeline:
             previous = None
             tenants = dict.fromkeys(tenants)
+        # The file was ahead of the head. The writer thread publishes right after COMMIT, so retry shortly.
         while (update := await self._try_head(previous, tenants)) is None:  # noqa: ASYNC110 - waits for a thread
             await asyncio.sleep(0.001)
         return update
@@ -130,6 +138,7 @@ class SqliteVersionReader:
             while True:
                 rows = self._reader.rows(table.page, (_or_null(tenant), number, types.end, *after))
                 await self._ensure_complete(tenant, snapshot)
+                # The statement also returns rows of later commits, so that its cost stays bounded. Drop them here.
                 for page in VersionPage.split(_versions_in(table, [row for row in rows if row[-3] <= number]), size):
                     yield page
                 if len(rows) < _ROWS_PER_STATEMENT:
@@ -187,7 +196,10 @@ class SqliteVersionReader:
         self._commit_range.ensure_readable(snapshot.xmax - 1)
 
     async def _try_head(self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]) -> StoreUpdate | None:
-        """Return None if rows may have been removed, or times applied, by a commit that the head does not show."""
+        """Try to read a head; return None if the file has changes that make it inconsistent.
+
+        Those are rows that were removed, or times that were applied, by a commit that the head does not show yet.
+        """
         horizon = self._commit_range.horizon
         number, schema = self._commit_range.state
         position = f"{number}:{schema}:{horizon}"
@@ -202,36 +214,46 @@ class SqliteVersionReader:
             changed = self._changed_tenants(previous, number, schema) if previous else None
         updates = {}
         for tenant, since in tenants.items():
+            # A name that is not valid Unicode can't be stored, so that tenant is empty.
             if _or_null(tenant) is None:
                 updates[tenant] = TenantUpdate("", 0, Versions() if since else None)
                 continue
             versions = self._reader.rows(_SCHEMA_VERSION, (tenant, schema))
             changes = None
             has_gap = False
+            # A snapshot that is expired or foreign gets no changes, and does not fail the read for the other tenants.
             with suppress(SnapshotExpired, InvalidRequest):
                 if since and head.snapshot.covers(since):
                     changes = await self._changes(tenant, self._commit_range.number_of(since), number)
                     has_gap = changes is None
             ((due_at,),) = self._reader.rows(NEXT_DUE, (tenant,))
-            ((timed_by,),) = self._reader.rows(TIMED_BY, (tenant,))  # second, so that it reveals a commit between
+            # Read second, so that a transition that is committed between the two reads shows up here.
+            ((timed_by,),) = self._reader.rows(TIMED_BY, (tenant,))
             deleted_by = self._feed.deletion_after(tenant, horizon)
+            # The schedule and the deletions are read as they are now, which may be after the head.
             if max(deleted_by, timed_by or 0) > number:
                 return None
             version = versions[0][0] if versions else ""
             updates[tenant] = TenantUpdate(version, deleted_by, changes, due_at or inf, timed_by or 0, has_gap)
+        # If the horizon has moved meanwhile, the record of a deletion may have been collected before it was read.
         return StoreUpdate(head, changed, updates, self._clock()) if horizon == self._commit_range.horizon else None
 
     def _changed_tenants(self, previous: StoreHead, number: int, schema: int) -> Collection[str] | None:
+        """Return the tenants that changed since a previous head; None if any may have."""
         first, first_schema, _ = map(int, previous.position.split(":"))
         if first < self._commit_range.horizon or number - first + schema - first_schema > _MAX_COMMITS_BETWEEN:
             return None
         rows = self._reader.rows(_CHANGED_TENANTS, (first, number, first_schema, schema))
-        if schema != first_schema and self._commit_range.deletion > number:  # it may have removed the new schemas
+        # A deletion of a tenant after the head may have removed the new schemas, by which that tenant would be found.
+        if schema != first_schema and self._commit_range.deletion > number:
             return None
         return {tenant for (tenant,) in rows}
 
     async def _changes(self, tenant: str, first: int, last: int) -> Versions | None:
-        """Return the changes after one commit up to another; None if there are too many. Raises SnapshotExpired."""
+        """Return the changes after one commit up to another; None if there are too many.
+
+        Raises SnapshotExpired.
+        """
         numbers = self._feed.numbers_between(tenant, first, last, MAX_CHANGED_ROWS + 1) if first < last else ()
         if not numbers:
             return Versions()
@@ -252,7 +274,10 @@ class SqliteVersionReader:
         return Versions(tuple(tuples), tuple([row for each in found for row in each.attributes]))
 
     async def _pass_gap(self, tenant: str, gap: Gap, take: Callable[[Versions], bool]) -> bool:
-        """Pass on the changes of a gap; False as soon as ``take`` returns that. Raises SnapshotExpired."""
+        """Pass the changes of a gap to ``take``; stop and return False as soon as it returns False.
+
+        Raises SnapshotExpired.
+        """
         done = first = self._commit_range.number_of(gap.since)
         last = self._commit_range.number_of(gap.until.snapshot)
         while numbers := self._feed.numbers_between(tenant, done, last, _ROWS_PER_STATEMENT):
@@ -265,12 +290,18 @@ class SqliteVersionReader:
     async def _pass_changes(
         self, tenant: str, numbers: Sequence[int], *, first: int, last: int, take: Callable[[Versions], bool]
     ) -> bool:
-        """Pass on the changes of some commits between two others; False as soon as ``take`` returns that."""
+        """Pass the changes of some commits to ``take``; stop and return False as soon as it returns False.
+
+        Args:
+            numbers: The commits, which lie after ``first`` and up to ``last``.
+        """
         is_complete = False
 
         def steps_of(execute: Execute) -> Iterator[int]:
             nonlocal is_complete
             for number, table in product(numbers, _TABLES):
+                # Of the expired rows, read only those created up to ``first``: later ones are found as created rows,
+                # and each version must be passed once.
                 for statement, start, end in ((table.created, number, number + 1), (table.expired, 0, first + 1)):
                     after = start * ROWS_PER_COMMIT - 1
                     while True:

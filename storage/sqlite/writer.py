@@ -19,10 +19,14 @@ T = TypeVar("T")
 
 
 class SqliteWriter:
-    """Owns the writer thread and its connection. The first write starts the thread, ``stop`` ends it.
+    """Owns the writer thread and its connection.
 
-    A caller that is cancelled while it waits withdraws a transaction that has not begun. One that has begun is finished
-    by the thread, so the store is never left inside it.
+    The first write starts the thread, and ``stop`` ends it. If a caller is cancelled, its transaction is dropped unless
+    it has begun. One that has begun is finished by the thread, so the connection is never left inside it.
+
+    Args:
+        gate: The connection's lock.
+        ensure_in_place: Raises if the file has been removed or replaced.
     """
 
     def __init__(
@@ -46,9 +50,11 @@ class SqliteWriter:
     async def run(self, work: Callable[[sqlite3.Connection], T], *, publish: Callable[[T], object] | None = None) -> T:
         """Run ``work`` in a transaction, and return its result once everything it changed is durable.
 
-        If work raises, all of it is undone. publish gets the result right after COMMIT, on the writer thread, even if
-        the caller has gone. Raises Unavailable or StorageFailed (DATASTORE), also if the file has been removed, and
-        LimitExceeded at once if too many writes are waiting.
+        If ``work`` raises, the transaction is rolled back. Raises Unavailable or StorageFailed (DATASTORE), also if the
+        file has been removed, and LimitExceeded at once if too many writes are waiting.
+
+        Args:
+            publish: Called with the result right after COMMIT, on the writer thread, even if the caller has left.
         """
         self.ensure_open()
         if not self._places.acquire(blocking=False):
@@ -59,7 +65,10 @@ class SqliteWriter:
             return await asyncio.wrap_future(job)
 
     async def rewrite_file(self) -> None:
-        """Rebuild the file and empty its log, so that no bytes of deleted rows are left. Raises as ``run``."""
+        """Rebuild the file and empty its log, so that no bytes of deleted rows are left.
+
+        Raises as ``run``.
+        """
         self.ensure_open()
         await asyncio.wrap_future(self._thread.submit(self._rewrite_file))
 
@@ -69,7 +78,7 @@ class SqliteWriter:
             raise Unavailable("the store is closed", ErrorCode.DATASTORE)
 
     async def stop(self, release: Callable[[], None]) -> None:
-        """Finish what was submitted, run ``release`` on the thread, and end the thread. Idempotent.
+        """Finish what was submitted, run ``release`` on the thread, and end the thread; idempotent.
 
         If the caller is cancelled, the thread still does all of it.
         """
