@@ -73,12 +73,11 @@ class RestChecks:
     def __call__(self, exchange: Exchange) -> Coroutine[Any, Any, None] | None:
         """Begin a call. Returns a coroutine if the call must wait before it can be parsed."""
         request = exchange.request
-        if (
-            not request.is_complete
-            or len(request.body) > self._max_bytes
-            or self.limits.is_over
-            or (caller := self._route.admission.known_caller(request)) is None
-        ):
+        # Only a small, complete request of a known caller can do without a task.
+        if not request.is_complete or len(request.body) > self._max_bytes or self.limits.is_over:
+            return self._in_task(exchange)
+        caller = self._route.admission.known_caller(request)
+        if caller is None:
             return self._in_task(exchange)
         tenant = ""
         if self._route.admission.overload.is_busy:

@@ -177,7 +177,10 @@ class HttpConnection(asyncio.Protocol):
         )
         if wanted != self._is_reading and not self.transport.is_closing():
             self._is_reading = wanted
-            (self.transport.resume_reading if wanted else self.transport.pause_reading)()
+            if wanted:
+                self.transport.resume_reading()
+            else:
+                self.transport.pause_reading()
 
     def close_when_silent(self, silent_s: float) -> None:
         """Close once the connection has been without a request for this long."""

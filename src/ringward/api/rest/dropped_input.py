@@ -47,7 +47,9 @@ def refuse_filters_in_query(rpc: str, query: bytes, request: Message) -> None:
     if rpc not in RESTRICTIONS:
         return
     for name, value in _parameters(query):
-        if value.lower() not in ("false", "0") and (restriction := _lost_restriction(rpc, name, request)):
+        if value.lower() in ("false", "0"):
+            continue
+        if restriction := _lost_restriction(rpc, name, request):
             advice = f"send {restriction.field!r} in the body" if restriction.field else _advice(rpc, restriction)
             raise InvalidRequest(f"the query string has {name!r}, but this call reads only its JSON body; {advice}")
 

@@ -58,8 +58,10 @@ def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *
             continue
         if is_strict:
             raise InvalidRequest(f"{place} has no field {name[:100]!r}{_suggestion(name, message)}")
-        if (meant := misspelt_field(name, names, message)) and "context" in place + meant.field:
-            raise meant.error(name, place)  # subjects and values also occur outside of contexts
+        meant = misspelt_field(name, names, message)
+        # Subjects and values also occur outside of contexts, where a misspelling is not refused.
+        if meant and "context" in place + meant.field:
+            raise meant.error(name, place)
 
 
 @cache

@@ -47,7 +47,9 @@ def restriction_named(rpc: str, path: str) -> RestrictingField | None:
     """The restriction of an RPC that a name stands for, by its whole path or else by its last part."""
     restrictions = RESTRICTIONS[rpc]
     for name in dict.fromkeys((path, path.replace(".", "_"), path.rpartition(".")[2])):
-        if (found := _pattern(rpc).fullmatch(key_of(name))) and found.lastindex:
+        found = _pattern(rpc).fullmatch(key_of(name))
+        if found and found.lastindex:
+            # The pattern has two groups for each restriction; see _pattern.
             return restrictions[(found.lastindex - 1) % len(restrictions)]
     return None
 

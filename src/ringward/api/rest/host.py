@@ -150,7 +150,9 @@ class _HttpRouter:
 
     def _match(self, method: str, path: str) -> tuple[_RpcRoute, PathFields] | None:
         for route in self._routes:
-            if route.method == method and (found := route.pattern.match(path)):
+            if route.method != method:
+                continue
+            if found := route.pattern.match(path):
                 return route, tuple(found.groupdict().items())
         return None
 
@@ -171,7 +173,10 @@ class _HttpRouter:
     def _missing_tenant(self, method: str, path: str) -> str:
         """A message that names the right path, if this one lacks only its tenant; else empty."""
         found = _WITHOUT_TENANT.fullmatch(path)
-        if found is None or self._match(method, example := f"/v1/tenants/{DEFAULT_TENANT}/{found[1]}") is None:
+        if found is None:
+            return ""
+        example = f"/v1/tenants/{DEFAULT_TENANT}/{found[1]}"
+        if self._match(method, example) is None:
             return ""
         return f"{path} names no tenant: use /v1/tenants/{{tenant_id}}/{found[1]}, such as {example}"
 

@@ -64,7 +64,8 @@ def from_json(body: bytes, kind: type[M], *, is_strict: bool = False, dropped: l
     """
     message = kind()
     dropped = [] if dropped is None else dropped
-    if not (body := _without_bom(body)):
+    body = _without_bom(body)
+    if not body:
         return message
     read = _load(body)
     if fill_plain(message, read, is_strict=True):

@@ -53,7 +53,9 @@ def _message_printer(descriptor: Descriptor, built: dict[Descriptor, Printer]) -
 
     built[descriptor] = print_message  # before its fields, since a type may contain itself
     for field in sorted(descriptor.fields, key=lambda field: field.has_presence):
-        label, print_field = printers[field] = f'"{field.name}":', _field_printer(field, built)
+        label = f'"{field.name}":'
+        print_field = _field_printer(field, built)
+        printers[field] = label, print_field
         if not field.has_presence:
             defaults[field] = label + print_field(() if field.is_repeated else field.default_value)
         elif field.message_type is not None and field.containing_oneof is None:

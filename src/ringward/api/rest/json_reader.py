@@ -75,7 +75,8 @@ class _FillBuilder:
 
     def _for_field(self, field: FieldDescriptor) -> _Fill:
         held = field.message_type
-        if held is not None and (map_value := map_value_of(field)) is not None:
+        map_value = map_value_of(field)
+        if held is not None and map_value is not None:
             has_string_keys = held.fields_by_name["key"].type == FieldDescriptor.TYPE_STRING
             return self._for_map(map_value) if has_string_keys else _refuse
         if field.is_repeated:

@@ -121,13 +121,18 @@ class HttpListener:
                     self._accept(group)
             except BlockingIOError:
                 continue
-            except OSError:  # mostly for want of files
-                await asyncio.sleep(0 if self._connections.close_longest_idle() else _ACCEPT_PAUSE_S)
+            except OSError:
+                # Usually the process is out of file descriptors, and closing an idle connection frees one.
+                has_closed_one = self._connections.close_longest_idle()
+                await asyncio.sleep(0 if has_closed_one else _ACCEPT_PAUSE_S)
 
     def _accept(self, group: asyncio.TaskGroup) -> None:
         connection, _ = self._socket.accept()
         connection.setblocking(False)
-        if len(self._connections) < self._most or self._connections.close_longest_idle():
+        has_room = len(self._connections) < self._most
+        if not has_room:
+            has_room = self._connections.close_longest_idle()
+        if has_room:
             self._open(connection, group)
         else:
             connection.close()

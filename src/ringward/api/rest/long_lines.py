@@ -47,7 +47,9 @@ class LongLines:
     async def line_for(self, request: HttpRequest, response: LargeResponse) -> bytearray:
         """Return the line of a response, which is handed over. It counts for as long as anything refers to it."""
         key = response.kind, response.raw
-        line = self._lines.get(key) or await self._printing.join(key, partial(self._print, key))
+        line = self._lines.get(key)
+        if not line:
+            line = await self._printing.join(key, partial(self._print, key))
         line.requests.add(request)
         response.hand_over()
         return line

@@ -131,8 +131,10 @@ class HttpServer:
 
     def _finish(self, request: HttpRequest, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
-            log.error("an HTTP request failed", path=request.path, exc_info=error)
+        if not task.cancelled():
+            error = task.exception()
+            if error is not None:
+                log.error("an HTTP request failed", path=request.path, exc_info=error)
         request.abort()
 
 

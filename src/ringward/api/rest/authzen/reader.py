@@ -55,7 +55,9 @@ class Fields(NamedTuple):
     def require_valid(self, answer: JsonObject) -> None:
         """Raise Unanswerable, with this negative answer, for a name or id that nothing stored can have."""
         for field, text, fault_of in zip(self._fields, self, _FAULTS, strict=True):
-            if text is not None and (fault := fault_of(text)):
+            if text is None:
+                continue
+            if fault := fault_of(text):
                 raise Unanswerable(InvalidRequest(f"{field.replace('_', '.')}: {fault}"), answer)
 
     @property
@@ -117,7 +119,8 @@ def check_spelling(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBE
         _refuse_misspelt(request, _CONTEXT, "the request")
         warn_of_unknown(request, known)
     for part, members in _PART_MEMBERS.items():
-        if type(holder := request.get(part)) is dict and not members.issuperset(holder):
+        holder = request.get(part)
+        if type(holder) is dict and not members.issuperset(holder):
             _refuse_misspelt(holder, _PROPERTIES, part)
             warn_of_unknown(holder, members, f"{part}.")
 
@@ -137,7 +140,8 @@ def context_of(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBERS) 
         data = _plain(expect(given, dict, "context"), "context")
     for part in PARTS:
         holder = request.get(part)
-        if isinstance(holder, dict) and (given := holder.get("properties")) is not None:
+        given = holder.get("properties") if isinstance(holder, dict) else None
+        if given is not None:
             place = f"{part}.properties"
             data.update({f"{part}_{name}": value for name, value in _plain(expect(given, dict, place), place).items()})
     return Context(data=data) if data else NO_CONTEXT

@@ -74,7 +74,8 @@ def search_of(request: JsonObject, tenant: str, *, searched: str) -> SearchReque
     page = optional(request.get("page"), dict, "page")
     warn_of_unknown(page, ("token", "limit"), "page.")
     wanted = "name" if searched == "action" else "id"
-    if isinstance(part := request.get(searched), dict) and part.get(wanted):
+    part = request.get(searched)
+    if isinstance(part, dict) and part.get(wanted):
         hint = "it does not restrict a search; use the endpoint evaluation to ask about one"
         warn_ignored("AuthZEN", "the member", hint, name=f"{searched}.{wanted}")
     token = optional(page.get("token"), str, "page.token")
