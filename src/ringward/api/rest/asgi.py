@@ -13,7 +13,10 @@ from ringward.api.rest.request import ClientLeft, HttpHandler, HttpRequest, enco
 
 
 def asgi_handler(app: ASGIApp) -> HttpHandler:
-    """A handler that runs the application. A response is sent once it is complete, so it cannot be a stream."""
+    """Return a handler that runs an ASGI application.
+
+    A response is sent only once it is complete, so it cannot be a stream.
+    """
     return partial(_run, app)
 
 

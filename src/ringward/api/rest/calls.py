@@ -48,7 +48,11 @@ _PLAIN_PATH = re.compile(r"(/(\w[\w-]*|\{\w+\}))+")
 
 
 class HttpCall(ABC):
-    """Serves the calls of a route with one response, each in a task. name: that of its row in the table of roles."""
+    """Serves the calls of a route with one response, each in a task.
+
+    Args:
+        name: The route's key in the table of roles.
+    """
 
     def __init__(self, name: str, context: HttpCallContext, observation: Observation) -> None:
         self._name = name
@@ -62,14 +66,14 @@ class HttpCall(ABC):
                 body, headers = await self._answer(exchange)
             except ClientLeft:
                 record.failed(StatusCode.CANCELLED)
-            except Exception as error:  # the edge: see ErrorResponse.of
+            except Exception as error:  # also bugs, which ErrorResponse.of logs
                 exchange.refuse(error, self._name, record)
             else:
                 exchange.respond(body, headers=headers)
 
     @abstractmethod
     async def _answer(self, exchange: Exchange) -> tuple[bytes, Metadata]:
-        """The body and the headers of the response."""
+        """Return the body and the headers of the response."""
 
 
 class UnaryCall(HttpCall):
@@ -113,7 +117,7 @@ class StreamCall:
             except ClientLeft:
                 record.failed(StatusCode.CANCELLED)
                 return
-            except Exception as error:  # the edge: see ErrorResponse.of
+            except Exception as error:  # also bugs, which ErrorResponse.of logs
                 refusal = ErrorResponse.of(error, self._endpoint.rpc.name)
                 record.failed(code_of(error), error)
                 exchange.begin(refusal.http_status, refusal.headers.items())
@@ -126,7 +130,7 @@ class StreamCall:
 
 
 class _Lines:
-    """Sends into one response, a line for each message."""
+    """A ``ResponseStream`` that sends each message as a line of one HTTP response."""
 
     def __init__(self, exchange: Exchange, long_lines: LongLines) -> None:
         self._exchange = exchange
@@ -144,7 +148,11 @@ class _Lines:
 
 @dataclass(frozen=True, slots=True)
 class HttpCallContext:
-    """What all calls share. max_message_bytes: the most a body may have."""
+    """The objects that all calls of a listener share.
+
+    Attributes:
+        max_message_bytes: The limit on the size of a body.
+    """
 
     admission: AdmissionControl
     limits: TimeLimits
@@ -152,7 +160,7 @@ class HttpCallContext:
     long_lines: LongLines
 
     def opened(self, exchange: Exchange, rpc: Rpc, binding: Binding) -> AbstractAsyncContextManager[Message]:
-        """``admitted`` for the request of an RPC."""
+        """Return the ``admitted`` context for the request of an RPC."""
         parse = partial(parse_request, rpc, exchange.path_fields, query=exchange.request.query)
         return self.admitted(exchange, rpc.name, parse, has_body=binding.has_body)
 
@@ -160,11 +168,10 @@ class HttpCallContext:
     async def admitted(
         self, exchange: Exchange, name: str, parse: Callable[[bytes], T], *, has_body: bool = True
     ) -> AsyncIterator[T]:
-        """The parsed request of a call, which goes on while the context lasts.
+        """Admit a call, read and parse its body, and yield the request; the call lasts as long as the block.
 
-        Raises the AuthzError by which the call is turned away before its body is read; InvalidRequest or LimitExceeded
-        for what is no request, or has a header that cannot be read; and at any time ClientLeft, DeadlineExceeded, or
-        Unavailable when the node stops.
+        Raises the errors of admission before the body is read; InvalidRequest or LimitExceeded for a body or a header
+        that cannot be read; and at any time ClientLeft, DeadlineExceeded, or Unavailable when the node stops.
         """
         call = CallOrigin(name, exchange.request.header("authorization"), exchange.tenant, exchange.timeout_s())
         async with self.limits.limited(call.left_s) as limit, self.admission.admitted(call):
@@ -173,10 +180,12 @@ class HttpCallContext:
                 body = await exchange.read_body(self.max_message_bytes, reservation) if has_body else b""
                 await reservation.wait_to_parse()
                 request = await aside(parse, body, size_bytes=len(body))
+                # Free the body now: this frame lives as long as the call, which may be a stream.
                 del body
                 warn_of_head(name, exchange.request)
                 if not has_body and exchange.request.declared_bytes > len("{}"):
                     warn_ignored(name, "the body", "this call reads only its path")
+                # A disconnect before this point found no callback to call.
                 if exchange.request.is_disconnected:
                     raise ClientLeft("before it was answered")
                 exchange.request.on_disconnect = lambda: limit.cancel(ClientLeft("before it was answered"))
@@ -188,14 +197,18 @@ class HttpCallContext:
 
 
 def parse_request(rpc: Rpc, fields: PathFields, body: bytes, *, query: bytes = b"") -> Message:
-    """The message of a JSON body, overruled by the fields in the path. Raises InvalidRequest."""
+    """Parse a JSON body into a request, and overwrite its fields with those of the path.
+
+    Raises InvalidRequest.
+    """
     # Dropping a misspelt "without" or "at" would explain another question than the one that was meant.
     is_strict = rpc.writes or rpc.request_type in (ExplainRequest, CountRelationshipsRequest)
     dropped: list[DroppedField] = []
     try:
         request = from_json(body, rpc.request_type, is_strict=is_strict, dropped=dropped)
     except InvalidRequest:
-        if is_strict:  # this error names the right field, even if it is at another level
+        # Prefer the error for a dropped filter: it names the right field, even if that is at another level.
+        if is_strict:
             refuse_dropped_filters(rpc.name, dropped, rpc.request_type())
         raise
     if query:
@@ -211,9 +224,9 @@ def parse_request(rpc: Rpc, fields: PathFields, body: bytes, *, query: bytes = b
 
 
 async def aside(convert: Callable[[T], R], value: T, *, size_bytes: int) -> R:
-    """What the function makes of the value, computed on a thread if it is large.
+    """Apply a function to a value, on a thread if the value is large.
 
-    JSON is read at some 3 MB/s and written at 8: the loop would stand still for 15 ms per 100 kB, and the node with it.
+    JSON is read at some 3 MB/s and written at 8, so it would block the event loop for 15 ms per 100 kB.
     """
     if size_bytes <= _BY_THE_WAY_BYTES:
         return convert(value)
@@ -223,8 +236,9 @@ async def aside(convert: Callable[[T], R], value: T, *, size_bytes: int) -> R:
 class Binding(NamedTuple):
     """One way to call an RPC over HTTP.
 
-    path: a template like ``/v1/tenants/{tenant_id}/watch``; what stands in braces are fields of the request.
-    has_body: the body is the request, and the fields in the path overrule it; else there are those fields alone.
+    Attributes:
+        path: A template like ``/v1/tenants/{tenant_id}/watch``, with fields of the request in braces.
+        has_body: Whether the body is the request, which the fields in the path override. Otherwise only those are set.
     """
 
     method: str
@@ -233,7 +247,10 @@ class Binding(NamedTuple):
 
     @classmethod
     def of(cls, rpc: MethodDescriptor) -> Binding:
-        """The binding of an RPC. Raises NotImplementedError for what the contract does not use: it would be a hole."""
+        """Return the binding of an RPC.
+
+        Raises NotImplementedError for a kind of binding that the contract does not use, rather than ignoring it.
+        """
         rule = rpc.GetOptions().Extensions[annotations_pb2.http]
         method = rule.WhichOneof("pattern")
         path = getattr(rule, method) if method else ""

@@ -30,8 +30,10 @@ _MAX_NESTED = 16  # objects and lists in a cached request: two bytes of JSON eac
 class RestChecks:
     """Serves the calls of a route whose handler is a ``CheckHandler``.
 
-    parse: validates a body, and raises AuthzError. json_of: the body for what the handler encodes. in_task: serves the
-    calls that must wait before they can be parsed.
+    Args:
+        parse: Parses and validates a body; raises AuthzError.
+        json_of: Converts what the handler encodes to the body of the response.
+        in_task: Serves the calls that must wait before they can be parsed.
     """
 
     def __init__(
@@ -53,7 +55,7 @@ class RestChecks:
 
     @staticmethod
     def of(endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation) -> RestChecks:
-        """The calls of Check or BulkCheck."""
+        """Return the handler for the endpoint of a check."""
         rpc = endpoint.rpc.name
         handler = endpoint.handler
         assert isinstance(handler, CheckHandler)
@@ -71,7 +73,7 @@ class RestChecks:
         )
 
     def __call__(self, exchange: Exchange) -> Coroutine[Any, Any, None] | None:
-        """Begin a call. Returns a coroutine if the call must wait before it can be parsed."""
+        """Begin a call; return a coroutine if it must wait before it can be parsed."""
         request = exchange.request
         # Only a small, complete request of a known caller can do without a task.
         if not request.is_complete or len(request.body) > self._max_bytes or self.limits.is_over:
@@ -84,7 +86,7 @@ class RestChecks:
             try:
                 tenant, _, _ = flow = flow_of(self._route.rpc, caller, exchange.tenant, exchange.timeout_s())
             except InvalidRequest:
-                return self._in_task(exchange)  # which refuses it
+                return self._in_task(exchange)  # the task reports the bad Grpc-Timeout header
             if self._route.is_overloaded(flow, caller):
                 exchange.send_refusal(OVERLOADED)
                 return None
@@ -92,7 +94,10 @@ class RestChecks:
         return None
 
     def read(self, exchange: Exchange) -> CheckRequest:
-        """Parse and validate a request; small ones are cached, as in ``RequestReader``. Raises InvalidRequest."""
+        """Parse and validate a request; small ones are cached, as in ``RequestReader``.
+
+        Raises InvalidRequest.
+        """
         warn_of_head(self._route.rpc, exchange.request)
         body = bytes(exchange.request.body)
         fields = exchange.path_fields

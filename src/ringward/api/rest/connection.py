@@ -37,10 +37,13 @@ _MIN_POLL_S = 0.001
 
 
 class KeepAlive(NamedTuple):
-    """How long connections are kept.
+    """How long connections are kept open.
 
-    idle_timeout_s: between two requests. age_s: after about this time the next response says ``Connection: close``, so
-    that a client that never pauses resolves the server's name again. is_draining: responses say so too if it is true.
+    Attributes:
+        idle_timeout_s: The longest pause between two requests.
+        age_s: After about this time the next response says ``Connection: close``, so that a client that never pauses
+            resolves the server's name again.
+        is_draining: While this returns true, responses say so too.
     """
 
     idle_timeout_s: float = HTTP_IDLE_TIMEOUT_S
@@ -49,7 +52,14 @@ class KeepAlive(NamedTuple):
 
 
 class HttpConnection(asyncio.Protocol):
-    """One client's connection. handle: begins to answer a request. writable: clear while the send buffer is full."""
+    """One client's connection.
+
+    Args:
+        handle: Begins to answer a request.
+
+    Attributes:
+        writable: Cleared while the send buffer is full.
+    """
 
     transport: asyncio.Transport
 
@@ -77,7 +87,7 @@ class HttpConnection(asyncio.Protocol):
 
     @property
     def is_abandoned(self) -> bool:
-        """True if it timed out and only waits for the client to confirm the end of TLS, which idle clients don't."""
+        """Whether it has timed out and only waits for the client to confirm the end of TLS, which idle ones don't."""
         return self._has_timed_out and not self.transport.can_write_eof()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -105,6 +115,7 @@ class HttpConnection(asyncio.Protocol):
         """Parse, then begin the next request."""
         self._active_at_s = self._loop.time()
         if self._linger_until_s is not None:
+            # The last response is sent, so discard the data.
             self._close_at(min(self._active_at_s + CLOSING_TIMEOUT_S, self._linger_until_s))
             return
         try:
@@ -115,14 +126,16 @@ class HttpConnection(asyncio.Protocol):
         if self._queued or self._answering is not None or self._refusal is not None:
             self._advance()
         elif self._is_idle != self._parser.is_between_requests:
+            # A head has begun, or a skipped body has ended. Switch the timeout only then, so that a client cannot
+            # extend it by sending its head byte by byte.
             self._await_request()
 
     def eof_received(self) -> bool:
         """Keep the connection for the response to a complete request; asyncio cannot do that with TLS.
 
-        A client that has left looks the same as one that only sends no more. Its call must end at once, or a grant that
-        it has given up could land after its revocation. So it is sent a byte, which a closed socket answers with a
-        reset. In case that is lost, the response has little time.
+        A client that has closed its socket looks the same as one that has only stopped sending. Its call must end at
+        once, or a grant that it has abandoned could be committed after its revocation. So it is sent a byte, which a
+        closed socket answers with a reset. In case the reset is lost, the response gets a short deadline.
         """
         request = self._answering
         if request is None or not request.is_complete or not self.transport.can_write_eof():
@@ -145,12 +158,15 @@ class HttpConnection(asyncio.Protocol):
         self._loop.call_soon(self._advance)
 
     def begin_response(self, request: HttpRequest) -> None:
-        """If the connection is to end, make the last request that has arrived its last."""
+        """If the connection is to end, mark the newest request that has arrived as its last."""
         if self._active_at_s >= self._old_at_s or self._is_draining():
             (self._queued[-1] if self._queued else request).keep_alive = False
 
     def end_response(self, request: HttpRequest) -> None:
-        """Continue with the next request, or wait for it. What is left of this one's body is discarded."""
+        """Continue with the next request, or wait for one.
+
+        The rest of this request's body is discarded.
+        """
         if self._answering is not request:
             return  # the connection is lost
         self._answering = None
@@ -163,12 +179,13 @@ class HttpConnection(asyncio.Protocol):
             return
         self._await_request()
         if self._queued or self._refusal is not None:
+            # Not directly: a handler may answer at once, and pipelined requests would then recurse.
             self._loop.call_soon(self._advance)
         elif not self._is_reading:
             self.update_reading()
 
     def update_reading(self) -> None:
-        """Read from the socket unless requests, a refusal or much of a body wait."""
+        """Pause reading while requests are queued, a refusal is pending or much of a body is unread; else resume."""
         receiving = self._parser.receiving
         wanted = (
             not self._queued
@@ -197,7 +214,10 @@ class HttpConnection(asyncio.Protocol):
             self._answering.keep_alive = False
 
     def _poll_for_reset(self, waited_s: float) -> None:
-        """The event loop no longer watches a socket after the end of its input."""
+        """Abort the connection if the client has reset it, and otherwise check again later.
+
+        This polls, because the event loop no longer watches a socket after the end of its input.
+        """
         if self._answering is None or self.transport.is_closing():
             return
         if self.transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
@@ -207,6 +227,7 @@ class HttpConnection(asyncio.Protocol):
             self._loop.call_later(pause_s, self._poll_for_reset, waited_s + pause_s)
 
     def _advance(self) -> None:
+        """Start on the next queued request, or send the pending refusal, unless a response is in progress."""
         if self._answering is None and self.writable.is_set() and not self.transport.is_closing():
             if self._queued:
                 self._answering = self._queued.popleft()
@@ -228,18 +249,21 @@ class HttpConnection(asyncio.Protocol):
         if broken is None:
             return
         if broken is not self._answering:
+            # The broken request is still queued, as the newest.
             self._queued.pop()
             return
         self._answering = None
         broken.set_disconnected()
         if broken.has_response:
+            # Its response has already begun, so the refusal cannot take its place.
             self._close()
 
     def _linger(self) -> None:
+        """End the connection after its last response, and discard input for a while first; see the module."""
         is_sending = bool(self._queued) or self._refusal is not None or not self._parser.is_between_requests
         self._queued.clear()
         self._refusal = self._parser.receiving = None
-        # TLS cannot end one direction, and a client may read until the end. So it lingers only where it must.
+        # TLS cannot half-close, and a client may read until the close. So with TLS, linger only if it is still sending.
         if self.transport.is_closing() or not self._may_linger or not (is_sending or self.transport.can_write_eof()):
             self._close()
             return
@@ -257,7 +281,11 @@ class HttpConnection(asyncio.Protocol):
         self._close_at(self._active_at_s + (self._idle_timeout_s if self._is_idle or self._queued else HEAD_TIMEOUT_S))
 
     def _close_at(self, at_s: float) -> None:
-        """Move the deadline. A timer that fires before it is left alone, and finds the new deadline then."""
+        """Move the deadline at which the connection closes.
+
+        An earlier timer is left running, which saves a new timer for each request; it finds the new deadline when it
+        fires.
+        """
         self._close_at_s = at_s
         if at_s < self._timer_at_s:
             if self._timer is not None:

@@ -26,7 +26,7 @@ _PAGE_HEADERS = {
 
 
 def description_routes() -> Sequence[BaseRoute]:
-    """The routes; ``/`` leads to the page."""
+    """Return the routes of the document and the page; ``/`` redirects to the page."""
     document = _DOCUMENT.read_bytes()
     page = (_PAGE / "index.html").read_bytes()
 
@@ -48,7 +48,7 @@ def description_routes() -> Sequence[BaseRoute]:
 
 
 class _Guarded:
-    """The page's headers on its files too."""
+    """ASGI middleware that adds the page's security headers to its static files."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app

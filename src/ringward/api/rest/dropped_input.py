@@ -28,15 +28,16 @@ from ringward.api.rest.filter_names import (
 from ringward.api.rest.request import HttpRequest
 from ringward.model.errors import InvalidRequest
 
-_MAX_LOGGED = 10  # of one request, so that it cannot use up the log's limit
+_MAX_LOGGED = 10  # per request, so that one cannot use up the log's limit
 _MAX_PATH_LENGTH = 100  # no restriction has a longer name
-_MAX_LEVELS = 4  # of a dropped value that are examined
+_MAX_LEVELS = 4  # how deep a dropped value is examined
 _INDEX = re.compile(r"\[.*?\]")
 
 
 def refuse_dropped_filters(rpc: str, dropped: Sequence[DroppedField], request: Message) -> None:
     """Raise InvalidRequest for a dropped field of the body that was meant to restrict the call."""
-    if rpc in RESTRICTIONS:  # first, since this error names the right field
+    # Test this first, since its error names the right field.
+    if rpc in RESTRICTIONS:
         _refuse_lost_restrictions(rpc, dropped, request)
     if rpc.startswith("/ringward.v1."):
         _refuse_keys_in_filter(rpc, dropped, request)
@@ -75,7 +76,8 @@ def warn_of_head(call: str, request: HttpRequest) -> None:
 
 def _refuse_keys_in_filter(rpc: str, dropped: Iterable[DroppedField], request: Message) -> None:
     for field in dropped:
-        is_whole_filter = field.path == "filter" and isinstance(field.value, dict)  # of a call that has none
+        # The call has no field "filter" at all.
+        is_whole_filter = field.path == "filter" and isinstance(field.value, dict)
         if not (is_whole_filter or field.path.startswith("filter.")):
             continue
         for path in _filter_paths(field.path, field.value):
@@ -88,14 +90,20 @@ def _refuse_keys_in_filter(rpc: str, dropped: Iterable[DroppedField], request: M
 
 
 def _is_redundant(rpc: str, path: str, request: Message) -> bool:
-    """Whether the right field is set too. That proves nothing for an object, such as a subject with only its type."""
+    """Return whether the request also sets the field that a dropped path stands for.
+
+    A message does not count: it may be set only in part, such as a subject with only its type.
+    """
     known = restriction_named(rpc, path) if rpc in RESTRICTIONS and len(path) <= _MAX_PATH_LENGTH else None
     value = _value_at(request, known.field) if known else None
     return bool(value) and not isinstance(value, Message)
 
 
 def _filter_paths(path: str, value: Any, level: int = 0) -> Iterator[str]:
-    """The paths of the values in a part of a filter, without comments. ``false`` and ``0`` can select rows too."""
+    """Yield the paths of the values in a part of a filter, without comments.
+
+    ``false`` and ``0`` count as values, since they can select rows too.
+    """
     if is_comment(path.rpartition(".")[2]):
         return
     if isinstance(value, dict) and level < _MAX_LEVELS:
@@ -118,13 +126,16 @@ def _refuse_lost_restrictions(rpc: str, dropped: Iterable[DroppedField], request
 
 
 def _parameters(query: bytes) -> list[tuple[str, str]]:
-    """Those that have a value. A name without ``=`` is a switch, as in ``?dry_run``."""
+    """Return the query parameters that have a value; a name without ``=``, as in ``?dry_run``, means true."""
     parts = query.decode("latin-1").split("&")
     return parse_qsl("&".join(part if "=" in part else f"{part}=true" for part in parts if part))
 
 
 def _paths_with_values(path: str, value: Any, level: int = 0) -> Iterator[str]:
-    """The path of a dropped field, or those of its members if it only groups them. Empty values restrict nothing."""
+    """Yield the path of a dropped field, or those of its members if it only groups them.
+
+    Empty values are skipped, since they restrict nothing.
+    """
     if len(path) > _MAX_PATH_LENGTH or path.startswith("context.") or _is_empty(value):
         return
     key = key_of(path)
@@ -132,7 +143,7 @@ def _paths_with_values(path: str, value: Any, level: int = 0) -> Iterator[str]:
         yield path
         return
     for name, member in value.items():
-        # Clients keep their own notes in metadata. Only the snap token is there in other calls.
+        # Clients keep their own notes in metadata. Of its keys, only the snap token restricts other calls.
         if key != "metadata" or key_of(name) == "snaptoken":
             yield from _paths_with_values(f"{path}.{name}", member, level + 1)
 
@@ -144,7 +155,7 @@ def _is_empty(value: Any, level: int = 0) -> bool:
 
 
 def _lost_restriction(rpc: str, path: str, request: Message) -> RestrictingField | None:
-    """The restriction that a name stands for, unless the request has it."""
+    """Return the restriction that a name stands for, unless the request already has it."""
     if len(path) > _MAX_PATH_LENGTH:
         return None
     found = restriction_named(rpc, path)
@@ -154,7 +165,10 @@ def _lost_restriction(rpc: str, path: str, request: Message) -> RestrictingField
 
 
 def _has_value(request: Message, path: str) -> bool:
-    """False for a path through a list: each of its items needs a value of its own."""
+    """Return whether a field of the request is set.
+
+    A path through a list counts as unset, since each item needs a value of its own.
+    """
     value = _value_at(request, path)
     return bool(value.ListFields() if isinstance(value, Message) else value)
 

@@ -24,10 +24,10 @@ from ringward.model.errors import AuthzError, DeadlineExceeded, LimitExceeded, S
 
 RPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc", "Cache-Control": "no-store"}
 BODY_TIMEOUT_S = 30.0
-"""How long a body may take to arrive: its sender holds a place among the calls admitted."""
+"""How long a body may take to arrive; meanwhile its call holds a slot of the concurrency limit."""
 
 PathFields = tuple[tuple[str, str], ...]
-"""The fields of a request that stand in its path, each with its value."""
+"""The fields of a request that are in its path, each with its value."""
 
 _JSON_HEADERS = encode_headers({**RPC_HEADERS, "Content-Type": "application/json"}.items())
 
@@ -35,7 +35,11 @@ log = structlog.get_logger(__name__)
 
 
 class Exchange:
-    """The HTTP request of an RPC, and its response. cors_headers: encoded, for the response."""
+    """The HTTP request of an RPC, and its response.
+
+    Args:
+        cors_headers: The encoded CORS headers for the response.
+    """
 
     __slots__ = ("_cors_headers", "path_fields", "request")
 
@@ -50,14 +54,18 @@ class Exchange:
         return self.path_fields[0][1] if self.path_fields else ""
 
     def timeout_s(self) -> float | None:
-        """How long the client waits, if it says so. Raises InvalidRequest for a header that cannot be read."""
+        """Return the timeout in the ``Grpc-Timeout`` header, or None without one.
+
+        Raises InvalidRequest for a malformed header.
+        """
         header = self.request.headers.get("grpc-timeout")
         return None if header is None else parse_timeout(header)
 
     async def read_body(self, max_bytes: int, reservation: Reservation) -> bytes:
-        """The whole body. Raises LimitExceeded, without reading further, as soon as it is seen to be longer.
+        """Read and return the whole body.
 
-        Raises as ``Reservation.receive``, DeadlineExceeded for one that does not arrive in time, and ClientLeft.
+        Raises LimitExceeded, without reading further, as soon as it is known to exceed ``max_bytes``. Also raises as
+        ``Reservation.receive``, DeadlineExceeded for a body that does not arrive in time, and ClientLeft.
         """
         if self.request.declared_bytes > max_bytes:
             raise _too_large(max_bytes)
@@ -93,7 +101,7 @@ class Exchange:
         self.respond(refusal.body, refusal.http_status, refusal.headers.items())
 
     def send_refusal(self, refusal: LimitRefusal) -> None:
-        """Send the response for a limit, cheaply."""
+        """Send the cached response for a limit."""
         http_status, headers, body = _response_to(refusal)
         self.request.respond(http_status, self._encoded(()) + headers, body)
 
@@ -108,12 +116,15 @@ class Exchange:
         await self.request.send_chunk(line)
 
     def end(self) -> None:
-        """Say that there are no more lines."""
+        """End the stream of lines."""
         self.begin()
         self.request.end_stream()
 
     def _encoded(self, headers: Collection[tuple[str, str]]) -> bytes:
-        """All headers of the response. A client gets back the id that it gave its request."""
+        """Return all headers of the response, encoded.
+
+        They echo the request id that the client has given.
+        """
         if given_id := self.request.headers.get(REQUEST_ID):
             if usable_id(given_id):
                 headers = ((REQUEST_ID, given_id), *headers)
@@ -129,7 +140,11 @@ def _too_large(max_bytes: int) -> LimitExceeded:
 
 
 class ErrorResponse(NamedTuple):
-    """What a client is told instead of an answer. content: ``{"code": …, "message": …, "details": […]}``."""
+    """The HTTP response for an error.
+
+    Attributes:
+        content: The JSON object ``{"code": …, "message": …, "details": […]}``.
+    """
 
     http_status: int
     content: Mapping[str, Any]
@@ -137,7 +152,10 @@ class ErrorResponse(NamedTuple):
 
     @classmethod
     def of(cls, error: Exception, rpc: str) -> ErrorResponse:
-        """The response for an error. An unexpected exception is logged, and the client gets no details."""
+        """Return the response for an error.
+
+        An unexpected exception is logged, and the client gets no details.
+        """
         if not isinstance(error, AuthzError):
             log.exception("call failed", method=rpc, exc_info=error)
             return cls(500, to_object(status_of_bug()), {})
@@ -147,7 +165,7 @@ class ErrorResponse(NamedTuple):
 
     @classmethod
     def plain(cls, http_status: int, code: StatusCode, message: str) -> ErrorResponse:
-        """A response without an explanation."""
+        """Return a response without details."""
         number: int = code.value[0]
         return cls(http_status, to_object(Status(code=number, message=message)), {})
 

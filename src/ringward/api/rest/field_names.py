@@ -23,8 +23,10 @@ _MAX_LISTED = 5
 class DroppedField(NamedTuple):
     """A member of a JSON object whose value does not reach the message.
 
-    path: from the request, such as ``filter.entity.id``. message: the type of the object. choices: the names of the
-    enum, if the field exists and only the value is unknown.
+    Attributes:
+        path: The path from the request, such as ``filter.entity.id``.
+        message: The type of the object.
+        choices: The names of the enum, if the field exists and only the value is unknown.
     """
 
     path: str
@@ -34,15 +36,21 @@ class DroppedField(NamedTuple):
 
 
 def dropped_fields(members: Mapping[str, Any], message: Descriptor, place: str) -> Iterator[DroppedField]:
-    """The members whose name or enum value is unknown. place: begins with the request's type."""
+    """Yield the members whose name or enum value is unknown.
+
+    Args:
+        place: The path of the object, beginning with the request's type.
+    """
     fields = _fields(message)
     for name, value in members.items():
         field = fields.get(name)
         if field is None:
-            twin = _camel_case_names(message).get(name)  # may be sent along with the field itself
+            # Nothing is lost if this is another spelling of a field that the client sends too.
+            twin = _camel_case_names(message).get(name)
             if not (twin and members.get(twin)):
                 yield DroppedField(f"{place}.{name}".partition(".")[2], value, message)
         elif (enum := field.enum_type) is not None:
+            # JSON may give an enum value by its name, by its number, or by its number in quotes.
             known = [each for one in enum.values for each in (one.name, one.number, str(one.number))]
             unknown = [item for item in (value if isinstance(value, list) else [value]) if item and item not in known]
             if unknown:
@@ -51,7 +59,7 @@ def dropped_fields(members: Mapping[str, Any], message: Descriptor, place: str) 
 
 
 def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *, is_strict: bool) -> None:
-    """Raise InvalidRequest for a misspelt part of a context, and if is_strict for any name that is no field."""
+    """Raise InvalidRequest for a misspelt part of a context, and with ``is_strict`` for any unknown name."""
     known = _names(message)
     for name in names:
         if name in known:
@@ -66,12 +74,12 @@ def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *
 
 @cache
 def plain_names(message: Descriptor) -> frozenset[str]:
-    """The names of the fields whose values are never dropped: all but enums."""
+    """Return the names of the fields whose values are never dropped: all but enums."""
     return frozenset(name for name, field in _fields(message).items() if field.enum_type is None)
 
 
 def packed_type(type_url: str) -> Descriptor | None:
-    """The message that an Any says it holds; None if it is not known."""
+    """Return the type that an Any's type URL names, or None if it is not known."""
     try:
         return Default().FindMessageTypeByName(type_url.rpartition("/")[2])
     except (KeyError, TypeError):  # the latter for an unpaired surrogate
@@ -96,7 +104,10 @@ def _fields(message: Descriptor) -> Mapping[str, FieldDescriptor]:
 
 @cache
 def _names(message: Descriptor) -> frozenset[str]:
-    """With the forms that other JSON mappings give to names: clients that send them along are answered as ever."""
+    """Return all accepted names of a message's fields.
+
+    They include the spellings of other JSON mappings, so that clients which send those too keep working.
+    """
     return frozenset((*_fields(message), *_camel_case_names(message)))
 
 

@@ -27,8 +27,10 @@ _MIN_LENGTH_FOR_TYPOS = 5  # letters; a shorter name is one typo away from too m
 class RestrictingField(NamedTuple):
     """A field that restricts a call.
 
-    field: its path; empty for restrictions that the call does not have. synonyms: a regular expression for keys in the
-    singular. alternative: another field that can say the same.
+    Attributes:
+        field: Its path; empty for restrictions that the call does not have.
+        synonyms: A regular expression for its other keys, in the singular.
+        alternative: Another field that can express the same restriction.
     """
 
     field: str
@@ -37,14 +39,14 @@ class RestrictingField(NamedTuple):
 
 
 def key_of(path: str) -> str:
-    """The form in which names are compared."""
+    """Return the normalized key by which a name is compared."""
     words = path.lower().translate(_PUNCTUATION).split()
     steps = [word for word in words if not word.isdigit()]  # without the indexes of lists
     return "".join([step for step in steps[:-1] if step not in WRAPPERS] + steps[-1:])
 
 
 def restriction_named(rpc: str, path: str) -> RestrictingField | None:
-    """The restriction of an RPC that a name stands for, by its whole path or else by its last part."""
+    """Return the restriction of an RPC that a name stands for, by its whole path or else by its last part."""
     restrictions = RESTRICTIONS[rpc]
     for name in dict.fromkeys((path, path.replace(".", "_"), path.rpartition(".")[2])):
         found = _pattern(rpc).fullmatch(key_of(name))
@@ -56,7 +58,10 @@ def restriction_named(rpc: str, path: str) -> RestrictingField | None:
 
 @cache
 def _pattern(rpc: str) -> re.Pattern[str]:
-    """A group for the names of each restriction, then one for the typos of each, so that an exact name wins."""
+    """Return the pattern of an RPC's restrictions.
+
+    It has a group for the names of each restriction, then one for the typos of each, so that an exact name wins.
+    """
     keys = [key_of(each.field).removesuffix("s") for each in RESTRICTIONS[rpc]]
     names = [f"{key}|{each.synonyms}" for key, each in zip(keys, RESTRICTIONS[rpc], strict=True)]
     typos = [typos_of(key) if len(key) >= _MIN_LENGTH_FOR_TYPOS else key for key in keys]

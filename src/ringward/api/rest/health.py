@@ -12,12 +12,14 @@ from ringward.api.health import Health, NodeStatus
 
 
 def health_routes(health: Health) -> Sequence[BaseRoute]:
-    """``/livez``: the node runs. ``/readyz``, and ``/healthz`` as the contract calls it: it takes requests, or why not.
+    """Return the routes for liveness and readiness.
 
-    A node that is degraded takes them too, and says how old its answers are. One that takes them may have a warning.
+    ``/livez`` says that the node runs. ``/readyz``, which the contract calls ``/healthz``, says whether it takes
+    requests, or why not. A degraded node takes them too, and says how old its answers are. A serving node may add a
+    warning.
 
-    A node that is not ready needs no restart: what it waits for is elsewhere. One whose event loop stands still does,
-    and answers neither.
+    A node that is not ready needs no restart, since it waits for something else. One whose event loop is blocked does
+    need one, and answers neither route.
     """
 
     async def live(_request: Request) -> Response:

@@ -42,7 +42,7 @@ from ringward.api.settings import RestSettings
 from ringward.transport.open_files import max_open_files
 
 MAX_CONNECTIONS = 20_000
-"""At once, where the node may open enough files."""
+"""The limit on open connections, if the node may open enough files."""
 
 _PATHS_REMEMBERED = 10_000
 _MAX_PATH_REMEMBERED = 256  # characters
@@ -61,10 +61,13 @@ class _RpcRoute(NamedTuple):
 
 
 class RestHost:
-    """One listening HTTP server, encrypted if ``ssl_context`` is given. ``url`` is known once started.
+    """The REST listener, encrypted if ``ssl_context`` is given.
 
-    connection_age_s: after about this time a client's connection ends with the next response, as it does once the node
-    is leaving.
+    ``url`` is known once it has started.
+
+    Args:
+        connection_age_s: After about this time a connection ends with its next response, as it does once the node is
+            leaving.
     """
 
     def __init__(
@@ -98,7 +101,10 @@ class RestHost:
         return self._server.url
 
     async def start(self) -> None:
-        """Listen. Raises Unavailable, naming the address, if that is not possible."""
+        """Start listening.
+
+        Raises Unavailable, naming the address, if that is not possible.
+        """
         await self._server.start()
 
     async def stop(self, grace_s: float) -> None:
@@ -107,7 +113,10 @@ class RestHost:
 
 
 class _HttpRouter:
-    """Routes the calls of RPCs and AuthZEN. Starlette serves health, descriptions, preflights and unknown paths."""
+    """Routes the calls of RPCs and AuthZEN.
+
+    Starlette serves the rest: health, descriptions, the console, preflights and unknown paths.
+    """
 
     def __init__(
         self, edge: ApiContext, context: HttpCallContext, settings: RestSettings, *, is_encrypted: bool
@@ -131,6 +140,7 @@ class _HttpRouter:
         console = console_routes(is_enabled=settings.console)
         others = (*health_routes(edge.health), *description_routes(), *console, *discovery)
         app = Starlette(
+            # Starlette's routes pass no admission, so only those that the table of roles marks as public are served.
             routes=[route for route in others if isinstance(route, Route | Mount) and is_public(route.path)],
             exception_handlers={HTTPException: self._refuse_path},
         )
@@ -157,7 +167,7 @@ class _HttpRouter:
         return None
 
     async def _refuse_path(self, request: Request, error: Exception) -> Response:
-        """Paths and methods that are not served, in the contract's words."""
+        """Return the contract's error response for a path or a method that is not served."""
         assert isinstance(error, HTTPException)
         path = request.scope["path"]
         allowed = next((route.method for route in self._routes if route.pattern.match(path)), None)
@@ -171,7 +181,7 @@ class _HttpRouter:
         return Response(refusal.body, refusal.http_status, {**RPC_HEADERS, **headers}, "application/json")
 
     def _missing_tenant(self, method: str, path: str) -> str:
-        """A message that names the right path, if this one lacks only its tenant; else empty."""
+        """Return a message that names the right path if this one lacks only its tenant, else an empty string."""
         found = _WITHOUT_TENANT.fullmatch(path)
         if found is None:
             return ""
@@ -182,11 +192,11 @@ class _HttpRouter:
 
 
 class Cors(CORSMiddleware):
-    """Lets pages of some origins call: ``*`` means all, and within an origin any subdomain, ``https://*.example.com``.
+    """CORS for the configured origins: ``*`` means all, and ``https://*.example.com`` any subdomain.
 
-    A page of a named origin may send cookies and client certificates along. With ``*`` the answer says so too, as the
-    contract has it, and browsers do not do it: they ask for the origin to be named, and naming whoever asks would lend
-    the user's credentials to every page there is. Tokens are no matter of this: a page that has one may send it.
+    A page of a named origin may send cookies and client certificates. With ``*`` the response allows credentials too,
+    as the contract does, but browsers ignore that unless the origin is named. Echoing any origin would lend the user's
+    credentials to every page. Bearer tokens are unaffected: a page that has one may send it.
     """
 
     def __init__(self, app: ASGIApp, origins: Sequence[str], headers: Sequence[str]) -> None:
@@ -205,7 +215,7 @@ class Cors(CORSMiddleware):
             own_headers["Access-Control-Allow-Credentials"] = "true"
 
     def response_headers(self, origin: str | None) -> bytes:
-        """The encoded headers that this middleware would add to a response."""
+        """Return the encoded headers that this middleware would add to a response."""
         if origin is None:
             return _VARY
         headers = self.simple_headers
@@ -214,7 +224,7 @@ class Cors(CORSMiddleware):
         return encode_headers(headers.items()) + _VARY
 
     def preflight_response(self, request_headers: Headers) -> Response:
-        """Tell a browser what is allowed, and nothing more: it compares by itself, so a refusal needs no status."""
+        """Return what is allowed, always with status 204: the browser itself refuses a request that does not match."""
         told = super().preflight_response(request_headers).headers
         about_the_body = {"content-length", "content-type"}
         return Response(status_code=204, headers={name: told[name] for name in told if name not in about_the_body})

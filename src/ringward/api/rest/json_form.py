@@ -39,28 +39,34 @@ _MORE_THAN_PARSE_ERRORS = (json_format.ParseError, ArithmeticError, AttributeErr
 
 
 def to_json(message: Message) -> bytes:
-    """The message in JSON: names as in the .proto file, fields that are not set included, those of a oneof not."""
+    """Serialize a message as JSON, with the names of the .proto file.
+
+    Unset fields are included, except those of a oneof.
+    """
     return printer_of(message.DESCRIPTOR)(message).encode()
 
 
 def print_json(value: object) -> bytes:
-    """The text of a value, without blanks."""
+    """Serialize a plain value as compact JSON."""
     return print_value(value).encode(errors="replace")
 
 
 def to_object(message: Message) -> dict[str, Any]:
-    """The result of ``to_json``, parsed."""
+    """Return the result of ``to_json``, parsed."""
     written: dict[str, Any] = json.loads(to_json(message))
     return written
 
 
 def from_json(body: bytes, kind: type[M], *, is_strict: bool = False, dropped: list[DroppedField] | None = None) -> M:
-    """The message of a JSON text; an empty one is a message without fields.
+    """Parse JSON into a message; an empty body gives a message without fields.
 
-    Unknown fields are dropped, or refused if is_strict. A misspelt part of a context is always refused. Dropped
-    fields and unknown enum values are appended to ``dropped``.
+    Args:
+        is_strict: Whether to refuse unknown fields instead of dropping them. A misspelt part of a context is always
+            refused.
+        dropped: Receives the dropped fields and the unknown enum values.
 
-    Raises InvalidRequest, saying what is wrong and where, for anything else than JSON of such a message.
+    Raises:
+        InvalidRequest: If the body is not the JSON of such a message; it says what is wrong, and where.
     """
     message = kind()
     dropped = [] if dropped is None else dropped
@@ -71,6 +77,7 @@ def from_json(body: bytes, kind: type[M], *, is_strict: bool = False, dropped: l
     if fill_plain(message, read, is_strict=True):
         return message
     check_shape(read, _type_of(message), kind.DESCRIPTOR.name, is_strict=is_strict, dropped=dropped)
+    # A failed fill leaves the message partly filled, so each attempt starts with a new one.
     message = kind()
     if dropped and fill_plain(message, read, is_strict=False):  # an extra field is no reason for the slow parser
         return message
@@ -79,22 +86,26 @@ def from_json(body: bytes, kind: type[M], *, is_strict: bool = False, dropped: l
         json_format.ParseDict(read, message, ignore_unknown_fields=True)
     except RecursionError as error:
         raise InvalidRequest("the body is nested too deep") from error
-    except SystemError as error:  # how protobuf fails to look up such a name of a field or an enum value
+    except SystemError as error:
+        # protobuf raises this when it looks up a field or an enum value whose name has an unpaired surrogate.
         if not isinstance(error.__cause__, UnicodeEncodeError):
             raise
         raise InvalidRequest("the body has a name with an unpaired surrogate") from error
-    except _MORE_THAN_PARSE_ERRORS as error:  # it lets through some of what its conversions raise
+    except _MORE_THAN_PARSE_ERRORS as error:  # json_format lets some errors of its conversions escape
         raise InvalidRequest(f"the body is not a {kind.DESCRIPTOR.name}: {_cleaned(error)}") from error
     return message
 
 
 def load_json(body: bytes) -> Any:
-    """The value of a JSON text. Raises InvalidRequest, also for a name that an object has twice."""
+    """Parse JSON into a plain value.
+
+    Raises InvalidRequest, also for a name that occurs twice in one object.
+    """
     return _load(_without_bom(body))
 
 
 def _without_bom(body: bytes) -> bytes:
-    """The body in UTF-8: clients send files as editors and shells save them."""
+    """Return the body as UTF-8 without a byte-order mark, since clients send files as editors save them."""
     try:
         return in_plain_utf8(body)
     except ValueError as error:
@@ -110,7 +121,7 @@ def _load(body: bytes) -> Any:
         raise InvalidRequest(f"the body is not JSON: {error}") from error
     except RecursionError as error:
         raise InvalidRequest("the body is nested too deep") from error
-    except ValueError as error:  # int() refuses what would take it long to read
+    except ValueError as error:  # int() limits the number of digits
         raise InvalidRequest("the body has a number of thousands of digits") from error
 
 
@@ -173,13 +184,13 @@ def _message_fields(message: Descriptor) -> Iterator[_MessageField]:
 
 
 def _type_of(message: Message) -> Descriptor:
-    return cast("Descriptor", message.DESCRIPTOR)  # the stubs have two types of the same for it
+    return cast("Descriptor", message.DESCRIPTOR)  # the stubs declare two equivalent types for it
 
 
 def check_shape(
     read: Any, message: Descriptor, place: str, *, is_strict: bool, dropped: list[DroppedField] | None = None
 ) -> None:
-    """Raise InvalidRequest if something else than an object stands where a message belongs, here or below.
+    """Raise InvalidRequest if anything but an object is given where a message belongs, at any depth.
 
     Also raises as ``ensure_known`` does. Appends to ``dropped`` what ``dropped_fields`` finds.
     """
@@ -221,7 +232,10 @@ def _check_names(
 
 
 def _places(value: Any, shape: _Shape) -> Iterator[tuple[str, Any]]:
-    """What a field holds with the end of its place; nothing of a list or a map that is none: see ``ParseDict``."""
+    """Yield each message in a field's value, with the suffix for its path.
+
+    A list or a map of the wrong JSON type yields nothing: ``ParseDict`` refuses it.
+    """
     match shape:
         case _Shape.ONE:
             yield "", value
@@ -236,12 +250,13 @@ def _quoted(value: Any) -> str:
 
 
 def _cleaned(error: Exception) -> str:
-    """The text of a parse error, its place told once: at the end by itself, or else as the way there."""
+    """Return the text of a parse error in plain words, with its location stated only once."""
     if isinstance(error, LookupError):
         return f"{error} is missing"
     way = _WAY.match(str(error))
     text = _WAY.sub("", str(error)).rstrip(".")
     if way and " at " not in text:
+        # Turn the nested prefixes "Failed to parse NAME field: " into a dotted path.
         text = f"{'.'.join(way[0].split()[3::5])}: {text}"
     for pythonish, plain in _PLAIN_WORDS.items():
         text = text.replace(pythonish, plain)

@@ -37,9 +37,10 @@ _JSON_TYPES: dict[int, tuple[type, ...]] = {
 
 
 def fill_plain(message: Message, value: object, *, is_strict: bool) -> bool:
-    """Fill an empty message from parsed JSON. Return False, leaving it partly filled, if the JSON is not plain.
+    """Fill an empty message from parsed JSON, and return whether the JSON was plain.
 
-    Unknown fields are dropped. JSON is not plain if one of them looks misspelt, or if it has any and is_strict.
+    If it was not, the message is left partly filled. Unknown fields are dropped, but JSON is not plain if one of them
+    looks misspelt, or if it has any and ``is_strict`` is set.
     """
     try:
         _fill_of(message.DESCRIPTOR, is_strict)(message, value, 0)
@@ -131,6 +132,11 @@ class _FillBuilder:
 
 
 def _message_fill(fields: _Fields, descriptor: Descriptor, *, is_strict: bool) -> _Fill:
+    """Return the function that fills a message.
+
+    Args:
+        fields: May still be empty; the caller fills it afterwards, so that a type can contain itself.
+    """
     exclusive = _exclusive_names(descriptor)
 
     def fill_message(message: Message, members: Any, depth: int) -> None:
@@ -139,16 +145,19 @@ def _message_fill(fields: _Fields, descriptor: Descriptor, *, is_strict: bool) -
         for names in exclusive:
             if len(names.intersection(members)) > 1:
                 raise ValueError
+        # Mark the message as present even if the object is empty.
         message.SetInParent()
         for key, value in members.items():
             if key in fields:
                 name, scalar_types, fill = fields[key]
                 if type(value) in scalar_types:
                     setattr(message, name, value)
-                elif value is not None or (fill is _refuse and not scalar_types):  # null is a value of some types
+                # A null leaves a field unset. But for some types, such as Value, it is a value: leave those to json_format.
+                elif value is not None or (fill is _refuse and not scalar_types):
                     fill(getattr(message, name), value, depth + 1)
             elif is_strict or not key.isidentifier() or misspelt_field(key, members, descriptor):
-                raise ValueError  # "[extension]" is no identifier
+                # json_format reads a key such as "[extension]" as the name of an extension, so don't just drop it.
+                raise ValueError
 
     return fill_message
 

@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 
 
 class OpenConnections:
-    """The connections of a listener, each known by its protocol, and which of them are idle: without a request."""
+    """The connections of a listener, each identified by its protocol, and which of them have no request."""
 
     def __init__(self) -> None:
         self._all: set[asyncio.Protocol] = set()
@@ -39,7 +39,10 @@ class OpenConnections:
         return iter(self._all)
 
     def set_idle(self, protocol: asyncio.Protocol, close: Callable[[], object]) -> None:
-        """Note that a connection, new or known, waits for a request. One that did so before keeps its place."""
+        """Mark a new or known connection as waiting for a request.
+
+        One that is already idle keeps its position in the order.
+        """
         self._all.add(protocol)
         self._idle[protocol] = close
 
@@ -53,7 +56,7 @@ class OpenConnections:
         self._idle.pop(protocol, None)
 
     def close_longest_idle(self) -> bool:
-        """Close a connection; False if none is idle."""
+        """Close the connection that has been idle longest, and return whether there was one."""
         protocol = next(iter(self._idle), None)
         if protocol is None:
             return False
@@ -62,16 +65,18 @@ class OpenConnections:
 
 
 class HttpListener:
-    """Gives each connection of a listening socket a protocol of its own, until ``close``.
+    """Accepts connections on a socket and gives each a protocol, until ``close``.
 
-    A connection beyond ``most`` takes the place of the one that has been idle longest, so health is answered whatever
-    idle clients do. If all are busy, the new one is closed at once, so that its client goes elsewhere rather than wait.
+    A connection beyond the limit replaces the one that has been idle longest, so health is answered whatever idle
+    clients do. If all are busy, the new one is closed at once, so that its client goes elsewhere rather than wait.
 
-    In a TLS handshake there is a step of about a millisecond, during which the event loop does nothing else. Clients
-    that connect at the same moment would stop it for the sum of theirs. So each handshake has a turn of its own, once
-    its client has sent the first message.
+    One step of a TLS handshake blocks the event loop for about a millisecond. Clients that connect at the same moment
+    would block it for the sum of their steps. So each handshake has a turn of its own, once its client has sent the
+    first message.
 
-    connections: those of this listener. The protocols say there when they are idle, busy and closed.
+    Args:
+        connections: The connections of this listener. The protocols report there when they are idle, busy and closed.
+        most: The limit on open connections.
     """
 
     def __init__(
@@ -94,7 +99,7 @@ class HttpListener:
         self._listening = asyncio.get_running_loop().create_task(self._listen())
 
     async def close(self, within_s: float) -> None:
-        """Close the socket. Clients that have connected get ``within_s`` seconds to finish their handshakes."""
+        """Close the socket, and give clients that have connected ``within_s`` seconds to finish their handshakes."""
         self._is_closing.set()
         await asyncio.wait({self._listening}, timeout=within_s)
         self._listening.cancel()
@@ -108,14 +113,16 @@ class HttpListener:
             await self._is_closing.wait()
             accepting.cancel()
             await asyncio.wait({accepting})
-            with suppress(OSError):  # closing resets the connections in the backlog, whose requests are sent already
+            # Accept the backlog first: closing would reset those connections, whose requests are already sent.
+            with suppress(OSError):
                 for _ in range(BACKLOG):
                     self._accept(group)
             self._socket.close()
 
     async def _accept_all(self, group: asyncio.TaskGroup) -> None:
         while True:
-            await _readable(self._socket)  # where no file can be opened, accept fails even if nobody connects
+            # Wait first: without a free file descriptor, accept fails even if no client is connecting.
+            await _readable(self._socket)
             try:
                 for _ in range(_ACCEPTS_PER_TURN if len(self._connections) + _ACCEPTS_PER_TURN < self._most else 1):
                     self._accept(group)
@@ -140,7 +147,8 @@ class HttpListener:
 
     def _open(self, connection: socket.socket, group: asyncio.TaskGroup) -> None:
         def close_if_cancelled(opening: asyncio.Task[None]) -> None:
-            if opening.cancelled():  # perhaps before it began
+            # In a callback, since a task that is cancelled before it starts runs none of its own clean-up.
+            if opening.cancelled():
                 self._discard(connection, protocol)
 
         protocol = self._new_protocol()
@@ -156,12 +164,14 @@ class HttpListener:
                 return
             async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
                 await _readable(connection)
+                # The lock lets one handshake through in each turn of the event loop.
                 async with self._handshakes:
                     await asyncio.sleep(0)
                 await loop.connect_accepted_socket(lambda: protocol, connection, ssl=self._ssl_context)
         except OSError:  # the client left, took too long, or speaks no TLS
             self._discard(connection, protocol)
-        except Exception as error:  # the supervisor: other connections go on
+        except Exception as error:
+            # A bug must not cancel the task group, and with it the listener.
             log.exception("opening an HTTP connection failed", exc_info=error)
             self._discard(connection, protocol)
 
@@ -177,7 +187,7 @@ class HttpListener:
 
 
 async def _readable(some: socket.socket) -> None:
-    """Wait until a socket has something: the next connection, or what the client has sent."""
+    """Wait until a socket is readable: it has a connection to accept, or data from its client."""
     loop = asyncio.get_running_loop()
     has_come = asyncio.Event()
     try:

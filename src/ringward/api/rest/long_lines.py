@@ -23,12 +23,16 @@ _Key = tuple[type[Message], bytes]
 
 
 def line_of(response: Message) -> bytes:
-    """The line of a response in a stream."""
+    """Return the line of JSON for a response in a stream."""
     return b'{"result":' + to_json(response) + b"}\n"
 
 
 class _SharedLine(bytearray):
-    """A line that can be referred to weakly. requests: those that were given it."""
+    """A line that can be referred to weakly.
+
+    Attributes:
+        requests: The requests that were given the line.
+    """
 
     def __init__(self, text: bytes) -> None:
         super().__init__(text)
@@ -36,16 +40,23 @@ class _SharedLine(bytearray):
 
 
 class LongLines:
-    """The long lines of one listener. Above max_bytes, the connections that wait with the oldest line are closed."""
+    """The long lines of one listener.
+
+    If they exceed ``max_bytes``, the connections that still hold the oldest line are closed.
+    """
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max(max_bytes, _MIN_BYTES)
         self._lines: WeakValueDictionary[_Key, _SharedLine] = WeakValueDictionary()  # oldest first
         self._printing: SingleFlight[_Key, _SharedLine] = SingleFlight()
-        self._printer = asyncio.Lock()  # printing takes many times the memory of its line, and threads gain nothing
+        # One at a time: printing takes many times the memory of its line, and parallel threads would be no faster.
+        self._printer = asyncio.Lock()
 
     async def line_for(self, request: HttpRequest, response: LargeResponse) -> bytearray:
-        """Return the line of a response, which is handed over. It counts for as long as anything refers to it."""
+        """Return the line of a response, and hand the response over.
+
+        The line counts against the limit for as long as anything refers to it.
+        """
         key = response.kind, response.raw
         line = self._lines.get(key)
         if not line:

@@ -22,14 +22,19 @@ _EMPTY: tuple[object, ...] = (None, "", [], {})
 
 
 class Spelling(NamedTuple):
-    """How to recognize a field under another name. fits: tests the value. synonyms: a regular expression."""
+    """How to recognize a field under another name.
+
+    Attributes:
+        fits: Tests whether a value has the field's shape.
+        synonyms: A regular expression for the field's other names.
+    """
 
     field: str
     fits: Callable[[Any], bool]
     synonyms: str
 
     def is_meant(self, name: str, members: Mapping[str, Any]) -> bool:
-        """Whether an unknown member of an object stands for this field."""
+        """Return whether an unknown member of an object stands for this field."""
         return (
             members[name] not in _EMPTY
             and ("." in self.field or members.get(self.field) in _EMPTY)
@@ -38,12 +43,12 @@ class Spelling(NamedTuple):
         )
 
     def error(self, name: str, place: str) -> InvalidRequest:
-        """The refusal of a member that stands for this field."""
+        """Return the error for a member that stands for this field."""
         return InvalidRequest(f"{place} has no field {name!r}; did you mean {self.field!r}?")
 
 
 def misspelt_field(name: str, members: Mapping[str, Any], message: Descriptor) -> Spelling | None:
-    """The part of a context that an unknown member of a message stands for, if any."""
+    """Return the part of a context that an unknown member of a message stands for, if any."""
     for spelling in _spellings(message):
         if spelling.is_meant(name, members):
             return spelling
@@ -56,18 +61,21 @@ def misspelt_field(name: str, members: Mapping[str, Any], message: Descriptor) -
 
 @cache
 def _warn_once(problem: str) -> None:
-    """Such a field may be meant for a rule, but clients may also count on its being ignored."""
+    """Log an ignored field once.
+
+    It is not refused: it may be meant for a rule, but clients may also count on its being ignored.
+    """
     if structlog.is_configured():  # in a command, the log would go into its output
         log.warning(f"a request has {problem}, which is ignored; rules see only context.data")
 
 
 def is_object(value: Any) -> bool:
-    """Whether a JSON value is an object."""
+    """Return whether a JSON value is an object."""
     return isinstance(value, dict)
 
 
 def typos_of(word: str) -> str:
-    """A regular expression for a word with up to one letter added, left out, replaced, or swapped with the next."""
+    """Return a regular expression for a word with up to one letter added, dropped, replaced or transposed."""
     cuts = [(word[:at], word[at:]) for at in range(len(word) + 1)]
     return "|".join(f"{head}(?:.?{tail[1:]}|.{tail}|{tail[1::-1]}{tail[2:]})" for head, tail in cuts)
 
@@ -77,7 +85,7 @@ def _is_text(value: Any) -> bool:
 
 
 def _is_facts(value: Any) -> bool:
-    """Also true for a single fact, for text forms, and for OpenFGA's ``tuple_keys``."""
+    """Return whether a value looks like tuples or attributes: a list or one, as objects, texts or ``tuple_keys``."""
     first = value[0] if isinstance(value, list) else value
     if is_object(first):
         return not first.keys().isdisjoint(("entity", "relation", "attribute", "tuple_keys"))
@@ -90,7 +98,10 @@ def _is_context(value: Any) -> bool:
 
 @cache
 def _pattern(field: str, synonyms: str) -> re.Pattern[str]:
-    """Unlike difflib, this takes too little time for a body of many unknown names to matter."""
+    """Return the pattern of a field's typos and synonyms.
+
+    Unlike difflib, it is fast enough for a body with many unknown names.
+    """
     typos = typos_of(field.removesuffix("s"))
     return re.compile(f"(?!contents?$)(?:context(?:ual)?[-_]?)?(?:{typos}|{synonyms})s?", re.IGNORECASE)
 

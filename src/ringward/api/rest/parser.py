@@ -14,7 +14,7 @@ from ringward.api.rest.request import HttpRequest, RequestConnection, encode_hea
 from ringward.model.errors import AuthzError
 
 MAX_HEAD_BYTES = 64 * 1024
-"""The most that may come before a request goes on with its body or ends: its head, trailers, the heads of chunks.
+"""The limit on consecutive bytes outside of a body: a request's head, its trailers, or the heads of chunks.
 
 The parser joins the parts of a header in quadratic time, and holds any number of them. The pieces in which a head
 begins and ends may go uncounted, so a head that is up to two pieces longer can pass.
@@ -29,7 +29,10 @@ _JOINED = frozenset(  # lists (RFC 9110 §5.3); and Host, which is invalid once 
 
 
 class InvalidHttp(AuthzError):
-    """A request after which the connection cannot go on. The message is the body of the response."""
+    """An invalid request, after which the connection cannot continue.
+
+    The message is the body of the response.
+    """
 
     def __init__(self, message: str, http_status: int = 400) -> None:
         super().__init__(message)
@@ -37,10 +40,14 @@ class InvalidHttp(AuthzError):
 
 
 class RequestParser:
-    """Turns bytes into requests. The ``on_`` methods are the callbacks of httptools.
+    """Turns bytes into requests.
 
-    queued: requests whose heads have arrived, for the connection to take. receiving: the request whose body is
-    arriving; set it to None to skip the rest. is_between_requests: a request has ended, and no other has begun.
+    The ``on_`` methods are the callbacks of httptools.
+
+    Attributes:
+        queued: The requests whose heads have arrived, for the connection to take.
+        receiving: The request whose body is arriving; set it to None to skip the rest.
+        is_between_requests: Whether a request has ended, and no other has begun.
     """
 
     def __init__(self, connection: RequestConnection) -> None:
@@ -56,7 +63,10 @@ class RequestParser:
         self._valid_host = ""
 
     def feed(self, data: bytes) -> None:
-        """Parse the next bytes. Raises InvalidHttp, after which no more may be fed."""
+        """Parse the next bytes.
+
+        Raises InvalidHttp, after which no more may be fed.
+        """
         while data:
             piece = data[:_PIECE_BYTES]
             data = data[_PIECE_BYTES:]
@@ -68,6 +78,7 @@ class RequestParser:
                 self._parser = self._new_parser()
                 data = self._head_without_upgrade + piece[upgrade.args[0] :] + data
             except httptools.HttpParserError as error:
+                # httptools wraps the exceptions of our callbacks in its own.
                 if isinstance(ours := error.__context__, InvalidHttp):
                     raise InvalidHttp(str(ours), ours.http_status) from None
                 raise InvalidHttp("Invalid HTTP request received.") from None
@@ -90,7 +101,7 @@ class RequestParser:
         self._url += url
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """Take a header or trailer. The first of a name counts, unless its value is a list."""
+        """Take a header or a trailer; of several with one name the first counts, unless its value is a list."""
         key = name.lower().decode("latin-1")
         if key not in self._headers:
             self._headers[key] = value.rstrip().decode("latin-1")
@@ -98,7 +109,10 @@ class RequestParser:
             self._headers[key] += ", " + value.rstrip().decode("latin-1")
 
     def on_headers_complete(self) -> None:
-        """Queue the request. An exception becomes an error of the parser."""
+        """Validate the head, and queue the request.
+
+        An exception becomes an error of the parser.
+        """
         parser = self._parser
         url = self._url
         headers = self._headers
@@ -107,11 +121,13 @@ class RequestParser:
         self._head_bytes = 0
         method = parser.get_method()
         version = parser.get_http_version()
+        # Skip the check in the usual case: HTTP/1.1 with the host that this connection has already validated.
         if version != "1.1" or headers.get("host") != self._valid_host or "transfer-encoding" in headers:
             _check_head(version, headers)
             self._valid_host = headers.get("host", "")
         if parser.should_upgrade():
-            del headers["upgrade"]  # CONNECT has none, and is refused
+            # Keep the head for feed() to parse again. CONNECT has no such header, so it is refused here.
+            del headers["upgrade"]
             line = b"%b %b HTTP/%b\r\n" % (method, url, version.encode())
             self._head_without_upgrade = line + encode_headers(headers.items()) + b"\r\n"
             return
@@ -139,12 +155,16 @@ class RequestParser:
 
     def _new_parser(self) -> httptools.HttpRequestParser:
         parser = httptools.HttpRequestParser(self)
-        parser.set_dangerous_leniencies(lenient_data_after_close=True)  # ignore it, and answer the request before
+        # Ignore data after "Connection: close" instead of failing, so that the request before it is answered.
+        parser.set_dangerous_leniencies(lenient_data_after_close=True)
         return parser
 
 
 def _check_head(version: str, headers: dict[str, str]) -> None:
-    """Raise InvalidHttp for a wrong version, host or transfer coding. Source: RFC 9112 §2.3, §3.2, §6.1."""
+    """Raise InvalidHttp for a wrong version, host or transfer coding.
+
+    Source: RFC 9112 §2.3, §3.2, §6.1.
+    """
     if version not in ("1.0", "1.1"):
         raise InvalidHttp(f"expected HTTP/1.1 or HTTP/1.0, got HTTP/{version}", 505)
     if "host" in headers:
@@ -167,7 +187,10 @@ def _check_host(host: str) -> None:
 
 
 def _split_absolute(url: bytes) -> tuple[str, bytes]:
-    """The host of a target in absolute form, and its path with the query. Source: RFC 9112 §3.2.2."""
+    """Split a target in absolute form into its host, and its path with the query.
+
+    Source: RFC 9112 §3.2.2.
+    """
     found = _ABSOLUTE_TARGET.fullmatch(url)
     if found is None or b"@" in found[1]:
         raise InvalidHttp("the target must be a path, or an http or https URL without a user")

@@ -29,7 +29,11 @@ class ClientLeft(AuthzError):
 
 
 class RequestConnection(Protocol):
-    """The part of ``HttpConnection`` that a request uses. writable: clear while the send buffer is full."""
+    """The part of ``HttpConnection`` that a request uses.
+
+    Attributes:
+        writable: Cleared while the send buffer is full.
+    """
 
     peer: str
     transport: asyncio.Transport
@@ -46,11 +50,15 @@ class RequestConnection(Protocol):
 
 
 class HttpRequest:
-    """A request whose head has arrived; a ``CallHead``.
+    """A request whose head has arrived; implements ``CallHead``.
 
-    headers: by lower-case name. body: what has arrived and is unread. is_complete: all of the body has arrived.
-    on_disconnect: called if the connection is lost before the response has ended.
-    Headers of responses are given as ``encode_headers`` returns them. Writing to a closed connection does nothing.
+    Its methods take response headers as ``encode_headers`` returns them. Writing to a closed connection does nothing.
+
+    Attributes:
+        headers: The headers by lower-case name.
+        body: The bytes that have arrived and are unread.
+        is_complete: Whether all of the body has arrived.
+        on_disconnect: Called if the connection is lost before the response has ended.
     """
 
     def __init__(self, connection: RequestConnection, method: str, url: bytes, headers: dict[str, str]) -> None:
@@ -77,7 +85,7 @@ class HttpRequest:
         return int(self.headers.get("content-length", "").lstrip("0") or 0)  # int() refuses thousands of zeros
 
     def header(self, name: str) -> str | None:
-        """A header, by its lower-case name."""
+        """Return a header by its lower-case name."""
         return self.headers.get(name)
 
     def add_body(self, piece: bytes) -> None:
@@ -102,11 +110,15 @@ class HttpRequest:
             self.on_disconnect()
 
     async def read(self) -> bytes:
-        """The next piece of the body; empty at its end. Raises ClientLeft."""
+        """Return the next piece of the body; empty at its end.
+
+        Raises ClientLeft if the client disconnects before the end.
+        """
         while not self.body and not self.is_complete:
             if self.is_disconnected:
                 raise ClientLeft("while it was sending its request")
             if self._expects_continue() and not self.has_response:
+                # Remove the header, so that the interim response is sent only once.
                 del self.headers["expect"]
                 self._write(b"HTTP/1.1 100 Continue\r\n\r\n")
             self._changed = asyncio.Event()
@@ -123,14 +135,21 @@ class HttpRequest:
             self._bytes_sent_early = 1
 
     def respond(self, status: int, headers: bytes, body: bytes, *, has_length: bool = False) -> None:
-        """Send a whole response. has_length: the headers include Content-Length."""
+        """Send a whole response.
+
+        Args:
+            has_length: Whether the headers already include Content-Length.
+        """
         if not has_length and status not in (204, 304):
             headers += b"content-length: %d\r\n" % len(body)
         self._write(self._head(status, headers) + (b"" if self.method == "HEAD" else body))
         self._end()
 
     def begin_stream(self, status: int, headers: bytes) -> None:
-        """Send the head of a response of unknown length. For HTTP/1.0 it ends with the connection, not by a chunk."""
+        """Send the head of a response of unknown length.
+
+        With HTTP/1.0 the response is not chunked, and ends with the connection.
+        """
         headers += b"x-accel-buffering: no\r\n"  # nginx would hold lines without chunks back until its buffer is full
         self._write(self._head(status, headers if self.is_http_1_0 else headers + b"transfer-encoding: chunked\r\n"))
 
@@ -185,7 +204,10 @@ class HttpRequest:
         return self.headers.get("expect", "").lower() == "100-continue" and not self.is_http_1_0
 
     def _can_skip_body(self) -> bool:
-        """A client that waits for 100 Continue may never send its body. Source: RFC 9110 §10.1.1."""
+        """Return whether the rest of the body can be read and discarded, to keep the connection.
+
+        A client that waits for 100 Continue may never send its body. Source: RFC 9110 §10.1.1.
+        """
         return 0 < self.declared_bytes <= _MAX_SKIPPED_BYTES and not self._expects_continue()
 
     def _head(self, status: int, headers: bytes) -> bytes:
@@ -194,6 +216,7 @@ class HttpRequest:
         if not self.is_complete and not self._can_skip_body():
             self.keep_alive = False
         end = b"\r\n" if self.keep_alive else b"connection: close\r\n\r\n"
+        # Leave out the byte that send_first_byte() may have sent.
         return _status_and_date(status, int(time.time()))[self._bytes_sent_early :] + headers + end
 
     def _write_piece(self, unsent: memoryview, size_bytes: int) -> None:
@@ -213,7 +236,10 @@ class HttpRequest:
 
 
 def encode_headers(headers: Iterable[tuple[str, str]]) -> bytes:
-    """Header lines, each with its line break. Raises ValueError if a header contains one."""
+    """Encode headers as lines, each with its line break.
+
+    Raises ValueError if a header contains a line break.
+    """
     lines = [f"{name.lower()}: {value}" for name, value in headers]
     if any("\r" in line or "\n" in line for line in lines):
         raise ValueError("an HTTP header contains a line break")
@@ -228,6 +254,6 @@ def _path_and_query(url: bytes) -> tuple[str, bytes]:
 
 @lru_cache(16)
 def _status_and_date(status: int, now_s: int) -> bytes:
-    """Every response has a Date. Source: RFC 9110 §6.6.1."""
+    """Return the status line and the Date header, which every response has (RFC 9110 §6.6.1)."""
     phrase = next((known.phrase for known in HTTPStatus if known == status), "")
     return f"HTTP/1.1 {status} {phrase}\r\ndate: {formatdate(now_s, usegmt=True)}\r\n".encode()

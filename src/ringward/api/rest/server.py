@@ -22,10 +22,10 @@ from ringward.model.errors import Unavailable
 from ringward.transport.open_files import max_open_files
 
 LAST_REQUEST_S = 0.5
-"""At the stop, how long after its last use a connection waits for one more request, which may be on its way."""
+"""During shutdown, how long after its last use a connection waits for one more request, which may be on its way."""
 
 _LAST_WORDS_S = 2
-"""How long what was ended at the end of the grace may take to tell its client so."""
+"""How long the calls that are cancelled after the grace period get to send their errors."""
 
 _OPERATORS_CONNECTIONS = 100
 _DRAIN_POLL_S = 0.005
@@ -34,10 +34,13 @@ log = structlog.get_logger(__name__)
 
 
 class HttpServer:
-    """Serves one handler, encrypted if ``ssl_context`` is given. ``url`` is known once started.
+    """An HTTP server for one handler, encrypted if ``ssl_context`` is given.
 
-    setting: which gives the port; it is named in errors about the port.
-    max_connections: see ``HttpListener``; 0 for as many as operators need.
+    ``url`` is known once it has started.
+
+    Args:
+        setting: The name of the port's setting, for errors about the port.
+        max_connections: See ``HttpListener``; 0 for a small default that suits operators' listeners.
     """
 
     def __init__(
@@ -75,7 +78,10 @@ class HttpServer:
         return f"{scheme}://{local_address(self._host, port)}"
 
     async def start(self) -> None:
-        """Listen. Raises Unavailable, naming the address and the setting, if that is not possible."""
+        """Start listening.
+
+        Raises Unavailable, naming the address and the setting, if that is not possible.
+        """
         try:
             self._socket = _listen(self._host, self._asked_port)
         except Unavailable as error:
@@ -91,7 +97,11 @@ class HttpServer:
         )
 
     async def stop(self, grace_s: float, end_requests: Callable[[], None] = lambda: None) -> None:
-        """Take no new connections, let requests finish for ``grace_s`` seconds, then have them ended."""
+        """Stop accepting connections, let requests finish for ``grace_s`` seconds, then end the rest.
+
+        Args:
+            end_requests: Called after the grace period to fail the running calls, so that their clients get an error.
+        """
         if self._listener is None:
             return
         self._is_stopping = True
@@ -112,13 +122,13 @@ class HttpServer:
         await self._drain(_LAST_WORDS_S)
 
     def _established(self) -> list[HttpConnection]:
-        """All connections, once the listener has closed those that were still in their handshake."""
+        """Return all connections; valid only once the listener has closed those that were in their handshake."""
         return cast("list[HttpConnection]", list(self._connections))
 
     async def _drain(self, within_s: float, is_awaited: Callable[[HttpConnection], bool] = lambda _: True) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(within_s):
-                # An event would cost every request something.
+                # Poll: setting an event would add a cost to every request.
                 while self._tasks or any(map(is_awaited, self._established())):  # noqa: ASYNC110
                     await asyncio.sleep(_DRAIN_POLL_S)
 
@@ -139,7 +149,7 @@ class HttpServer:
 
 
 def _listen(host: str, port: int) -> socket.socket:
-    """A listening socket. No host means every interface, of IPv6 too where there is any."""
+    """Return a listening socket; an empty host means every interface, including IPv6 where available."""
     wanted = wanted_address(host, port)
     both = not host and socket.has_dualstack_ipv6()
     family = socket.AF_INET6 if both or ":" in host else socket.AF_INET
@@ -148,7 +158,7 @@ def _listen(host: str, port: int) -> socket.socket:
     except OSError as error:
         reason = os.strerror(error.errno).lower() if error.errno and error.errno > 0 else str(error)
         raise Unavailable(f"cannot listen on {wanted}: {reason}") from error
-    # Connections inherit it. asyncio sets it for sockets it opens itself, not for this one; without it the body of an
-    # answer waits for the client to acknowledge the head, which takes 40 ms.
+    # Connections inherit this option. asyncio sets it only on sockets that it opens itself. Without it the body of a
+    # response waits for the client to acknowledge the head, which takes 40 ms.
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return listener

@@ -36,7 +36,10 @@ _ENDPOINTS = {
 
 
 def discovery_routes(public_url: str, *, is_encrypted: bool) -> Sequence[Route]:
-    """The routes for the default tenant and for a named one. They do not reveal whether a tenant exists."""
+    """Return the discovery routes for the default tenant and for a named one.
+
+    They do not reveal whether a tenant exists.
+    """
 
     def base_url(request: Request) -> str:
         path = f"/{tenant_of(tuple(request.path_params.items()))}" if request.path_params else ""
@@ -54,6 +57,7 @@ def discovery_routes(public_url: str, *, is_encrypted: bool) -> Sequence[Route]:
         except InvalidRequest as error:
             return JSONResponse(str(error), 400, headers)
         document = {"policy_decision_point": base, **{key: base + path for key, path in _ENDPOINTS.items()}}
+        # A document that was built from the Host header must not be served to other clients from a cache.
         caching = "max-age=3600" if public_url else "no-store"
         return JSONResponse(document, headers={**headers, "cache-control": caching})
 

@@ -35,7 +35,7 @@ from ringward.telemetry.spans import current_span
 
 MAX_ITEMS = 1_000
 MAX_INHERITED_BYTES = 4 * 2**20
-"""Of the defaults of a batch, counted once for each distinct context that they are copied into."""
+"""The limit on a batch's default data, counted once for each distinct context that it is copied into."""
 
 _ITEMS_PER_CHECK = 100  # as in BulkCheck
 _MEMBERS = (*PARTS, "context")
@@ -47,9 +47,11 @@ _STOPS_AT = {"execute_all": None, "deny_on_first_deny": False, "permit_on_first_
 
 
 class EvaluationBatch(NamedTuple):
-    """The items of a batch, in order: checks of neighbours with equal context, or the error of an invalid item.
+    """A parsed batch of evaluations.
 
-    stops_at: the decision after which no item is evaluated; None to evaluate all.
+    Attributes:
+        steps: The items in order: one request for neighbours with equal context, or the error of an invalid item.
+        stops_at: The decision after which no item is evaluated; None to evaluate all.
     """
 
     tenant: str
@@ -61,7 +63,10 @@ class EvaluationHandler(CheckHandler):
     """The handler of Check, encoding its result as an AuthZEN decision."""
 
     def encode(self, results: CheckResults) -> bytes:
-        """The JSON of the decision. Raises Unanswerable for an unknown type or action, and any other error as it is."""
+        """Return the JSON of the decision.
+
+        Raises Unanswerable for an unknown type or action, and any other error as it is.
+        """
         (answer,) = results.answers
         if isinstance(answer.outcome, NotFound):
             raise Unanswerable(answer.outcome, DENIED)
@@ -71,7 +76,12 @@ class EvaluationHandler(CheckHandler):
 
 
 class AuthzenEvaluator:
-    """Answers evaluations of calls that have a task. check, bulk_check: the handlers of these RPCs."""
+    """Answers evaluations for calls that have a task.
+
+    Args:
+        check: The handler of Check.
+        bulk_check: The handler of BulkCheck.
+    """
 
     def __init__(self, check: CheckHandler, bulk_check: CheckHandler) -> None:
         self.single = EvaluationHandler(
@@ -80,12 +90,16 @@ class AuthzenEvaluator:
         self._bulk = bulk_check
 
     async def answer(self, request: CheckRequest | EvaluationBatch) -> bytes:
-        """The JSON of the response. Raises what fails all items, such as an outage or a tenant without a schema."""
+        """Return the JSON of the response.
+
+        Raises the errors that affect all items, such as an outage or a tenant without a schema.
+        """
         if (span := current_span()) is not None:
             describe(span, request)
         began_s = perf_counter()
         if isinstance(request, CheckRequest):
             return self.single.encode(await self.single.results(request, began_s))
+        # Wait for one head read, which then serves all steps.
         arrived = await self.single.batches.run(request.tenant, lambda arrived: arrived)
         decisions: list[bytes] = []
         for step in request.steps:
@@ -104,7 +118,10 @@ class AuthzenEvaluator:
 
 
 def batch_of(request: JsonObject, tenant: str) -> CheckRequest | EvaluationBatch:
-    """A batch, or a single check if it has no items. Raises InvalidRequest, and Unanswerable for a single check."""
+    """Parse a batch, or a single check if it has no items.
+
+    Raises InvalidRequest, and Unanswerable for a single check.
+    """
     items = optional(request.get("evaluations"), list, "evaluations")
     stops_at = _stops_at(request)
     if not items:
@@ -140,7 +157,10 @@ def _stops_at(request: JsonObject) -> bool | None:
 
 
 def _read_items(request: JsonObject, items: Sequence[object]) -> Iterator[tuple[Question, Context] | AuthzError]:
-    """Each item with the defaults filled in. Items that inherit all their data share one context."""
+    """Yield the question and context of each item, with the defaults filled in, or its error.
+
+    Items that inherit all their data share one context.
+    """
     check_spelling(request, _BATCH_MEMBERS)
     defaults = _members(request)
     for name, value in defaults.items():
@@ -166,7 +186,8 @@ def _read_items(request: JsonObject, items: Sequence[object]) -> Iterator[tuple[
         except Unanswerable as error:
             yield error.reason
         except InvalidRequest as error:
-            yield InvalidRequest(str(error))  # without the frames, which hold the request
+            # A new error, since the traceback of the old one would keep the request in memory.
+            yield InvalidRequest(str(error))
         else:
             yield question, contexts[sources]
 
@@ -176,7 +197,7 @@ def _members(request: JsonObject) -> JsonObject:
 
 
 def _sources(request: JsonObject) -> tuple[int, ...]:
-    """Identifies the objects that the context of a request is made of, while the request lives."""
+    """Return the ids of the objects that make up a request's context; they are valid while the request lives."""
     return id(request.get("context")), *(id(request.get(part, {}).get("properties")) for part in PARTS)
 
 

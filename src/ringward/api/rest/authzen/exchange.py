@@ -31,7 +31,10 @@ _JSON_HEADER = encode_headers([("content-type", _JSON), ("cache-control", "no-st
 
 
 class Unanswerable(AuthzError):
-    """A well-formed request names what cannot exist. It gets status 200 and the negative answer, with the reason."""
+    """A well-formed request names something that cannot exist.
+
+    The client gets status 200 and the negative answer, with the reason.
+    """
 
     def __init__(self, reason: AuthzError, answer: Mapping[str, object]) -> None:
         super().__init__(str(reason))
@@ -40,13 +43,16 @@ class Unanswerable(AuthzError):
 
 
 def with_reason(answer: Mapping[str, object], error: AuthzError) -> bytes:
-    """The JSON of a negative answer whose context has the error that caused it."""
+    """Return the JSON of a negative answer, with the error that caused it in its context."""
     reason = {"status": status_of(error).http, "message": shorten(explanation_of(error))}
     return print_json({**answer, "context": {"error": reason}})
 
 
 def tenant_of(fields: PathFields) -> str:
-    """The tenant of a path. Raises InvalidRequest."""
+    """Return the tenant in a path, or the default tenant.
+
+    Raises InvalidRequest if it is not a valid id.
+    """
     tenant = fields[0][1] if fields else DEFAULT_TENANT
     if tenant.endswith("*") or not is_tenant_pattern(tenant):
         raise InvalidRequest(

@@ -29,7 +29,7 @@ DEPTH = 100_000
 """AuthZEN has no depth. The engine's limit of work bounds a check, as it does in lookups."""
 
 MAX_NESTING = 24
-"""Of a property. Nodes exchange contexts in protobuf, which allows 100 nested messages and needs three for a level."""
+"""The deepest nesting of a property. Nodes exchange contexts in protobuf, which allows 100 levels; each takes three."""
 
 PARTS = ("subject", "action", "resource")
 
@@ -75,14 +75,19 @@ _FAULTS = (name_fault, id_fault, name_fault, name_fault, id_fault)
 
 
 def object_of(body: bytes) -> JsonObject:
-    """The object that a body holds."""
+    """Parse a body, which must be a JSON object."""
     if not body:
         raise InvalidRequest("the body is empty; expected a JSON object")
     return expect(load_json(body), dict, "the body")
 
 
 def expect(value: object, kind: type[T], place: str) -> T:
-    """The value of a required member. kind: dict, list, str or int."""
+    """Check the type of a required member's value, and return it.
+
+    Args:
+        kind: One of dict, list, str and int.
+        place: The member's path, for errors.
+    """
     if type(value) is kind:
         return value
     if value is None:
@@ -92,12 +97,16 @@ def expect(value: object, kind: type[T], place: str) -> T:
 
 
 def optional(value: object, kind: type[T], place: str) -> T:
-    """The value of an optional member; empty or 0 if it is absent."""
+    """Return the value of an optional member like ``expect``; empty or 0 if it is absent."""
     return kind() if value is None else expect(value, kind, place)
 
 
 def fields_of(request: JsonObject, searched: str = "") -> Fields:
-    """The strings of a request. searched: the one of ``PARTS`` whose id or name is ignored."""
+    """Return the strings of a request.
+
+    Args:
+        searched: The one of ``PARTS`` whose id or name is ignored.
+    """
     subject = expect(request.get("subject"), dict, "subject")
     action = None if searched == "action" else expect(request.get("action"), dict, "action")
     resource = expect(request.get("resource"), dict, "resource")
@@ -113,7 +122,10 @@ def fields_of(request: JsonObject, searched: str = "") -> Fields:
 def check_spelling(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBERS) -> None:
     """Raise InvalidRequest for a misspelt ``context`` or ``properties``, which rules would take as absent.
 
-    Logs other unknown members. known: the members that the endpoint reads at the top level.
+    Other unknown members are logged.
+
+    Args:
+        known: The members that the endpoint reads at the top level.
     """
     if not known.issuperset(request):
         _refuse_misspelt(request, _CONTEXT, "the request")
@@ -126,14 +138,21 @@ def check_spelling(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBE
 
 
 def warn_of_unknown(members: JsonObject, known: Collection[str], prefix: str = "") -> None:
-    """Log the members of an object that have a value and are not read. prefix: the object's path and a dot."""
+    """Log the members of an object that have a value and are not read.
+
+    Args:
+        prefix: The object's path, followed by a dot.
+    """
     for name in islice((name for name in members if name not in known and members[name]), _MAX_LOGGED):
         hint = "this endpoint does not read it; rules see only context and properties"
         warn_ignored("AuthZEN", "the member", hint, name=prefix + name, known=known)
 
 
 def context_of(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBERS) -> Context:
-    """The members of ``context`` under their names, and properties as ``subject_NAME`` and so on, which win."""
+    """Return the context data of a request.
+
+    The members of ``context`` keep their names. Properties become ``subject_NAME`` and so on, and win in a conflict.
+    """
     check_spelling(request, known)
     data = {}
     if (given := request.get("context")) is not None:
@@ -148,13 +167,19 @@ def context_of(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBERS) 
 
 
 def question_of(fields: Fields) -> Question:
-    """What an evaluation asks. Raises Unanswerable."""
+    """Return the question of an evaluation.
+
+    Raises Unanswerable for an invalid name or id.
+    """
     fields.require_valid(DENIED)
     return Question(fields.resource, fields.action_name or "", fields.subject)
 
 
 def check_of(request: JsonObject, tenant: str, known: frozenset[str] = EVALUATION_MEMBERS) -> CheckRequest:
-    """The check for an evaluation, at the head and the latest schema. Also raises Unanswerable."""
+    """Return the check for an evaluation, at the head and the latest schema.
+
+    Also raises Unanswerable.
+    """
     fields = fields_of(request)
     context = context_of(request, known)
     return CheckRequest(tenant, (question_of(fields),), DEPTH, context=context)
@@ -167,7 +192,7 @@ def _refuse_misspelt(members: JsonObject, spelling: Spelling, place: str) -> Non
 
 
 def _plain(value: Any, place: str, depth: int = 0) -> Any:
-    """A value as context data has it: numbers are floats, and texts are valid Unicode."""
+    """Convert a JSON value to context data, in which numbers are floats and texts are valid Unicode."""
     if isinstance(value, str):
         try:
             value.encode()

@@ -34,7 +34,7 @@ T = TypeVar("T")
 _SEARCHES = {SEARCH_SUBJECT: "subject", SEARCH_RESOURCE: "resource", SEARCH_ACTION: "action"}
 
 PATHS = (EVALUATION, EVALUATIONS, *_SEARCHES)
-"""Of the default tenant; those of others begin with the tenant's id."""
+"""The paths for the default tenant; those of other tenants begin with the tenant's id."""
 
 _RPCS = (
     "/base.v1.Permission/Check",
@@ -49,9 +49,9 @@ _RPCS = (
 def authzen_handlers(
     edge: ApiContext, context: HttpCallContext
 ) -> Mapping[str, Callable[[Exchange], Coroutine[Any, Any, None] | None]]:
-    """The handler of each path, which also names its calls in the table of roles, in metrics and in traces.
+    """Return the handler of each path; empty for a host that lacks one of the RPCs behind them.
 
-    Empty for a host that lacks one of the RPCs behind them.
+    The path also names its calls in the table of roles, in metrics and in traces.
     """
     endpoints = edge.services.endpoints
     observation = edge.observation
@@ -90,7 +90,12 @@ class _BatchedEvaluations(RestChecks):
 
 
 class _AuthzenCall(HttpCall, Generic[T]):
-    """Serves an endpoint in a task. read: takes the JSON of a request and its tenant."""
+    """Serves an endpoint in a task.
+
+    Args:
+        read: Parses a request, given its JSON and its tenant.
+        answer: Returns the JSON of the response.
+    """
 
     def __init__(
         self,

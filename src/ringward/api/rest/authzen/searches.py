@@ -50,8 +50,10 @@ _INCOMPLETE = {
 class SearchRequest(NamedTuple):
     """A valid search.
 
-    searched: ``subject``, ``resource`` or ``action``. position: where the page begins; empty for the first. is_paged:
-    the request has a ``page``.
+    Attributes:
+        searched: One of ``subject``, ``resource`` and ``action``.
+        position: Where the page begins; empty for the first.
+        is_paged: Whether the request has a ``page``.
     """
 
     tenant: str
@@ -64,12 +66,15 @@ class SearchRequest(NamedTuple):
 
     @property
     def digest(self) -> str:
-        """Equal for the pages of one question."""
+        """A digest that is equal for all pages of one question."""
         return blake2b(ascii((self.tenant, *self.fields, self.context.digest)).encode(), digest_size=8).hexdigest()
 
 
 def search_of(request: JsonObject, tenant: str, *, searched: str) -> SearchRequest:
-    """Read a search. Raises InvalidRequest, also for the token of another question, and Unanswerable."""
+    """Parse a search.
+
+    Raises InvalidRequest, also for the token of another question, and Unanswerable.
+    """
     search = SearchRequest(tenant, searched, fields_of(request, searched), context_of(request, _SEARCH_MEMBERS))
     page = optional(request.get("page"), dict, "page")
     warn_of_unknown(page, ("token", "limit"), "page.")
@@ -113,12 +118,16 @@ class Searcher(NamedTuple):
     subject_permission: Handler
 
     async def answer(self, search: SearchRequest) -> bytes:
-        """The JSON of the response. Raises as the handlers, but Unanswerable for an unknown type or action."""
+        """Return the JSON of the response.
+
+        Raises as the handlers do, but Unanswerable for an unknown type or action.
+        """
         find = {"subject": self._subjects, "resource": self._resources, "action": self._actions}[search.searched]
         try:
             page = await find(search)
         except NotFound as error:
-            if search.position:  # an empty last page would pass for the end of the list
+            # Fail on a later page: an empty one would look like the end of the list.
+            if search.position:
                 raise
             raise Unanswerable(error, NO_RESULTS) from error
         response: dict[str, object] = {}
@@ -131,7 +140,10 @@ class Searcher(NamedTuple):
         return await aside(print_json, response, size_bytes=len(page.results) * _BYTES_PER_RESULT)
 
     async def _subjects(self, search: SearchRequest) -> _SearchPage:
-        """AuthZEN cannot say "everyone except these". Then the known subjects are listed, and the context says so."""
+        """Return a page of subjects.
+
+        AuthZEN cannot say "everyone except these". In that case the known subjects are listed, and the context says so.
+        """
         fields = search.fields
         wanted = SubjectsRequest(
             search.tenant, fields.resource, fields.action_name or "", fields.subject_type, **_lookup_fields(search)
@@ -160,7 +172,7 @@ class Searcher(NamedTuple):
         )
 
     async def _actions(self, search: SearchRequest) -> _SearchPage:
-        """Permissions by name; the position is the last name of the page before."""
+        """Return a page of the allowed permissions by name; the position is the last name of the page before."""
         fields = search.fields
         wanted = PermissionsRequest(
             search.tenant, fields.resource, fields.subject, DEPTH, with_relations=False, context=search.context
@@ -172,7 +184,7 @@ class Searcher(NamedTuple):
 
 
 def _lookup_fields(search: SearchRequest) -> JsonObject:
-    """The context and the cursor, as both kinds of lookup take them."""
+    """Return the context and the cursor, as keyword arguments for both kinds of lookup."""
     return {"context": search.context, **cursor_of(search.position, PermissionLookupEntityRequestMetadata())._asdict()}
 
 

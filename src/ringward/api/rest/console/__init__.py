@@ -1,1 +1,7 @@
-"""The console: its routes, and in ``static/`` the files that ``make console`` builds from ``console/``."""
+"""Serves the web console as static files.
+
+The files hold no data: the page calls the REST API with its user's key. ``make console`` builds them into ``static/``,
+from ``console/`` in the repository's root.
+
+Start at routes.py, the only module.
+"""

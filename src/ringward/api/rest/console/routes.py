@@ -1,4 +1,7 @@
-"""Serves the files of the console at ``/console``. They hold no data: the page calls the API with its user's key."""
+"""Serves the files of the console at ``/console``.
+
+They hold no data: the page calls the API with its user's key.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ _HEADERS = {
 
 
 def console_routes(*, is_enabled: bool) -> Sequence[BaseRoute]:
-    """The routes; if the console is off, one that says how to turn it on."""
+    """Return the console's routes; if it is off, one route that says how to turn it on."""
     if not is_enabled:
         return (Route("/console", _say_disabled),)
     files = {path.name: path.read_bytes() for path in _FILES.iterdir() if path.suffix in _MEDIA_TYPES}
