@@ -61,7 +61,7 @@ def _one_of(*choices: str) -> Schema:
     return {"enum": list(choices)}
 
 
-def _whole(least: int, most: int) -> Schema:
+def _integer(least: int, most: int) -> Schema:
     return {"type": "integer", "minimum": least, "maximum": most}
 
 
@@ -98,12 +98,12 @@ BOUNDS: Mapping[str, Schema] = {
     "affinity": _object(nodeAffinity={"type": "object"}, podAffinity=_POD_TERMS, podAntiAffinity=_POD_TERMS),
     "authn.method": _one_of("none", "preshared", "oidc"),
     "authn.oidc.clientIds": _NAMES,
-    "autoscaling.callsInProgress": _whole(0, 100_000),
-    "autoscaling.cpuPercent": _whole(1, 1000),
-    "autoscaling.maxReplicas": _whole(1, 1000),
-    "autoscaling.minReplicas": _whole(1, 1000),
-    "autoscaling.queueWaitMilliseconds": _whole(0, 1000),
-    "autoscaling.scaleDownSeconds": _whole(0, 3600),
+    "autoscaling.callsInProgress": _integer(0, 100_000),
+    "autoscaling.cpuPercent": _integer(1, 1000),
+    "autoscaling.maxReplicas": _integer(1, 1000),
+    "autoscaling.minReplicas": _integer(1, 1000),
+    "autoscaling.queueWaitMilliseconds": _integer(0, 1000),
+    "autoscaling.scaleDownSeconds": _integer(0, 3600),
     "cluster.forward": _one_of("all", "costly"),
     "cluster.ipFamily": _one_of("IPv4", "IPv6"),
     "cluster.membership.engine": _one_of("kubernetes", "serf", "consul", "redis", "dns"),
@@ -151,7 +151,7 @@ BOUNDS: Mapping[str, Schema] = {
     "migrations.podAnnotations": _TEXTS,
     "migrations.podLabels": _TEXTS,
     "migrations.resources": _RESOURCES,
-    "migrations.timeoutSeconds": _whole(10, 86_400),
+    "migrations.timeoutSeconds": _integer(10, 86_400),
     "monitoring.dashboards.annotations": _TEXTS,
     "monitoring.dashboards.labels": _TEXTS,
     "monitoring.rules.labels": _TEXTS,
@@ -171,8 +171,8 @@ BOUNDS: Mapping[str, Schema] = {
     "ports.http": _PORT,
     "ports.operations": _PORT,
     "ports.peers": _PORT,
-    "rateLimit.perSecond": _whole(0, 1_000_000_000),
-    "replicas": _whole(0, 1000),
+    "rateLimit.perSecond": _integer(0, 1_000_000_000),
+    "replicas": _integer(0, 1000),
     "resources": _RESOURCES,
     "runAsUser": {"type": ["integer", "null"], "minimum": 1},
     "service.annotations": _TEXTS,
@@ -181,12 +181,12 @@ BOUNDS: Mapping[str, Schema] = {
     "service.trafficDistribution": _one_of("", "PreferClose", "PreferSameZone", "PreferSameNode"),
     "service.type": _one_of("ClusterIP", "NodePort", "LoadBalancer"),
     "serviceAccount.annotations": _TEXTS,
-    "shutdown.drainSeconds": _whole(3, 600),
+    "shutdown.drainSeconds": _integer(3, 600),
     "size": _one_of("small", "medium", "large"),
     "spread.hosts": _one_of("preferred", "required", "ignored"),
-    "spread.minZones": _whole(0, 100),
+    "spread.minZones": _integer(0, 100),
     "spread.zones": _one_of("ScheduleAnyway", "DoNotSchedule"),
-    "startup.seconds": _whole(10, 86_400),
+    "startup.seconds": _integer(10, 86_400),
     "test.podAnnotations": _TEXTS,
     "test.podLabels": _TEXTS,
     "tls.public.dnsNames": _NAMES,
