@@ -34,7 +34,10 @@ _STUB_IMPORT = re.compile(r"^from [\w.]+ import \w+ as (?P<alias>_\w+_pb2)\n", r
 
 
 def main(arguments: list[str] | None = None) -> None:
-    """Run the command line at the top of this file. Raises SystemExit for stale files and for .proto errors."""
+    """Run the command line at the top of this file.
+
+    Raises SystemExit for stale files and for .proto errors.
+    """
     parser = argparse.ArgumentParser(
         prog="python -m ringward.proto.generate", description="Generate the protobuf modules."
     )
@@ -73,7 +76,7 @@ def generate(target: Path) -> None:
 
 
 def stale_files(fresh: Path) -> list[str]:
-    """The names of generated files here that differ from the fresh folder: changed, missing or left over."""
+    """Return the names of the generated files that differ from the fresh folder: changed, missing or left over."""
     here = _contents(SOURCES)
     there = _contents(fresh)
     return sorted(name for name in here.keys() | there.keys() if here.get(name) != there.get(name))
@@ -106,10 +109,10 @@ def _with_prefix(text: str, own: set[str]) -> str:
 
 
 def _complete_stub(text: str) -> str:
-    """The stub as strict mypy takes it.
+    """Adapt a stub to mypy's strict mode.
 
-    Bare generics are spelled out, constants of the module are no class variables, and imports for side effects alone
-    go: the modules behind some of them have no types.
+    Bare generics get their parameters, and module constants lose ``ClassVar``. Imports that are there only for their
+    side effects are removed, since some of those modules have no types.
     """
 
     def used(found: re.Match[str]) -> str:

@@ -62,7 +62,10 @@ _METHODS: list[tuple[Any, str, str]] = [
 
 
 def main(arguments: list[str] | None = None) -> None:
-    """Run the command line at the top of this file. Raises SystemExit for a stale file."""
+    """Run the command line at the top of this file.
+
+    Raises SystemExit for a stale file.
+    """
     parser = argparse.ArgumentParser(description="Generate the descriptors of the Python client.")
     parser.add_argument("--check", action="store_true", help="only compare; exit 1 if the file is not up to date")
     fresh = descriptors().SerializeToString(deterministic=True)
@@ -81,12 +84,14 @@ def descriptors() -> FileDescriptorSet:
         if kind.full_name not in needed:
             needed[kind.full_name] = kind
             referred = (field.message_type or field.enum_type for field in getattr(kind, "fields", ()))
+            # Only top-level types are copied below, so a nested type needs the message that contains it.
             waiting += filter(None, [*referred, kind.containing_type])
     used = {kind.file.name: kind.file for kind in needed.values()}
     files: dict[str, FileDescriptorProto] = {}
 
     def add(file: Any) -> None:
         dependencies = [each for each in file.dependencies if each.name in used]
+        # Add the dependencies first: a pool can load a file only after its imports.
         for each in dependencies:
             add(each)
         whole = FileDescriptorProto.FromString(file.serialized_pb)
@@ -108,6 +113,7 @@ def _roots() -> Iterator[Any]:
     for module, service, name in _METHODS:
         method = module.DESCRIPTOR.services_by_name[service].methods_by_name[name]
         yield from (method.input_type, method.output_type)
+    # Attribute values and error details travel in an Any, so no field refers to their types.
     yield from (kind for name, kind in base_pb2.DESCRIPTOR.message_types_by_name.items() if name.endswith("Value"))
     yield from (
         kind.DESCRIPTOR for kind in (status_pb2.Status, error_details_pb2.ErrorInfo, error_details_pb2.RetryInfo)

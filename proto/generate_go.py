@@ -1,4 +1,6 @@
-"""Generates the protobuf messages of the Go client. It needs Go, and runs the protoc-gen-go that go.mod names.
+"""Generates the protobuf messages of the Go client.
+
+It needs Go, and runs the protoc-gen-go that go.mod names.
 
     python -m ringward.proto.generate_go             writes sdk/go/internal/wire/wire.pb.go
     python -m ringward.proto.generate_go --check     only compares; exits 1 if it differs
@@ -57,7 +59,10 @@ _ONLY_FIELDS = {
 
 
 def main(arguments: list[str] | None = None) -> None:
-    """Run the command line at the top of this file. Raises SystemExit for a stale file."""
+    """Run the command line at the top of this file.
+
+    Raises SystemExit for a stale file.
+    """
     parser = argparse.ArgumentParser(description="Generate the protobuf messages of the Go client.")
     parser.add_argument("--check", action="store_true", help="only compare; exit 1 if the file is not up to date")
     if not parser.parse_args(arguments).check:
@@ -106,6 +111,7 @@ def _roots() -> Iterator[Any]:
         for name in names:
             method = module.DESCRIPTOR.services_by_name[service].methods_by_name[name]
             yield from (method.input_type, method.output_type)
+    # Attribute values travel in an Any, so no field refers to their types.
     yield from (kind for name, kind in base_pb2.DESCRIPTOR.message_types_by_name.items() if name.endswith("Value"))
 
 

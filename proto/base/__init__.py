@@ -1,1 +1,1 @@
-"""Permify's contract, by version."""
+"""Holds the Permify-compatible API, by version."""

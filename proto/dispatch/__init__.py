@@ -1,1 +1,1 @@
-"""What nodes of a cluster ask each other, by version."""
+"""Holds the protocol between the nodes of a cluster, by version."""

@@ -1,1 +1,1 @@
-"""Vendored protocol buffers of Google that no installed package brings; the installed ones stay at google."""
+"""Holds vendored .proto files of Google; the installed ones are still imported from ``google``."""

@@ -1,4 +1,7 @@
-"""Describes AuthZEN's endpoints, which have no .proto file. The examples ask about the data of ``examples.py``."""
+"""Describes AuthZEN's endpoints, which have no .proto file.
+
+The examples ask about the data of ``examples.py``.
+"""
 
 from __future__ import annotations
 
@@ -93,7 +96,11 @@ RESPONSES: dict[str, Schema] = {
 
 
 class _AuthzenEndpoint(NamedTuple):
-    """path: below ``/access/v1/``."""
+    """The description of one endpoint.
+
+    Attributes:
+        path: The path below ``/access/v1/``.
+    """
 
     path: str
     summary: str
@@ -128,7 +135,7 @@ def _endpoints() -> Iterator[_AuthzenEndpoint]:
 
 
 def authzen_paths() -> dict[str, dict[str, Any]]:
-    """The path items of the five endpoints and of discovery."""
+    """Return the path items of the five endpoints and of discovery."""
     paths = {f"/{{tenant}}/access/v1/{endpoint.path}": {"post": _operation(endpoint)} for endpoint in _endpoints()}
     return {**paths, "/.well-known/authzen-configuration/{tenant}": {"get": _discovery()}}
 

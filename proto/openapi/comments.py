@@ -1,4 +1,4 @@
-"""What the .proto files say about things, in the comments above them."""
+"""Extracts the leading comments of the definitions in .proto files."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _Step = tuple[int, ...]
 
 
 def comments_of(files: Iterable[FileDescriptorProto]) -> Mapping[str, str]:
-    """The comment of each message, field, enum, service and method that has one, by its full name.
+    """Return the comment of each message, field, enum, service and method that has one, by its full name.
 
     Lines are joined, so that a paragraph is one line; empty lines stay between paragraphs. The files need their source
     info.
@@ -31,7 +31,10 @@ def _joined(comment: str) -> str:
 
 
 def _named(file: FileDescriptorProto) -> Iterator[tuple[_Step, str]]:
-    """The place of everything in the file, and its full name. Source: descriptor.proto, SourceCodeInfo.Location."""
+    """Yield the source path and the full name of each definition in a file.
+
+    A path alternates field numbers of descriptor.proto with indexes; see its ``SourceCodeInfo.Location``.
+    """
     for index, message in enumerate(file.message_type):
         yield from _in_message((4, index), f"{file.package}.{message.name}", message)
     for index, enum in enumerate(file.enum_type):

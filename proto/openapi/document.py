@@ -1,4 +1,4 @@
-"""The document: every RPC that is bound to HTTP as an operation, with its errors, examples and schemas."""
+"""Builds the OpenAPI document: an operation for each RPC that is bound to HTTP, with errors and examples."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ May this subject do this to that entity? Write a schema, write relationships, an
 _JSON = "application/json"
 _HEALTH_TAG = {"name": "Health", "description": "The state of the node, for load balancers and probes."}
 _SWITCHED_OFF = ("Watch", "Decisions", "Validate")
-"""What a node may serve or not, by its settings."""
+"""The RPCs that a node's settings can switch off."""
 
 
 class _DocumentedError(NamedTuple):
-    """An error response. code and message: those of its example."""
+    """A documented error response, with the code and the message of its example."""
 
     name: str
     description: str
@@ -96,7 +96,10 @@ _REFUSALS: Mapping[int, _DocumentedError] = {
 
 
 def document_of(files: FileDescriptorSet) -> dict[str, Any] | None:
-    """The OpenAPI document of the services in the files, which need their source info; None if nothing is bound."""
+    """Return the OpenAPI document of the services in the files, or None if nothing is bound to HTTP.
+
+    The files need their source info.
+    """
     pool = DescriptorPool()
     for file in files.file:
         pool.Add(file)
@@ -126,12 +129,12 @@ def document_of(files: FileDescriptorSet) -> dict[str, Any] | None:
 
 
 def print_document(document: Mapping[str, Any]) -> str:
-    """The text of the file."""
+    """Return the text of ``openapi.json``."""
     return json.dumps(document, indent=1, ensure_ascii=False) + "\n"
 
 
 def _bound(rpc: MethodDescriptor) -> tuple[str, str] | None:
-    """The HTTP method and path of an RPC."""
+    """Return the HTTP method and path of an RPC, or None if it has no binding."""
     rule = rpc.GetOptions().Extensions[annotations_pb2.http]
     method = rule.WhichOneof("pattern")
     return (method, getattr(rule, method)) if method else None
@@ -169,7 +172,7 @@ def _operation(rpc: MethodDescriptor, comments: Mapping[str, str]) -> dict[str, 
 
 
 def operation_id(rpc: MethodDescriptor) -> str:
-    """``permissionCheck`` for Permission.Check; ``watch`` for Watch.Watch."""
+    """Return an RPC's operation id: ``permissionCheck`` for Permission.Check, ``watch`` for Watch.Watch."""
     service: str = rpc.containing_service.name
     first = service[0].lower() + service[1:]
     return first if rpc.name == service else first + rpc.name
@@ -213,7 +216,7 @@ def _answer(rpc: MethodDescriptor, comments: Mapping[str, str]) -> dict[str, Any
 
 
 def _refusals(rpc: MethodDescriptor) -> dict[str, Schema]:
-    """The refusals of an RPC, by status."""
+    """Return the error responses of an RPC, by status."""
     left_out = set()
     if rpc.name not in ("Apply", "Add"):
         left_out.add(409)

@@ -1,6 +1,7 @@
-"""A request for each operation. Sent one after the other, in this order, to a node without data, all of them work.
+"""Holds an example request for each operation.
 
-They are a small drive: people in groups, documents in folders. What is in a path is left out, it is the tenant ``t1``.
+All of them succeed if they are sent in this order to a node without data. They model a small drive: people in groups,
+documents in folders. Fields of the path are left out; the tenant is ``t1``.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ def _subject(text: str) -> dict[str, str]:
 
 
 def _tuple(text: str) -> dict[str, Any]:
-    """The tuple ``type:id#relation@type:id#relation``."""
+    """Parse a tuple of the form ``type:id#relation@type:id#relation``."""
     entity, _, rest = text.partition("#")
     relation, _, subject = rest.partition("@")
     return {"entity": _entity(entity), "relation": relation, "subject": _subject(subject)}
@@ -215,4 +216,4 @@ EXAMPLES: Mapping[str, Any] = {
     },
     "base.v1.TenantDeleteRequest.id": "acme",
 }
-"""The bodies, by the full name of the RPC; and, by that of the field, what stands in a path and is not ``t1``."""
+"""The bodies by the full name of the RPC, and the path parameters other than ``t1`` by the full name of the field."""

@@ -1,4 +1,4 @@
-"""Messages as JSON Schemas, with the rules of the contract as far as JSON Schema can say them.
+"""Converts messages to JSON Schemas, with the contract's rules as far as JSON Schema can express them.
 
 Source: ProtoJSON for the forms of well-known types. Responses include unset fields, as in Permify.
 """
@@ -47,13 +47,13 @@ _SCALARS: Mapping[int, Schema] = {
 
 
 def schema_name(kind: Descriptor | EnumDescriptor) -> str:
-    """What a type is called in the document."""
+    """Return the name of a type in the document."""
     name: str = kind.full_name
     return name.removeprefix(_OWN_PACKAGE)
 
 
 def reference(kind: Descriptor | EnumDescriptor) -> Schema:
-    """A reference to the schema of a type; of a well-known one, the schema itself."""
+    """Return a reference to the schema of a type, or the schema itself for a well-known type."""
     well_known = _WELL_KNOWN.get(kind.full_name)
     return dict(well_known) if well_known is not None else {"$ref": f"#/components/schemas/{schema_name(kind)}"}
 
@@ -65,7 +65,11 @@ def schemas_of(
     *,
     left_out: Callable[[FieldDescriptor], bool],
 ) -> dict[str, Schema]:
-    """The schemas of all types that requests and responses are made of, by name. left_out: fields told elsewhere."""
+    """Return the schemas of all types that the requests and responses contain, by name.
+
+    Args:
+        left_out: Selects the fields that are documented elsewhere, such as in the path.
+    """
     asked = set(_reachable(requests))
     answered = set(_reachable(responses))
     values = [kind for kind in _reachable(requests) if kind.full_name == "google.protobuf.Any"]
@@ -85,7 +89,7 @@ def schemas_of(
 
 
 def _reachable(roots: Iterable[Descriptor]) -> list[Descriptor | EnumDescriptor]:
-    """All types in and below some messages; map entries are no types of their own."""
+    """Return some messages and all types nested in them, except map entries."""
     found: list[Descriptor | EnumDescriptor] = list(dict.fromkeys(roots))
     for kind in found:  # grows while it is walked
         if isinstance(kind, EnumDescriptor) or kind.full_name in _WELL_KNOWN:
@@ -104,13 +108,18 @@ def _held(field: FieldDescriptor) -> Descriptor | EnumDescriptor | None:
 
 
 def _map_value(field: FieldDescriptor) -> FieldDescriptor | None:
-    """The field of a map's values; None if the field is no map."""
+    """Return the field of a map's values, or None if the field is not a map."""
     entry = field.message_type
     return entry.fields_by_name["value"] if entry is not None and entry.GetOptions().map_entry else None
 
 
 class _Message:
-    """One message type on its way to a schema. It may be asked with, answered with, or both."""
+    """Builds the schema of one message type.
+
+    Args:
+        is_asked: Whether the type occurs in requests.
+        is_answered: Whether the type occurs in responses.
+    """
 
     def __init__(self, kind: Descriptor, comments: Mapping[str, str], *, is_asked: bool, is_answered: bool) -> None:
         self._kind = kind
@@ -128,6 +137,7 @@ class _Message:
     def _property(self, field: FieldDescriptor) -> Schema:
         schema = field_schema(field)
         may_be_null = _is_single_message(field) and not _is_needed(field)
+        # A response prints an unset message as null, except in a oneof, where it is left out.
         if self._is_answered and may_be_null and field.containing_oneof is None:
             schema = {"anyOf": [schema, {"type": "null"}]}
         comment = self._comments.get(field.full_name, "")
@@ -137,12 +147,12 @@ class _Message:
         return _described(schema, comment.strip())
 
     def _is_required(self, field: FieldDescriptor) -> bool:
-        """What must be sent, or else, of what is only answered with, what is always there."""
+        """Return whether a request must have the field or, for a type of responses only, whether it is always sent."""
         return _is_needed(field) if self._is_asked else field.containing_oneof is None
 
 
 def field_schema(field: FieldDescriptor) -> Schema:
-    """The schema of a field's value, with its rules."""
+    """Return the schema of a field's value, with its rules."""
     if (value := _map_value(field)) is not None:
         return {"type": "object", "additionalProperties": _value_schema(value)}
     if not field.is_repeated:
@@ -185,7 +195,7 @@ def _is_single_message(field: FieldDescriptor) -> bool:
 
 
 def _is_needed(field: FieldDescriptor) -> bool:
-    """True if a request without the field is refused."""
+    """Return whether a request without the field is refused."""
     rules = _rules(field)
     if field.containing_oneof is not None:
         return False
@@ -198,7 +208,7 @@ def _is_needed(field: FieldDescriptor) -> bool:
 
 
 def _attribute_value(requests: Iterable[Descriptor], comments: Mapping[str, str]) -> Schema:
-    """One alternative for each message that can be the value: those that have a field ``data`` and nothing else."""
+    """Return the schema of an attribute value: one alternative for each message whose only field is ``data``."""
     file = next(kind.file for kind in _reachable(requests) if kind.full_name == _OWN_PACKAGE + "Attribute")
     kinds = [kind for kind in file.message_types_by_name.values() if [field.name for field in kind.fields] == ["data"]]
     return {

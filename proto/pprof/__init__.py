@@ -1,1 +1,1 @@
-"""Profiles as ``go tool pprof`` reads them."""
+"""Defines the profile format that ``go tool pprof`` reads."""

@@ -1,1 +1,1 @@
-"""What nodes of a cluster ask each other, by version."""
+"""Holds Ringward's additions to the API, by version."""

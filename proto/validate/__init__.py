@@ -1,1 +1,1 @@
-"""Vendored: the options that carry validation rules."""
+"""Holds the vendored options that carry validation rules."""

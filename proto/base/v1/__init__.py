@@ -1,1 +1,1 @@
-"""The contract's version 1: what clients speak."""
+"""Defines version 1 of the Permify-compatible API."""

@@ -1,1 +1,1 @@
-"""Version 1: checks, asked many at a time."""
+"""Defines version 1 of the protocol between the nodes of a cluster."""

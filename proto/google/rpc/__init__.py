@@ -1,1 +1,1 @@
-"""The details of errors, for users who generate a client."""
+"""Holds the .proto files of error details, for users who generate a client."""

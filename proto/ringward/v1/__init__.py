@@ -1,1 +1,1 @@
-"""Version 1: checks, asked many at a time."""
+"""Defines version 1 of Ringward's additional services, such as Changes, Feed and Insight."""

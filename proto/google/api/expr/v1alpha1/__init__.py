@@ -1,1 +1,1 @@
-"""Vendored: the Common Expression Language as messages."""
+"""Holds the vendored messages of the Common Expression Language."""
