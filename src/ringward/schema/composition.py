@@ -68,7 +68,8 @@ class SchemaFile:
     def claim(self, error: InvalidSchema) -> InvalidSchema:
         """Name this file in the errors about its text."""
         for each in error.faults:
-            each.file, each.place = self.name, self.place(each.line)
+            each.file = self.name
+            each.place = self.place(each.line)
         return error
 
     def fault(self, offset: int, message: str, hint: str) -> InvalidSchema:
@@ -84,7 +85,8 @@ class SchemaWarning(NamedTuple):
     message: str
 
     def __str__(self) -> str:
-        return f"{self.message} (at {place})" if (place := self.file.place(self.line)) else self.message
+        place = self.file.place(self.line)
+        return f"{self.message} (at {place})" if place else self.message
 
 
 class _Piece(NamedTuple):
@@ -259,5 +261,6 @@ def _refuse_open_comment(file: SchemaFile) -> None:
     """A single text may end in an open comment, which here would swallow the next file."""
     start = file.tree.definitions[-1].span.end if file.tree.definitions else 0
     for span in comments_in(file.source, TextSpan(start, len(file.source.text))):
-        if (comment := file.source.at(span)).startswith("/*") and not comment[2:].endswith("*/"):
+        comment = file.source.at(span)
+        if comment.startswith("/*") and not comment[2:].endswith("*/"):
             raise file.fault(span.start, "comment is not terminated", "end it with */")

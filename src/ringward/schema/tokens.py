@@ -150,7 +150,9 @@ def with_extensions(tokens: Iterator[Token]) -> Iterator[Token]:
             continue
         if held:
             yield held
-        if not (held := token if (token.type, token.value) == ("IDENT", "extend") else None):
+        # Hold back `extend` until the next token shows whether it is a keyword here.
+        held = token if (token.type, token.value) == ("IDENT", "extend") else None
+        if not held:
             yield token
     if held:
         yield held

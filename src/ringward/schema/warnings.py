@@ -67,16 +67,21 @@ def is_undeclared_wildcard(schema: CompiledSchema, row: RelationTuple) -> bool:
 def context_warnings(schema: CompiledSchema, context: Context) -> Iterator[str]:
     """Warnings about contextual facts with names that the schema lacks. The contract accepts and ignores them."""
     for row in context.tuples:
-        if not (entity := schema.entities.get(row.entity_type)) or row.relation not in entity.relations:
+        entity = schema.entities.get(row.entity_type)
+        if not entity or row.relation not in entity.relations:
             yield f"a contextual tuple is ignored: the schema has no relation {row.entity_type}#{row.relation}"
     for item in context.attributes:
-        if not (entity := schema.entities.get(item.entity_type)) or item.name not in entity.attributes:
+        entity = schema.entities.get(item.entity_type)
+        if not entity or item.name not in entity.attributes:
             yield f"a contextual attribute is ignored: the schema has no attribute {item.entity_type}${item.name}"
 
 
 def _precedence_warnings(schema: CompiledSchema) -> _Warnings:
     for (entity, name), line in schema.lines.items():
-        if entity and (read := _grouped(line.definition)) != line.definition:
+        if not entity:  # a rule or an entity, not a member
+            continue
+        read = _grouped(line.definition)
+        if read != line.definition:
             text = (
                 f"{entity}#{name}: operators apply from left to right, so this means `{read[:_MAX_QUOTED]}`, "
                 "which other languages group differently. Add the parentheses that you mean"

@@ -69,7 +69,10 @@ def main(time_limit_s: float) -> None:
         connection.makefile("rb") as requests,
         suppress(MemoryError, ConnectionError),
     ):
-        while connection.send(READY) and (length := requests.read(LENGTH.size)):
+        while connection.send(READY):
+            length = requests.read(LENGTH.size)
+            if not length:
+                break
             request = pb.PlaygroundRequest.FromString(requests.read(*LENGTH.unpack(length)))
             signal.setitimer(signal.ITIMER_REAL, time_limit_s)
             response = asyncio.run(run_file(request)).SerializeToString()
@@ -142,9 +145,9 @@ def _context_text(context: Context) -> str:
 
 
 def _ids_in(answer: Answer | None) -> frozenset[str]:
-    return (
-        answer.ids if isinstance(answer, EveryoneExcept) else answer if isinstance(answer, frozenset) else frozenset()
-    )
+    if isinstance(answer, EveryoneExcept):
+        return answer.ids
+    return answer if isinstance(answer, frozenset) else frozenset()
 
 
 def _shortened(text: str) -> str:

@@ -117,7 +117,8 @@ def _resolve_schema(document: SourceDocument, fields: FieldReader, field: Field)
     if isinstance(field.node, YamlList) and field.node.items:
         names = [fields.text(item).strip() for item in fields.items(field)]
     else:
-        names = [(text := fields.text(field)).strip()]
+        text = fields.text(field)
+        names = [text.strip()]
         if not is_web_address(names[0]) and (not names[0] or "\n" in names[0] or "{" in text):
             is_block = _BLOCK.search(document.text)  # other styles may fold lines
             return [SchemaFile(document.place, text, field.node.line + 1 if is_block else None)]

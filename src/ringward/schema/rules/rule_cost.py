@@ -258,7 +258,8 @@ _SET_STATES = 10
 
 def states_of(pattern: str) -> int:
     """An upper estimate of the states of the pattern's program, at most MAX_STATES. Never raises."""
-    levels, atom = [0], 0  # the states of each open group, and of the last atom, which a count would multiply
+    levels = [0]  # the states of each open group
+    atom = 0  # the states of the last atom, which a count would multiply
     for piece in _PIECE.finditer(pattern):
         match piece.lastgroup:
             case "count":

@@ -44,7 +44,9 @@ def foreign_hint(text: str, offset: int, *, is_top_level: bool) -> str:
     before = text[max(0, offset - _CONTEXT) : offset].rpartition("\n")[2]
     after, line_end, _ = (text[offset : offset + _CONTEXT + 1] + "\n")[:_CONTEXT].partition("\n")
     line = re.sub(r"[ \t]+", " ", before + _HERE + after)
-    if line_end and (found := _LISTED_TARGETS.search(line)) and (found[1] or "[" in found[0]):
+    # Suggest a whole relation only if the end of the line is in view, or targets could be missing from it.
+    found = _LISTED_TARGETS.search(line) if line_end else None
+    if found and (found[1] or "[" in found[0]):
         return f"write `relation {found[1] or found[2]} @{' @'.join(re.findall(_TARGET, found[3]))}`"
     for pattern, hint in (_OUTSIDE_ENTITIES if is_top_level else _INSIDE_ENTITIES).items():
         if found := re.search(pattern, line):

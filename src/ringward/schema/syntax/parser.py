@@ -87,7 +87,8 @@ class _Parser:
 
 
 def _parse(source: SchemaText, start: str, tokens: Iterator[Token], faults: Faults | None) -> object:
-    _parsing.add(me := object())
+    me = object()
+    _parsing.add(me)
     try:
         with _LOCK:  # also while the parser is built, or each thread that comes meanwhile would build one
             return _parser().parse(source, start, _in_turns(tokens), faults or Faults(all_errors=False))
@@ -149,7 +150,8 @@ class _TreeBuilder(Transformer[Token, object]):
 
     def entity_head(self, children: list[Token]) -> EntityNode:
         keyword, name, brace = children
-        if not (is_extension := keyword.value == "extend"):
+        is_extension = keyword.value == "extend"
+        if not is_extension:
             self._definition_head(children)
         self._entity = name.value
         self._members = {}
@@ -164,7 +166,8 @@ class _TreeBuilder(Transformer[Token, object]):
     attribute_head = permission_head = relation_head
 
     def relation(self, children: list[_Head | TargetNode]) -> RelationNode:
-        (keyword, name), targets = cast("_Head", children[0]), tuple(cast("list[TargetNode]", children[1:]))
+        keyword, name = cast("_Head", children[0])
+        targets = tuple(cast("list[TargetNode]", children[1:]))
         return RelationNode(name, targets, TextSpan(keyword.start, targets[-1].span.end))
 
     def target(self, children: list[Token]) -> TargetNode:
@@ -220,8 +223,10 @@ class _TreeBuilder(Transformer[Token, object]):
         return ParameterNode(_name(name), kind, TextSpan(_span(name).start, kind.span.end))
 
     def rule(self, children: list[_Head | ParameterNode | Token]) -> RuleNode:
-        (keyword, name), parameters = cast("_Head", children[0]), cast("list[ParameterNode]", children[2:-3])
-        body, closing = cast("list[Token]", children[-2:])  # before them the parenthesis
+        # The children are the head, "(", the parameters, ")", the body and "}".
+        keyword, name = cast("_Head", children[0])
+        parameters = cast("list[ParameterNode]", children[2:-3])
+        body, closing = cast("list[Token]", children[-2:])
         span = TextSpan(keyword.start, _span(closing).end)
         return RuleNode(name, tuple(parameters), _stripped(body), span)
 

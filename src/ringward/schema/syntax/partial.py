@@ -110,13 +110,15 @@ def _changed(
     """The members after the changes, by name, and the updates that would change the kind of a member."""
     members = dict(written)
     for new in map(_statement, partial.write):
-        if (name := new.node.name.text) in members:
+        name = new.node.name.text
+        if name in members:
             message = f"{entity.name.text}#{name} exists already; update it instead"
             raise InvalidRequest(message, ErrorCode.ALREADY_EXIST)
         members[name] = new
     moved = []
     for new in map(_statement, partial.update):
-        _require(name := new.node.name.text, members, entity)
+        name = new.node.name.text
+        _require(name, members, entity)
         if type(members[name].node) is type(new.node):
             members[name] = new
         else:

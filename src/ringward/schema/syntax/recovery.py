@@ -70,12 +70,15 @@ class RecoveringParser:
         kind = token.type
         statement = self._statement
         if kind in _DECLARATIONS:
-            self._statement, self._depth = [token], len(self._parser.parser_state.state_stack) - 1
+            self._statement = [token]
+            self._depth = len(self._parser.parser_state.state_stack) - 1
         elif kind == "RCB":
             self._statement = []
             self._entity = ""
         elif kind == "_LCB" and statement and statement[0].type == "ENTITY":
-            self._statement, self._entity, self._was_closed_early = [], statement[1].value, False
+            self._entity = statement[1].value
+            self._statement = []
+            self._was_closed_early = False
         elif (kind == "_LCB" and self._entity) or (kind == "_NEWLINE" and self._previous not in _BEFORE_LINE_BREAK):
             self._statement = []
         else:
@@ -93,7 +96,9 @@ class RecoveringParser:
                 return None
             braces += (token.type == "_LCB") - (token.type == "RCB")
             dropped.append(token)
-            self._previous, token = token.type, next(tokens, None)
+            following = next(tokens, None)
+            self._previous = token.type
+            token = following
         self._unread.update(self._declared_in(dropped))
         if token is not None and self._entity:
             self._was_closed_early = token.type == "RCB"

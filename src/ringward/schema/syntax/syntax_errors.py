@@ -57,12 +57,16 @@ def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: st
     slip = _known_slip(token, wanted, got)
     summary = f"expected {_expected(kinds)}, found {_found(token, got)}"
     advice = foreign or slip
+    next_operator = None
+    if got == "NEWLINE" and "AND" in kinds:
+        next_operator = _OPERATOR_AFTER_BREAK.match(source.text, offset)
+    # These special cases change only the wording for people. Message and hint stay as clients of the API expect them.
     if got == "ILLEGAL" and not token.value.isprintable():
         summary, advice = invisible_character(token.value)
     elif "RELATION" in kinds and got in _OPERATORS and after == "_NEWLINE":
         summary, advice = _leading_operator(token.value)
-    elif got == "NEWLINE" and "AND" in kinds and (found := _OPERATOR_AFTER_BREAK.match(source.text, offset)):
-        summary, advice = _leading_operator(found[1])
+    elif next_operator:
+        summary, advice = _leading_operator(next_operator[1])
     elif "RELATION" in kinds and (got == "EOF" or (got in _TOP_LEVEL and after == "_NEWLINE")):
         summary = f"expected `}}` to close the entity, found {_found(token, got)}"
         advice = ""
