@@ -1,1 +1,17 @@
-"""The permission language, from text to compiled form. Pure: no I/O, no clock."""
+"""Compiles the text of a schema in the permission language.
+
+Compiling uses no store and no network. Each error has its line and column, in one wording for clients of the API and
+one for people.
+
+    compiler.py, compiled.py             the entry point, and the ``CompiledSchema`` that it returns
+    source.py, tokens.py, syntax/        text positions, the lexer, and the parser and printers
+    names.py, rewrites.py                resolve names and permission expressions
+    reach.py, components.py              find the types of subject that each member can allow
+    rules/                               compiles and evaluates CEL rules
+    faults.py, warnings.py               collect errors, and find likely mistakes
+    composition.py                       joins the files of a schema
+    admission.py, orphans.py, grants.py  relate data to a schema: valid writes, orphaned rows, conditions
+    codegen/                             generates types for the clients
+
+Start at compiler.py.
+"""

@@ -1,6 +1,6 @@
-"""Which tuples and attributes a schema admits when they are written.
+"""Validates tuples and attributes against a schema when they are written.
 
-Whether the entities exist is nobody's business; only their types, relations and kinds are held against the schema.
+Only types, relations and kinds are checked. The entities need not exist.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from ringward.schema.source import did_you_mean
 
 
 def admit_tuple(schema: CompiledSchema, relation_tuple: RelationTuple) -> None:
-    """Return if the schema admits the tuple.
+    """Raise an error unless the schema admits a tuple.
 
-    Raises, in this order: NotFound for an entity type it does not declare; InvalidRequest for a tuple that says an
-    entity's relation holds itself; NotFound for a name that is no relation, and for a subject the relation does not
-    take.
+    Raises, in this order: NotFound for an undeclared entity type; InvalidRequest for a tuple whose subject is its own
+    entity
+    and relation; NotFound for a name that is not a relation, and for a subject that the relation does not take.
     """
     entity_type, entity_id, relation, subject_type, subject_id, subject_relation = relation_tuple
     definition = _definition(schema, entity_type)
@@ -36,10 +36,9 @@ def admit_tuple(schema: CompiledSchema, relation_tuple: RelationTuple) -> None:
 
 
 def admit_attribute(schema: CompiledSchema, attribute: Attribute) -> None:
-    """Return if the schema admits the value.
+    """Raise NotFound unless the schema admits an attribute value.
 
-    Raises NotFound, in this order: for an entity type it does not declare, for a name that is no attribute, for a value
-    of another kind than declared.
+    It checks, in this order, the entity type, the name of the attribute, and the kind of the value.
     """
     definition = _definition(schema, attribute.entity_type)
     declared = definition.attributes.get(attribute.name)

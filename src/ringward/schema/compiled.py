@@ -1,4 +1,4 @@
-"""The compiled form of a schema: entity types, userset rewrites and rules, with all names resolved."""
+"""Defines the compiled form of a schema: entity types, userset rewrites and rules, with all names resolved."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class SetOperation:
 
     @property
     def sides(self) -> tuple[Rewrite, Rewrite]:
-        """The operation as the wire contract has it: with two operands, so that chains nest to the left."""
+        """The two operands of the operation in the wire contract, where chains nest to the left."""
         *first, last = self.operands
         return first[0] if len(first) == 1 else SetOperation(self.operator, tuple(first)), last
 
@@ -52,7 +52,10 @@ class Arrow:
 
 @dataclass(frozen=True, slots=True)
 class SubjectArrow:
-    """``@type.name``: a member of the subject's own entity. It allows no userset, and no subject of another type."""
+    """``@type.name``: a member of the subject's own entity.
+
+    It allows no userset, and no subject of another type.
+    """
 
     type: str
     name: str
@@ -78,7 +81,7 @@ Rewrite = SetOperation | RewriteLeaf
 
 
 def leaves_of(rewrite: Rewrite) -> Iterator[RewriteLeaf]:
-    """The leaves of a rewrite, in order."""
+    """Yield the leaves of a rewrite, in order."""
     stack = [rewrite]
     while stack:
         node = stack.pop()
@@ -89,7 +92,11 @@ def leaves_of(rewrite: Rewrite) -> Iterator[RewriteLeaf]:
 
 
 def depth_of(rewrite: Rewrite, *, is_binary: bool) -> int:
-    """How many operations nest in a rewrite. is_binary: with chains split as by ``SetOperation.sides``."""
+    """Return how deep the operations of a rewrite nest.
+
+    Args:
+        is_binary: Count chains as nested pairs, as ``SetOperation.sides`` splits them.
+    """
     deepest = 0
     stack = [(rewrite, 0)]
     while stack:
@@ -101,7 +108,7 @@ def depth_of(rewrite: Rewrite, *, is_binary: bool) -> int:
 
 
 def text_of(rewrite: Rewrite) -> str:
-    """The text of a rewrite, with parentheses where operators are mixed."""
+    """Return the text of a rewrite, with parentheses around nested operations."""
     match rewrite:
         case SetOperation(operator, operands):
             texts = (f"({text_of(one)})" if isinstance(one, SetOperation) else text_of(one) for one in operands)
@@ -125,9 +132,13 @@ class RelationTarget(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class EntityDefinition:
-    """One entity type; each map is in order of declaration. Relations, attributes and permissions share no name.
+    """One entity type.
 
-    relations: the targets without the wildcards. wildcards: the types declared as ``@type:*``, for relations with any.
+    Each map is in order of declaration. Relations, attributes and permissions share no name.
+
+    Attributes:
+        relations: The targets of each relation, without the wildcards.
+        wildcards: The types declared as ``@type:*``, for each relation that has any.
     """
 
     name: str
@@ -137,28 +148,30 @@ class EntityDefinition:
     wildcards: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     def admits(self, relation: str, subject: SubjectRef) -> bool:
-        """True if a relation has a target that fits the subject."""
+        """Return whether a relation has a target that fits the subject."""
         targets = self.relations.get(relation, ())
         return (subject.type, subject.relation) in targets or self.is_wildcard(relation, subject)
 
     def is_wildcard(self, relation: str, subject: SubjectRef) -> bool:
-        """True if the subject stands for all subjects of its type in a relation."""
+        """Return whether the subject stands for all subjects of its type in a relation."""
         return subject.id == WILDCARD and not subject.relation and subject.type in self.wildcards.get(relation, ())
 
     def targets_with_wildcards(self, relation: str) -> tuple[RelationTarget, ...]:
-        """All targets of a relation, for display and for the wire: a wildcard has the type ``type:*``."""
+        """Return all targets of a relation, for display and for the wire; a wildcard has the type ``type:*``."""
         wildcards = (RelationTarget(f"{kind}:{WILDCARD}") for kind in self.wildcards.get(relation, ()))
         return (*self.relations[relation], *wildcards)
 
     def has_member(self, name: str) -> bool:
-        """True if there is a relation, permission or attribute of that name."""
+        """Return whether there is a relation, permission or attribute of that name."""
         return name in self.relations or name in self.permissions or name in self.attributes
 
 
 class Reach(NamedTuple):
-    """Which subjects a relation or permission can allow at most, whatever tuples are stored.
+    """An upper bound on the subjects that a relation or permission can allow, whatever tuples are stored.
 
-    targets: types of subject. anyone: an attribute or rule may allow every subject. Never too small, maybe too large.
+    Attributes:
+        targets: The types of subject.
+        anyone: Whether an attribute or rule may allow every subject.
     """
 
     targets: frozenset[RelationTarget]
@@ -166,7 +179,12 @@ class Reach(NamedTuple):
 
 
 class MemberSource(NamedTuple):
-    """Where a member or rule begins, from 1. definition: its expression or body on one line; empty if it has none."""
+    """The source of a member or rule.
+
+    Attributes:
+        number: The line on which it begins, from 1.
+        definition: Its expression or body on one line; empty if it has none.
+    """
 
     number: int
     definition: str
@@ -176,9 +194,12 @@ class MemberSource(NamedTuple):
 class CompiledSchema:
     """A whole schema version.
 
-    reach: for each relation and permission of each entity type. text: what is stored and shown; see
-    ``printer.readable_text``. lines: see ``printer.source_lines``. wildcard_types: the types that any relation declares
-    as ``@type:*``. subject_arrow_types: those that any permission names as ``@type.name``.
+    Attributes:
+        reach: The reach of each relation and permission, by entity type and name.
+        text: The text that is stored and shown; see ``readable_text`` in ``syntax/printer.py``.
+        lines: The source of each member and definition; see ``source_lines`` there.
+        wildcard_types: The types that any relation declares as ``@type:*``.
+        subject_arrow_types: The types that any permission names as ``@type.name``.
     """
 
     entities: Mapping[str, EntityDefinition]
@@ -190,7 +211,7 @@ class CompiledSchema:
     subject_arrow_types: frozenset[str] = frozenset()
 
     def definition(self, entity_type: str) -> EntityDefinition:
-        """The definition of a type. Raises OutsideSchema if there is none."""
+        """Return the definition of an entity type, or raise OutsideSchema if there is none."""
         if entity_type in self.rules:
             raise OutsideSchema(f"{entity_type!r} is a rule, not an entity type", ErrorCode.ENTITY_DEFINITION_NOT_FOUND)
         definition = self.entities.get(entity_type)
@@ -199,7 +220,7 @@ class CompiledSchema:
         return definition
 
     def unknown_member(self, entity_type: str, name: str) -> OutsideSchema:
-        """The error for a name that is neither a member of the type nor a rule."""
+        """Return the error for a name that is neither a member of the type nor a rule."""
         if name in self.entities:
             return OutsideSchema(f"{name!r} is an entity type, not a permission", ErrorCode.RULE_DEFINITION_NOT_FOUND)
         return OutsideSchema(f"entity type {entity_type!r} has no permission {name!r}", ErrorCode.SCHEMA_NOT_FOUND)

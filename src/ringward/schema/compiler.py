@@ -1,4 +1,4 @@
-"""Schema text to compiled form: parse, check references, compile each definition.
+"""Compiles schema text: parses it, checks references, and compiles each definition.
 
 The phases are Permify's: a syntax error anywhere is found before a dangling target, and that before an error inside a
 definition. Within a phase errors are found in source order. The API stops at the first; tools for people go on.
@@ -28,11 +28,15 @@ MAX_RULES = 1_000
 
 
 def compile_schema(text: str, *, all_errors: bool = False) -> CompiledSchema:
-    """The compiled form of a schema text.
+    """Compile the text of a schema.
 
-    Raises InvalidSchema for the first fault, with its place, code and a hint; LimitExceeded for a text that is too
-    long or has too many rules; RulesUnavailable for a rule without the CEL library. all_errors: the error's
-    ``faults`` have the others too.
+    Args:
+        all_errors: Continue after the first error, and list all in the ``faults`` of the one that is raised.
+
+    Raises:
+        InvalidSchema: For the first error, with its position, code and a hint.
+        LimitExceeded: For a text that is too long or has too many rules.
+        RulesUnavailable: For a rule without the CEL library.
     """
     with Faults(all_errors=all_errors) as faults:
         schema = parse_schema(text, faults)
@@ -106,7 +110,11 @@ def _rule(node: RuleNode, parameters: dict[str, AttributeKind], source: SchemaTe
 
 
 def _in_plain_words(error: InvalidSchema, character: str, rule: RuleNode) -> tuple[str, str]:
-    """Return summary and advice for an error of the CEL library. character: the one that it points at."""
+    """Return summary and advice for an error of the CEL library.
+
+    Args:
+        character: The character that the error points at.
+    """
     if not character.isprintable() and character not in "\t\n":
         return invisible_character(character)
     if found := re.match(r"undeclared reference to '(\w+)'", error.message):
@@ -115,7 +123,7 @@ def _in_plain_words(error: InvalidSchema, character: str, rule: RuleNode) -> tup
 
 
 def _parameters(node: RuleNode, source: SchemaText, faults: Faults) -> dict[str, AttributeKind] | None:
-    """Return None if one has an error, since the body cannot be checked then."""
+    """Return the parameters of a rule; None if one has an error, since the body cannot be checked then."""
     parameters: dict[str, AttributeKind] = {}
     for parameter in node.parameters:
         name = parameter.name.text

@@ -1,5 +1,7 @@
-"""Strongly connected components of a graph: what lies on common cycles, found in one pass with a stack of our own,
-since chains may be long. Source: Tarjan, Depth-first search and linear graph algorithms, 1972.
+"""Finds the strongly connected components of a graph.
+
+It takes one pass, with an explicit stack since chains may be long.
+Source: Tarjan, Depth-first search and linear graph algorithms, 1972.
 """
 
 from __future__ import annotations
@@ -12,7 +14,10 @@ N = TypeVar("N", bound=Hashable)
 
 
 def components(successors: Mapping[N, Iterable[N]]) -> Iterator[list[N]]:
-    """Each component after all it leads to. Every node that is led to must be a key."""
+    """Yield each component after all components that it leads to.
+
+    Every successor must also be a key of ``successors``.
+    """
     numbers: dict[N, int] = {}
     waiting: dict[N, None] = {}  # visited, component not yet known; in order of visit
     for root in successors:
@@ -27,6 +32,7 @@ def components(successors: Mapping[N, Iterable[N]]) -> Iterator[list[N]]:
                 if trail:
                     trail[-1].lowest = min(trail[-1].lowest, visit.lowest)
                 if visit.lowest == numbers[visit.node]:
+                    # Nothing below this node leads back above it, so it is the root of a component.
                     yield _leave(visit.node, waiting)
             elif following not in numbers:
                 trail.append(_enter(following, successors, numbers, waiting))
@@ -36,7 +42,11 @@ def components(successors: Mapping[N, Iterable[N]]) -> Iterator[list[N]]:
 
 @dataclass(slots=True)
 class _Visit(Generic[N]):
-    """Where the walk stands in one node."""
+    """One frame of the depth-first search.
+
+    Attributes:
+        lowest: Tarjan's lowlink: the lowest number of a waiting node that is known to be reachable from this one.
+    """
 
     node: N
     successors: Iterator[N]

@@ -32,8 +32,10 @@ from ringward.schema.warnings import warnings_by_line
 class SchemaFile:
     """A schema, or a part of one.
 
-    name: its path, for messages. first_line: where the text begins in that file; None if their lines do not correspond,
-    as for a translated model.
+    Attributes:
+        name: The path of the file, for messages.
+        first_line: The line of that file on which the text begins; None if their lines do not correspond, as for a
+            translated model.
     """
 
     name: str
@@ -42,12 +44,18 @@ class SchemaFile:
 
     @cached_property
     def source(self) -> SchemaText:
-        """The text with its coordinates. Raises as ``SchemaText.of``."""
+        """The text with its line positions.
+
+        Raises the same errors as ``SchemaText.of``.
+        """
         return SchemaText.of(self.text)
 
     @cached_property
     def parsed(self) -> tuple[SchemaNode, Sequence[InvalidSchema]]:
-        """The syntax tree of what parses, and the syntax errors. Raises LimitExceeded."""
+        """The syntax tree of what parses, and the syntax errors.
+
+        Raises LimitExceeded for a text that is too long.
+        """
         faults = Faults()
         try:
             tree = parse_module(self.text, faults)
@@ -66,14 +74,14 @@ class SchemaFile:
         return f"{self.name}:{self.first_line + line - 1}" if self.first_line else ""
 
     def claim(self, error: InvalidSchema) -> InvalidSchema:
-        """Name this file in the errors about its text."""
+        """Set this file as the location of an error and all its faults, and return the error."""
         for each in error.faults:
             each.file = self.name
             each.place = self.place(each.line)
         return error
 
     def fault(self, offset: int, message: str, hint: str) -> InvalidSchema:
-        """Return the error for what stands at the offset."""
+        """Return an error that points at an offset of this file."""
         return self.claim(self.source.fault(offset, message, code=ErrorCode.SCHEMA_PARSE, hint=hint))
 
 
@@ -90,7 +98,11 @@ class SchemaWarning(NamedTuple):
 
 
 class _Piece(NamedTuple):
-    """A part of the composed text. offset: in its file; an added comment or line end has that of its neighbour."""
+    """A part of the composed text.
+
+    Attributes:
+        offset: Where the text begins in its file. An added comment or line end has the offset of its neighbour.
+    """
 
     text: str
     file: SchemaFile
@@ -98,7 +110,9 @@ class _Piece(NamedTuple):
 
 
 class ComposedSchema:
-    """The files of a schema as the one text that a node stores. A single file without extensions stays as it is.
+    """The files of a schema, joined into the one text that a node stores.
+
+    A single file without extensions stays as it is.
 
     Raises InvalidSchema if the files cannot be composed, and LimitExceeded. Every other error is left to ``compile``.
     An InvalidSchema has all errors, each with its file and its position in that.
@@ -117,7 +131,7 @@ class ComposedSchema:
                 self._add_other_errors(faults)
 
     def compile(self) -> CompiledSchema:
-        """As ``compile_schema`` with all errors."""
+        """Compile the text as ``compile_schema`` does, and report all errors at their positions in the files."""
         try:
             return compile_schema(self.text, all_errors=True)
         except InvalidSchema as error:
@@ -133,7 +147,10 @@ class ComposedSchema:
             yield SchemaWarning(file, file.source.position(offset)[0], message)
 
     def _add_other_errors(self, faults: Faults) -> None:
-        """Compile files that have errors. The compiler finds these again, so it only adds those of other lines."""
+        """Add the compiler's errors to those of composing.
+
+        The compiler finds the known errors again, so only those on other lines are added.
+        """
         known = {(each.file, each.line) for each in faults.found}
         try:
             self.compile()
@@ -171,14 +188,14 @@ def _labels(files: Sequence[SchemaFile]) -> dict[SchemaFile, str]:
 
 
 def _has_extensions(file: SchemaFile) -> bool:
-    """Also true if a syntax error may hide one."""
+    """Return whether a file has ``extend entity``, or a syntax error that may hide one."""
     if not re.search(r"\bextend[ \t/]", file.text):
         return False
     return EVERYTHING in file.tree.unread or any(each.is_extension for each in file.tree.entities)
 
 
 def _compose(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str], faults: Faults) -> list[_Piece]:
-    """Return nothing if an error leaves it open what belongs where."""
+    """Return the pieces of the composed text; none if an error leaves it unclear what belongs where."""
     for file in files:
         faults.add(*file.parsed[1])
     if any(EVERYTHING in file.tree.unread for file in files):
@@ -226,12 +243,13 @@ def _body(file: SchemaFile, extension: EntityNode) -> _Piece:
 
 
 def _extensions(files: Sequence[SchemaFile], faults: Faults) -> _Extensions:
-    """Return them by entity. Reports each name that is defined twice, unless the parser has done so."""
+    """Return the extensions by entity, and report each name that is defined twice."""
     reported = {(each.file, each.line, each.column) for each in faults.found}
     defined: dict[str, tuple[SchemaFile, Name]] = {}
 
     def define(label: str, file: SchemaFile, name: Name, advice: str = "") -> None:
         other, first = defined.setdefault(label, (file, name))
+        # The parser has already reported duplicates within one definition or file.
         if first is not name and (file.name, *file.source.position(name.span.start)) not in reported:
             line = other.source.position(first.span.start)[0]
             hint = f"{name.text!r} is also defined at {other.place(line) or f'line {line}'}{advice}"
@@ -241,6 +259,7 @@ def _extensions(files: Sequence[SchemaFile], faults: Faults) -> _Extensions:
 
     entities = [(file, entity) for file in files for entity in file.tree.entities]
     extensions: dict[str, list[tuple[SchemaFile, EntityNode]]] = {}
+    # Definitions come before extensions, so that a duplicate member is reported in the extension.
     for file, entity in sorted(entities, key=lambda each: each[1].is_extension):
         name = entity.name
         if entity.is_extension:
@@ -248,6 +267,7 @@ def _extensions(files: Sequence[SchemaFile], faults: Faults) -> _Extensions:
         else:
             define(name.text, file, name, f"; to add members, write `extend entity {name.text}`")
             if defined[name.text][1] is not name:
+                # The whole entity is a duplicate, so don't report each of its members too.
                 continue
         for member in entity.members:
             define(f"{name.text}#{member.name.text}", file, member.name)
@@ -258,7 +278,10 @@ def _extensions(files: Sequence[SchemaFile], faults: Faults) -> _Extensions:
 
 
 def _refuse_open_comment(file: SchemaFile) -> None:
-    """A single text may end in an open comment, which here would swallow the next file."""
+    """Raise InvalidSchema if a file ends in an unterminated comment.
+
+    A single text may do so, but here the comment would swallow the next file.
+    """
     start = file.tree.definitions[-1].span.end if file.tree.definitions else 0
     for span in comments_in(file.source, TextSpan(start, len(file.source.text))):
         comment = file.source.at(span)

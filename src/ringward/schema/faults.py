@@ -15,9 +15,12 @@ MAX_FAULTS = 50
 
 
 class Faults:
-    """The errors that parser and compiler find. Leaving its ``with`` block raises them ``combined``, if there are any.
+    """Collects the errors of the parser and the compiler.
 
-    all_errors: whether to go on after the first one.
+    If there are any, leaving its ``with`` block raises them as one; see ``combined``.
+
+    Args:
+        all_errors: Whether to continue after the first error.
     """
 
     def __init__(self, *, all_errors: bool = True) -> None:
@@ -32,7 +35,10 @@ class Faults:
             raise combined(self.found) from None
 
     def add(self, *errors: InvalidSchema) -> None:
-        """Record errors. Raises InvalidSchema at the limit, and at every call after that."""
+        """Record errors.
+
+        Raises InvalidSchema once the limit is reached, and at every call after that.
+        """
         self.found += errors[: self._limit - len(self.found)]
         if len(self.found) == self._limit:
             raise combined(self.found) from None
@@ -62,7 +68,11 @@ def combined(errors: Sequence[InvalidSchema]) -> InvalidSchema:
 
 
 def schema_problems(error: InvalidSchema, source: str = "") -> list[str]:
-    """Return a report of several lines for each file with errors. source: named if an error does not know its file."""
+    """Return a report of several lines for each file with errors.
+
+    Args:
+        source: The file to name for errors that have none.
+    """
     return [
         "\n".join([f"{one_line(file)}: the schema is not valid", *map(_report, faults)])
         for file, faults in groupby(error.faults, lambda each: each.file or source)
@@ -70,7 +80,10 @@ def schema_problems(error: InvalidSchema, source: str = "") -> list[str]:
 
 
 def likely_cause(error: InvalidSchema) -> str:
-    """Return what commands and editors add to an error. It is not in the advice, which the API returns too."""
+    """Return the likely cause of an error, which commands and editors add to it; empty if none is known.
+
+    It is not part of the advice, which the API returns too.
+    """
     if error.message == "expected token to be RELATION, PERMISSION, ATTRIBUTE, got RULE instead":
         return "a rule cannot be inside an entity; put it after the `}` that closes the entity"
     if error.source_line.lstrip().startswith("```"):

@@ -6,7 +6,7 @@ from ringward.schema.compiled import CompiledSchema, RelationTarget, RuleCall, l
 
 
 def is_grant(schema: CompiledSchema, target: RelationTarget) -> bool:
-    """Whether a userset is a permission that calls a rule with ``parameters``.
+    """Return whether a userset is a permission that calls a rule with ``parameters``.
 
     Any such permission counts, not only the shape that imports write: a plain holder would skip its rule too.
     """

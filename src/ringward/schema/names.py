@@ -25,7 +25,12 @@ from ringward.schema.syntax.ast import (
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """Every name of a schema: members by entity and name, rules by name. unread: as in ``SchemaNode``."""
+    """Every name of a schema.
+
+    Attributes:
+        members: The members by entity type and name.
+        unread: As in ``SchemaNode``.
+    """
 
     source: SchemaText
     members: Mapping[str, Mapping[str, Member]]
@@ -35,22 +40,25 @@ class Names:
 
     @classmethod
     def of(cls, schema: SchemaNode) -> Names:
-        """The names of a parsed schema."""
+        """Collect the names of a parsed schema."""
         members = {
             entity.name.text: {member.name.text: member for member in entity.members} for entity in schema.entities
         }
         return cls(schema.source, members, {rule.name.text: rule for rule in schema.rules}, schema.unread)
 
     def is_unread(self, definition: str, member: str = "") -> bool:
-        """Whether a syntax error hides what a name stands for. An error about its use could be a mere consequence."""
+        """Return whether a syntax error hides the definition of a name.
+
+        An error about the use of such a name could be a mere consequence of that one.
+        """
         return bool(self.unread) and not self.unread.isdisjoint((EVERYTHING, definition, f"{definition}#{member}"))
 
     def member(self, entity: str, name: str) -> Member | None:
-        """The member of that name, or None where entity or member is unknown."""
+        """Return a member of an entity type; None if either is unknown."""
         return self.members.get(entity, _NO_MEMBERS).get(name)
 
     def kind(self, entity: str, attribute: str) -> AttributeKind | None:
-        """The kind of an attribute, or None where there is no such attribute or its kind is not one."""
+        """Return the kind of an attribute; None if there is no such attribute or its kind is invalid."""
         node = self.member(entity, attribute)
         return kind_of(node.kind) if isinstance(node, AttributeNode) else None
 
@@ -74,7 +82,7 @@ def check_references(schema: SchemaNode, names: Names, faults: Faults) -> None:
 
 
 def declared_kind(kind: Name, source: SchemaText) -> AttributeKind:
-    """The kind a declaration names. Raises InvalidSchema for any other word (7)."""
+    """Return the kind that a declaration names, or raise InvalidSchema for any other word."""
     found = kind_of(kind)
     if found is None:
         known = [kind.keyword for kind in AttributeKind]
@@ -86,7 +94,7 @@ def declared_kind(kind: Name, source: SchemaText) -> AttributeKind:
 
 
 def kind_of(kind: Name) -> AttributeKind | None:
-    """The kind a word stands for, or None."""
+    """Return the kind that a word names; None for any other word."""
     try:
         return AttributeKind.parse(kind.text)
     except InvalidRequest:

@@ -18,9 +18,9 @@ MAX_COUNTED = 10_000
 
 @dataclass(frozen=True, slots=True)
 class DataKind:
-    """The rows of one attribute or relation, or of one subject type of a relation. Empty fields match anything.
+    """The rows of one attribute or relation, or of one subject type of a relation.
 
-    A filter with these fields finds more than is meant; ``includes`` decides.
+    Empty fields match anything. A filter with these fields may find other rows too; test each with ``includes``.
     """
 
     before: EntityDefinition
@@ -38,24 +38,32 @@ class DataKind:
 
     @property
     def pattern(self) -> str:
-        """Such as ``document#viewer@user:*`` or ``document$public``."""
+        """The kind as text, such as ``document#viewer@user:*`` or ``document$public``."""
         if self.attribute:
             return f"{self.entity_type}${self.attribute}"
         parts = zip("#@:#", (self.relation, self.subject_type, self.subject_id, self.subject_relation), strict=True)
         return self.entity_type + "".join(separator + part for separator, part in parts if part)
 
     def includes(self, row: RelationTuple | Attribute) -> bool:
-        """Whether a row that the filter found is of this kind. Rows that were orphans before are not."""
+        """Return whether a row that the filter found is of this kind.
+
+        Rows that were already orphans before are not.
+        """
         if isinstance(row, Attribute):
             return row.value.kind == self.before.attributes[self.attribute]
         if not self.subject_type:
             return self.before.admits(self.relation, row.subject)
+        # A row for type:* belongs to the wildcard's kind if either version declares that, and otherwise to the plain
+        # type's.
         is_wildcard = any(each.is_wildcard(self.relation, row.subject) for each in (self.before, self.after))
         return row.subject_relation == self.subject_relation and is_wildcard == bool(self.subject_id)
 
 
 def orphaned_kinds(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataKind]:
-    """What only the first version admits, and wildcards that become plain ids. No row is of two kinds."""
+    """Yield the kinds of data that only the first version admits, and the wildcards that become plain ids.
+
+    No row is of two kinds.
+    """
     for name, old in sorted(before.entities.items()):
         new = after.entities.get(name) or _empty(name)
         for relation, targets in sorted(old.relations.items()):
@@ -75,7 +83,7 @@ def orphaned_kinds(before: CompiledSchema, after: CompiledSchema) -> Iterator[Da
 
 
 def new_wildcards(before: CompiledSchema, after: CompiledSchema) -> Iterator[DataKind]:
-    """The rows with the subject ``type:*`` that stand for every subject of the type only under the second version."""
+    """Yield the kinds of rows whose subject ``type:*`` is a wildcard only under the second version."""
     for name, new in sorted(after.entities.items()):
         old = before.entities.get(name) or _empty(name)
         for relation in sorted(new.wildcards):

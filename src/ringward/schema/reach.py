@@ -1,4 +1,4 @@
-"""Which subjects each relation and permission can possibly allow: a least fixed point, found in one pass.
+"""Computes which subjects each relation and permission can possibly allow: a least fixed point, found in one pass.
 
 The members of a schema form a graph: an edge leads from a member to those whose subjects it takes over. Members on a
 common cycle reach the same subjects, so the strongly connected components are found first, and each then joins what it
@@ -25,8 +25,11 @@ from ringward.schema.compiled import (
 from ringward.schema.components import components
 
 MAX_WORK = 500_000
-"""How many set elements the pass may join. Beyond it, what is left reaches everything: Reach may be too large, and a
-schema that gets here has thousands of relations chained one after another."""
+"""The most set elements that the pass may join.
+
+Beyond that, the remaining members are taken to reach everything, which is safe since ``Reach`` is an upper bound. Only
+a schema with thousands of chained relations gets there.
+"""
 
 _ANYONE = RelationTarget("")  # no entity has an empty name
 _Member = tuple[str, str]
@@ -42,7 +45,7 @@ class _Sources(NamedTuple):
 def relation_reach(
     relations: Mapping[_Member, Sequence[RelationTarget]],
 ) -> Mapping[_Member, frozenset[RelationTarget]]:
-    """The subjects each relation can hold, directly or through the usersets of relations among its targets."""
+    """Return the subjects that each relation can hold, directly or through the usersets of other relations."""
     sources = {member: _of_relation(member, targets) for member, targets in relations.items()}
     return _closure(
         {member: _Sources(own, [one for one in others if one in sources]) for member, (own, others) in sources.items()}
@@ -50,7 +53,7 @@ def relation_reach(
 
 
 def schema_reach(entities: Mapping[str, EntityDefinition]) -> Mapping[tuple[str, str], Reach]:
-    """The reach of every relation and permission of every entity."""
+    """Return the reach of every relation and permission, by entity type and name."""
     sources: dict[_Member, _Sources] = {}
     for entity in entities.values():
         for name, targets in entity.relations.items():

@@ -1,4 +1,4 @@
-"""Permission expressions to rewrites: every name resolved, or the fault that keeps it from being."""
+"""Resolves the names in permission expressions, and turns the expressions into rewrites."""
 
 from __future__ import annotations
 
@@ -46,7 +46,11 @@ _MESSAGES = {
 
 @dataclass(frozen=True, slots=True)
 class Resolver:
-    """Resolves the expressions of one entity. reach: the subjects each relation of the schema can hold."""
+    """Resolves the expressions of one entity.
+
+    Attributes:
+        reach: The subjects that each relation of the schema can hold.
+    """
 
     entity: str
     names: Names
@@ -54,7 +58,7 @@ class Resolver:
     faults: Faults
 
     def rewrite(self, expression: Expression) -> Rewrite:
-        """The rewrite of an expression. Reports each operand, from the left, that does not resolve.
+        """Return the rewrite of an expression, and report each operand that does not resolve, from the left.
 
         Recursive: the parser bounds the depth of expressions.
         """
@@ -105,6 +109,7 @@ class Resolver:
             advice = self.names.did_you_mean(kind.text, self.names.members)
             hint = f"{kind.text!r} is no entity type; {advice}".rstrip("; ")
             raise self._undefined(kind, f"entity `{kind.text}` is not defined", hint, advice)
+        # Only for its errors: the name must be a valid operand in the subject's type.
         self._leaf(kind.text, name)
         return SubjectArrow(kind.text, name.text)
 
@@ -127,17 +132,17 @@ class Resolver:
         return Arrow(relation.text, name.text)
 
     def _lacks(self, entity: str, name: str) -> bool:
-        """True if the name cannot be asked of the entity, and no other error is the reason."""
+        """Return whether an entity type lacks a relation or permission, unless another error explains that."""
         return (
             not self._is_asked(entity, name) and entity in self.names.members and not self.names.is_unread(entity, name)
         )
 
     def _is_asked(self, entity: str, name: str) -> bool:
-        """True if the name is something that can be asked of the entity."""
+        """Return whether a name is a relation or permission of an entity type."""
         return isinstance(self.names.member(entity, name), RelationNode | PermissionNode)
 
     def _is_asked_beyond(self, relation: Name, name: Name) -> bool:
-        """True if all types found by following usersets to their end have the name.
+        """Return whether all types at the ends of a relation's usersets have the name.
 
         This is how Permify checks an arrow, though it evaluates on the userset's own type; schemas that
         satisfy either are accepted.
@@ -146,7 +151,8 @@ class Resolver:
         ends = {target.type for target in reach if not target.relation}
         if ends and not any(self._lacks(end, name.text) for end in ends):
             return True
-        return any(target.relation and not self._is_asked(*target) for target in reach)  # an error hides the ends
+        # A target that does not resolve hides its ends, and has an error of its own.
+        return any(target.relation and not self._is_asked(*target) for target in reach)
 
     def _call(self, call: RuleCallNode) -> Rewrite:
         name = call.rule.text

@@ -1,4 +1,4 @@
-"""Schema text with its coordinates: spans, lines and columns, and faults that point into it."""
+"""Holds schema text with its positions, and creates errors that point into it."""
 
 from __future__ import annotations
 
@@ -28,9 +28,10 @@ class TextSpan(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SchemaText:
-    """Schema text with line ends made one: CRLF and a lone CR each count as one newline.
+    """Schema text with normalized line ends: CRLF and a lone CR each become one newline.
 
-    line_starts: the offset of each line's first character, never empty.
+    Attributes:
+        line_starts: The offset of each line's first character; never empty.
     """
 
     text: str
@@ -38,9 +39,11 @@ class SchemaText:
 
     @classmethod
     def of(cls, text: str) -> SchemaText:
-        """The text, made ready to parse, without a byte-order mark. A NUL ends it, as in Permify.
+        """Normalize a text for parsing.
 
-        Raises LimitExceeded beyond MAX_SCHEMA_BYTES and InvalidSchema for text that has no UTF-8 form.
+        A byte-order mark is removed, and a NUL ends the text, as in Permify. Raises LimitExceeded beyond
+        MAX_SCHEMA_BYTES, and
+        InvalidSchema for text that has no UTF-8 form.
         """
         require_size(text, MAX_SCHEMA_BYTES)
         text = _normalized(text)
@@ -49,11 +52,14 @@ class SchemaText:
         return source
 
     def at(self, span: TextSpan) -> str:
-        """The text of a span."""
+        """Return the text of a span."""
         return self.text[span.start : span.end]
 
     def edited(self, edits: Iterable[tuple[TextSpan, str]]) -> str:
-        """The text with spans replaced. They must not overlap; insertions at one offset keep their order."""
+        """Return the text with spans replaced.
+
+        The spans must not overlap. Insertions at one offset keep their order.
+        """
         parts = []
         end = 0
         for span, replacement in sorted(edits, key=lambda edit: edit[0]):
@@ -62,12 +68,12 @@ class SchemaText:
         return "".join([*parts, self.text[end:]])
 
     def position(self, offset: int) -> tuple[int, int]:
-        """Line and column of an offset, both 1-based; the column counts characters."""
+        """Return the line and column of an offset, both from 1; the column counts characters."""
         line = bisect_right(self.line_starts, offset)
         return line, offset - self.line_starts[line - 1] + 1
 
     def offset(self, line: int, column: int, *, within: TextSpan) -> int:
-        """The offset of a 1-based position counted from the start of a span, held inside the span."""
+        """Return the offset of a 1-based position that is relative to the start of a span, clamped to the span."""
         first = bisect_right(self.line_starts, within.start) - 1
         number = first + line - 1
         if line < 1 or number >= len(self.line_starts):
@@ -85,7 +91,7 @@ class SchemaText:
         summary: str = "",
         advice: str | None = None,
     ) -> InvalidSchema:
-        """The error to raise for what stands at the offset."""
+        """Return an error that points at an offset."""
         line, column = self.position(offset)
         start = self.line_starts[line - 1]
         quoted = self.text[start : start + _MAX_QUOTED_LINE].partition("\n")[0]
@@ -106,6 +112,7 @@ class SchemaText:
 
 def require_size(text: str, max_bytes: int) -> None:
     """Raise LimitExceeded if a schema text is longer than max_bytes."""
+    # A text with too many characters is refused without being encoded.
     size_bytes = len(text) if len(text) > max_bytes else len(_normalized(text).encode(errors="surrogatepass"))
     if size_bytes > max_bytes:
         raise LimitExceeded(
@@ -115,7 +122,7 @@ def require_size(text: str, max_bytes: int) -> None:
 
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
-    """A hint naming the known name closest to the given one; without one, the known names if they are few; or ""."""
+    """Return a hint with the closest known name, or else with all known names if they are few, or else nothing."""
     names = sorted({other for other in known if len(other) <= MAX_NAME_LENGTH})
     if closest := closest_name(name, names):
         return f"did you mean {closest!r}?"
@@ -123,7 +130,10 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
 
 
 class Suggester:
-    """``did_you_mean`` for the errors of one schema. Once its budget is spent, further errors get no hint."""
+    """Runs ``did_you_mean`` for the errors of one schema, within a budget of work.
+
+    Once the budget is spent, further errors get no hint.
+    """
 
     def __init__(self) -> None:
         self._budget = _SUGGESTION_BUDGET

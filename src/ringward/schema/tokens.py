@@ -1,4 +1,4 @@
-"""The lexer: schema text to tokens, newlines kept, a rule's body as one raw token.
+"""Splits schema text into tokens, keeping newlines, and a rule's body as one raw token.
 
 A token's type is the name in Permify's errors; those without a value in the tree begin with an underscore, which is how
 the grammar drops them. The body of a rule is not tokenised: it is CEL, whose strings, comments and braces differ, so it
@@ -88,18 +88,18 @@ BODY_PIECE = re.compile(
 
 
 class TokenLexer(Lexer):
-    """What the grammar reads from; lark makes one per parser and hands it the tokens."""
+    """The lexer that lark requires; it only passes on the tokens of ``tokenise``."""
 
     def __init__(self, _conf: LexerConf) -> None:
         pass
 
     def lex(self, data: Iterator[Token]) -> Iterator[Token]:  # type: ignore[override]  # lark leaves its type open
-        """The tokens as they are."""
+        """Return the tokens unchanged."""
         return data
 
 
 def tokenise(source: SchemaText) -> Iterator[Token]:
-    """The tokens of the text, lazily, so that the first fault in source order is the one reported.
+    """Yield the tokens of a text lazily, so that the first error in source order is the one reported.
 
     A character that begins no token yields ILLEGAL. Raises InvalidSchema where parentheses nest deeper than
     MAX_NESTING and where a rule's body holds a string that does not end.
@@ -121,7 +121,8 @@ def tokenise(source: SchemaText) -> Iterator[Token]:
         value = found.group()
         if group == "word":
             kind = KEYWORDS.get(value, "IDENT")
-            in_rule = kind == "RULE" or (in_rule and kind != "ENTITY")  # `rule` may have been misused as a name
+            # The next brace opens a rule's body. `entity` cancels that, since `rule` may have been misused as a name.
+            in_rule = kind == "RULE" or (in_rule and kind != "ENTITY")
         elif group == "sign":
             kind = _SIGNS.get(value, "ILLEGAL")
             if kind == "LP":
@@ -134,6 +135,7 @@ def tokenise(source: SchemaText) -> Iterator[Token]:
             kind = group or "ILLEGAL"
         yield Token(kind, value, start, end_pos=position)
         if in_rule and kind == "_LCB":
+            # The body is CEL, with strings and braces of its own, so it is cut out whole.
             in_rule = False
             end = _end_of_body(source, position)
             yield Token("BODY", text[position:end], position, end_pos=end)
@@ -141,7 +143,10 @@ def tokenise(source: SchemaText) -> Iterator[Token]:
 
 
 def with_extensions(tokens: Iterator[Token]) -> Iterator[Token]:
-    """The tokens, with one ENTITY of the value ``extend`` for each ``extend entity``. Elsewhere that word is a name."""
+    """Yield the tokens, with each ``extend entity`` merged into one ENTITY token whose value is ``extend``.
+
+    Elsewhere that word is a name.
+    """
     held = None
     for token in tokens:
         if held and token.type == "ENTITY":
@@ -159,21 +164,21 @@ def with_extensions(tokens: Iterator[Token]) -> Iterator[Token]:
 
 
 def comments_in(source: SchemaText, span: TextSpan) -> Iterator[TextSpan]:
-    """The comments in a span that has no rule body."""
+    """Yield the comments in a span that contains no rule body."""
     for found in _TOKEN.finditer(source.text, *span):
         if found.lastgroup == "blank" and found.group().startswith("/"):
             yield TextSpan(*found.span())
 
 
 def without_block_comments(body: str) -> str:
-    """The body with ``/* … */`` blanked out, which CEL does not know; every character keeps its place."""
+    """Return a rule's body with spaces in place of ``/* … */``, which CEL does not know, so that no position moves."""
     if "/*" not in body:
         return body
     return BODY_PIECE.sub(_blanked, body)
 
 
 def code_replaced(body: str, replace: Callable[[str], str]) -> str:
-    """A rule's body with what lies between its strings and comments replaced."""
+    """Return a rule's body with ``replace`` applied to the code between its strings and comments."""
     parts: list[str] = []
     end = 0
     for piece in BODY_PIECE.finditer(body):
@@ -184,7 +189,10 @@ def code_replaced(body: str, replace: Callable[[str], str]) -> str:
 
 
 def split_at_strings(body: str) -> Iterator[tuple[str, str]]:
-    """A rule's body as pairs of code and the string literal after it, empty at the end. Comments become blanks."""
+    """Yield a rule's body as pairs of code and the string literal after it, which is empty in the last pair.
+
+    Comments become spaces.
+    """
     code = ""
     end = 0
     for piece in BODY_PIECE.finditer(body):
@@ -199,7 +207,7 @@ def split_at_strings(body: str) -> Iterator[tuple[str, str]]:
 
 
 def _end_of_body(source: SchemaText, start: int) -> int:
-    """The offset of the brace that closes the body, or the end of the text."""
+    """Return the offset of the brace that closes a rule's body, or of the end of the text."""
     depth = 0
     for piece in BODY_PIECE.finditer(source.text, start):
         if piece.lastgroup == "brace":

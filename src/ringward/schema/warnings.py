@@ -25,30 +25,31 @@ from ringward.schema.rules.cel_tree import keys_beside_data, tree_of
 from ringward.schema.rules.rule_errors import beside_data
 
 _MAX_QUOTED = 200
-_ELSEWHERE_TIGHTER_THAN = {"and": "or", "or": "not"}  # in most languages; in SpiceDB's
+# Most languages bind `and` more tightly than `or`, and SpiceDB's binds `or` more tightly than `not`.
+_ELSEWHERE_TIGHTER_THAN = {"and": "or", "or": "not"}
 
 _Warnings = Iterator[tuple[tuple[str, str], str]]
 """Texts, each with a key of ``CompiledSchema.lines``."""
 
 
 def schema_warnings(schema: CompiledSchema) -> Iterator[str]:
-    """The texts of ``warnings_by_line``."""
+    """Return the texts of ``warnings_by_line``."""
     return (text for _, text in warnings_by_line(schema))
 
 
 def warnings_by_line(schema: CompiledSchema) -> Iterator[tuple[int, str]]:
-    """Each warning, with the line of the definition that it is about."""
+    """Yield each warning, with the line of the definition that it is about."""
     for find in (_open_path_warnings, _precedence_warnings, _context_key_warnings, _long_name_warnings):
         yield from ((schema.lines[key].number, text) for key, text in find(schema))
 
 
 def new_wildcard_warning(example: str, subject_type: str) -> str:
-    """The warning for a stored tuple that a new version of the schema makes a wildcard."""
+    """Return the warning for a stored tuple that a new version of the schema makes a wildcard."""
     return f"stored relationships such as {example} stand for every {subject_type} under this schema"
 
 
 def plain_id_warning(row: RelationTuple) -> str:
-    """The warning for a tuple that ``looks_like_wildcard`` in a relation that declares none."""
+    """Return the warning for a tuple that ``looks_like_wildcard`` in a relation that declares none."""
     kind = row.subject_type
     return (
         f"{row} names one {kind} with the id {WILDCARD}, not every {kind}; "
@@ -57,7 +58,7 @@ def plain_id_warning(row: RelationTuple) -> str:
 
 
 def is_undeclared_wildcard(schema: CompiledSchema, row: RelationTuple) -> bool:
-    """True if the subject is ``type:*``, and the schema takes that as a plain id."""
+    """Return whether the subject is ``type:*``, and the schema takes that as a plain id."""
     entity = schema.entities.get(row.entity_type)
     if entity is None or row.relation not in entity.relations:
         return False
@@ -65,7 +66,10 @@ def is_undeclared_wildcard(schema: CompiledSchema, row: RelationTuple) -> bool:
 
 
 def context_warnings(schema: CompiledSchema, context: Context) -> Iterator[str]:
-    """Warnings about contextual facts with names that the schema lacks. The contract accepts and ignores them."""
+    """Yield warnings about contextual facts with names that the schema lacks.
+
+    The contract accepts and ignores such facts.
+    """
     for row in context.tuples:
         entity = schema.entities.get(row.entity_type)
         if not entity or row.relation not in entity.relations:
@@ -90,7 +94,7 @@ def _precedence_warnings(schema: CompiledSchema) -> _Warnings:
 
 
 def _grouped(expression: str) -> str:
-    """The expression with parentheses before each operator that other languages would apply earlier."""
+    """Return an expression with explicit parentheses wherever other languages would group it differently."""
     parts = re.split(r"([()]|\b(?:or|and|not)\b)", expression)
     groups: list[tuple[int, set[str]]] = [(0, set())]  # where each open one starts, and its operators so far
     for number, part in enumerate(parts):
@@ -100,6 +104,7 @@ def _grouped(expression: str) -> str:
         elif part == ")":
             groups.pop()
         elif number % 2:
+            # The split puts separators at odd indexes, so this is an operator.
             if _ELSEWHERE_TIGHTER_THAN.get(part) in operators:
                 parts[start] = "(" + parts[start].lstrip()
                 parts[number - 1] = parts[number - 1].rstrip() + ") "
@@ -127,7 +132,7 @@ def _long_name_warnings(schema: CompiledSchema) -> _Warnings:
 
 
 def _open_path_warnings(schema: CompiledSchema) -> _Warnings:
-    """A warning for each path such as ``viewer.is_admin`` that tests a viewer's attribute and then allows anybody.
+    """Yield a warning for each path such as ``viewer.is_admin`` that tests a viewer's attribute and allows anybody.
 
     The same path to a container, ``folder.is_public``, is intended. So only types that are used as subjects count.
     """
@@ -146,7 +151,12 @@ def _open_path_warnings(schema: CompiledSchema) -> _Warnings:
 
 
 def _subject_types(schema: CompiledSchema) -> Set[str]:
-    """``user``, and the types in relations that are checked directly; if there are none, those without relations."""
+    """Guess the entity types that are used as subjects.
+
+    These are ``user`` and the types in relations that are checked directly; if there are none, the types without
+    relations.
+    """
+    # A relation that is used only left of a dot holds containers, such as folders, so it does not count.
     checked: set[tuple[str, str]] = set()
     for entity in schema.entities.values():
         leaves = (leaf for rewrite in entity.permissions.values() for leaf in leaves_of(rewrite))
@@ -159,7 +169,7 @@ def _subject_types(schema: CompiledSchema) -> Set[str]:
 
 
 def _open_permissions(entity: EntityDefinition) -> Set[str]:
-    """The permissions that attributes and rules can allow without any relationship."""
+    """Return the permissions that attributes and rules can allow without any relationship."""
     permissions = entity.permissions
     used = {
         name: [one.name for one in leaves_of(rewrite) if isinstance(one, ComputedUserset) and one.name in permissions]
@@ -185,7 +195,7 @@ def _is_open(rewrite: Rewrite, open_permissions: Set[str]) -> bool:
 
 
 def _granting_leaves(rewrite: Rewrite) -> Iterator[RewriteLeaf]:
-    """The leaves that allow by themselves, unless the subject is excluded."""
+    """Yield the leaves that allow by themselves, unless the subject is excluded."""
     match rewrite:
         case SetOperation(RewriteOperator.UNION, operands):
             for operand in operands:

@@ -36,12 +36,13 @@ def admit_data(file: ValidationFile) -> CompiledSchema:
 
 
 def traps_in(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
-    """Warnings about the schema, about subjects of unknown types, and about each ``*`` that is a plain id."""
+    """Yield warnings about the schema, unknown subject types, ignored context, and each ``*`` that is a plain id."""
     yield from map(str, file.composed.warnings(schema)) if file.composed else schema_warnings(schema)
     cases = [case for scenario in file.scenarios for case in scenario.cases]
     subjects = (case.subject_reference if isinstance(case, SubjectFilterCase) else case.subject for case in cases)
     for kind in sorted({subject.type for subject in subjects} - schema.entities.keys()):
         yield f"an assertion has a subject of the type {kind!r}, which is not in the schema"
+    # Several cases may share a context, so report each warning only once.
     yield from dict.fromkeys(warning for case in cases for warning in context_warnings(schema, case.context))
     contextual = (row for case in cases for row in case.context.tuples)
     for row in dict.fromkeys((*(key for key, _ in file.relationships), *contextual)):

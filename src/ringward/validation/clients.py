@@ -26,7 +26,7 @@ class ServiceClient(Protocol):
     """A server, behind a socket or in this process."""
 
     async def answer(self, method: str, request: Message) -> Message:
-        """The response of a method named ``/base.v1.Service/Method``.
+        """Call a method named ``/base.v1.Service/Method``, and return its response.
 
         Raises NotImplementedError for a method the server does not have, else AuthzError.
         """
@@ -40,7 +40,7 @@ class InProcessClient:
         self._services = services
 
     async def answer(self, method: str, request: Message) -> Message:
-        """As the port promises."""
+        """See ``ServiceClient``."""
         if method not in self._services.endpoints:
             raise NotImplementedError(method)
         return await self._services.answer(method, request)
@@ -53,7 +53,7 @@ class GrpcClient:
         self._channel = channel
 
     async def answer(self, method: str, request: Message) -> Message:
-        """As the port promises; a refusal by the server is an InvalidRequest with its text."""
+        """See ``ServiceClient``; a refusal by the server becomes an InvalidRequest with its text."""
         call = self._channel.unary_unary(
             method,
             request_serializer=type(request).SerializeToString,

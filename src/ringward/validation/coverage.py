@@ -33,14 +33,14 @@ NO_SCENARIO = "no scenario"
 
 
 class Share(NamedTuple):
-    """What there is to cover and what of it is not covered, both in the order of the schema."""
+    """The names to cover, and those that are not covered, both in the order of the schema."""
 
     names: tuple[str, ...]
     uncovered: tuple[str, ...]
 
     @property
     def percent(self) -> int:
-        """How much is covered; where there is nothing to cover, all of it is."""
+        """The covered percentage; 100 if there is nothing to cover."""
         return 100 * (len(self.names) - len(self.uncovered)) // len(self.names) if self.names else 100
 
 
@@ -53,7 +53,11 @@ class ScenarioShare(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class EntityCoverage:
-    """One entity type. assertions: one for each scenario of the file, at least one."""
+    """The coverage of one entity type.
+
+    Attributes:
+        assertions: One entry for each scenario of the file, and at least one.
+    """
 
     name: str
     relationships: Share
@@ -84,7 +88,10 @@ class Coverage:
 
 
 def coverage_of(schema: CompiledSchema, file: ValidationFile) -> Coverage:
-    """What a file covers of the schema it holds. A file without scenarios counts as one that asserts nothing."""
+    """Return how much of its schema a file covers.
+
+    A file without scenarios counts as having one that asserts nothing.
+    """
     exercised = _Exercised(
         relationships=frozenset(_relationships(file, schema)),
         attributes=frozenset(_attributes(file)),

@@ -28,9 +28,13 @@ from ringward.validation.runner import MAX_PER_WRITE, TENANT, schema_request
 async def explain_check(
     file: ValidationFile, check: PermissionCheckRequest, *, at: float, changes: Sequence[PatternChange]
 ) -> ExplainedAssertion:
-    """Return the explanation and the restored path at a Unix time. Raises as Explain does.
+    """Return the explanation of a check at a Unix time, and its restored path.
 
-    changes: those that the runner applied. Their preconditions are left out: here they would match pending rows too.
+    Raises the same errors as Explain.
+
+    Args:
+        changes: The changes that the runner applied. Their preconditions are left out, since here they would match
+            pending rows too.
     """
     request = ExplainRequest.FromString(check.SerializeToString())
     past = [row for row in file.relationships if any(bound is not None and bound <= at for bound in row.period)]
@@ -38,6 +42,8 @@ async def explain_check(
     clock = 0.0
     async with open_simulation(lambda: clock) as services:
         await services.answer(WRITE_SCHEMA, schema_request(file))
+        # Write the relationships with a past start or end first and then advance the clock, so that these events happen
+        # in the store.
         await _write(services, [row for row in past if not row.period.has_ended(clock)])
         clock = at
         read = RelationshipReadRequest(tenant_id=TENANT, metadata={}, filter={}, page_size=1)
@@ -52,7 +58,8 @@ async def explain_check(
     rewritten = {row.key for change in changes for row in change.write if isinstance(row, Relationship)}
     starts = {key: period.starts_at for key, period in past if key not in rewritten}
     for evidence in explanation.evidence:
-        evidence.ClearField("since")  # the store's may be only the time of loading
+        # The store's value may be only the time of loading, so use the start from the file.
+        evidence.ClearField("since")
         if (start := starts.get(tuple_from_proto(evidence.tuple))) is not None:
             evidence.since.FromSeconds(start)
     return ExplainedAssertion(explanation=explanation, restored=restored)
@@ -69,13 +76,13 @@ async def _explain(services: Services, request: ExplainRequest) -> ExplainRespon
 
 
 async def _restored_path(services: Services, request: ExplainRequest, found: ExplainResponse) -> Sequence[Evidence]:
-    """The path that a denied check had before its removals, or will have after its starts."""
+    """Return the path that allowed a denied check before its removals, or will allow it after its starts."""
     absent = [event.tuple for event in found.events if event.kind != EVENT_KIND_ENDS]
     if found.can == CHECK_RESULT_ALLOWED or not absent:
         return ()
     with_absent = ExplainRequest(context={"tuples": absent})
     with_absent.MergeFrom(request)
-    with suppress(AuthzError):  # it only completes the picture
+    with suppress(AuthzError):  # the explanation is useful without this path
         if (restored := await _explain(services, with_absent)).can == CHECK_RESULT_ALLOWED:
             return restored.evidence
     return ()

@@ -1,4 +1,4 @@
-"""The validation file: a schema, data written under it, and scenarios that say who may do what.
+"""Defines the validation file: a schema, data written under it, and scenarios that say who may do what.
 
 schema, relationships[], attributes[], scenarios[]
   scenarios: name, description, at, changes[], checks[], entity_filters[], subject_filters[]
@@ -26,26 +26,29 @@ from ringward.schema.composition import ComposedSchema
 
 
 class SubjectReference(NamedTuple):
-    """The kind of subjects asked for: a type, with a relation its usersets."""
+    """The subjects to list: those of a type, or with a relation the usersets of that type."""
 
     type: str
     relation: str = ""
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read ``type`` or ``type#relation``. Raises InvalidRequest, quoting the text, for any other shape."""
+        """Parse ``type`` or ``type#relation``.
+
+        Raises InvalidRequest, quoting the text, for any other shape.
+        """
         kind, hash_sign, relation = text.partition("#")
         if not kind or (hash_sign and not relation):
             raise InvalidRequest(f"expected type or type#relation, got {text!r}")
         return cls(kind, relation)
 
     def __str__(self) -> str:
-        """The text form ``type`` or ``type#relation``."""
+        """Return the text form ``type`` or ``type#relation``."""
         return f"{self.type}#{self.relation}" if self.relation else self.type
 
 
 Lines = Mapping[str, int]
-"""Where in the file each assertion stands, by its permission."""
+"""The line of each assertion in the file, by its permission."""
 
 
 class Undecided(StrEnum):
@@ -56,7 +59,7 @@ class Undecided(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class CheckCase:
-    """May the subject do this to the entity? Expected verdicts by permission."""
+    """Checks of one subject on one entity, with the expected verdict of each permission."""
 
     entity: EntityRef
     subject: SubjectRef
@@ -68,7 +71,7 @@ class CheckCase:
 
 @dataclass(frozen=True, slots=True)
 class EntityFilterCase:
-    """To which entities of a type may the subject do this? Expected ids by permission."""
+    """Lookups of the entities of a type for one subject, with the expected ids of each permission."""
 
     entity_type: str
     subject: SubjectRef
@@ -80,14 +83,14 @@ class EntityFilterCase:
 
 @dataclass(frozen=True, slots=True)
 class EveryoneExcept:
-    """All subjects of a kind, stored or not, but those with these ids."""
+    """All subjects of a kind, stored or not, except those with these ids."""
 
     ids: frozenset[str]
 
 
 @dataclass(frozen=True, slots=True)
 class SubjectFilterCase:
-    """Which subjects of a kind may do this to the entity? Expected ids by permission."""
+    """Lookups of the subjects of one entity, with the expected ids of each permission."""
 
     entity: EntityRef
     subject_reference: SubjectReference
@@ -118,9 +121,11 @@ class ChangeCase:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """Cases in the order of the file. Its changes are applied before them, and no other scenario sees those.
+    """A group of cases, in the order of the file.
 
-    at: the Unix time at which it takes place; None for now.
+    Attributes:
+        changes: Applied before the cases. No other scenario sees them.
+        at: The Unix time at which the scenario takes place; None for now.
     """
 
     name: str
@@ -132,10 +137,14 @@ class Scenario:
 
 @dataclass(frozen=True, slots=True)
 class ValidationFile:
-    """A whole file; the schema is its text, wherever that was kept.
+    """A whole validation file.
 
-    places: where each relationship and attribute stands first, as ``file:line``. warnings: what was passed over.
-    composed: the files that the schema is from. tenant: its ``tenant_id``, which a private node has no use for.
+    Attributes:
+        schema: The text of the schema, even if the file only names its path or address.
+        places: The first occurrence of each relationship and attribute, as ``file:line``.
+        warnings: Problems that did not prevent reading the file.
+        composed: The files that the schema comes from.
+        tenant: The file's ``tenant_id``, which a private node ignores.
     """
 
     schema: str

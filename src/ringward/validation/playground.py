@@ -1,4 +1,4 @@
-"""The playground's process: runs the validation files that a node sends (``api/rpc/playground.py``)."""
+"""Runs, in a child process, the validation files that a node sends (``api/rpc/playground.py``)."""
 
 from __future__ import annotations
 
@@ -59,7 +59,10 @@ _PLACE = "file"
 
 
 def main(time_limit_s: float) -> None:
-    """Answer the requests on the socket that is standard input. The process is killed if one takes too long."""
+    """Answer the requests on the socket that is standard input.
+
+    The process is killed if one takes longer than the time limit.
+    """
     os.nice(_NICENESS)
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     with suppress(ValueError, OSError):  # the limit is lower already, or the system has none
@@ -74,6 +77,7 @@ def main(time_limit_s: float) -> None:
             if not length:
                 break
             request = pb.PlaygroundRequest.FromString(requests.read(*LENGTH.unpack(length)))
+            # SIGALRM has no handler, so it ends the process even inside a parser or rule that cannot be interrupted.
             signal.setitimer(signal.ITIMER_REAL, time_limit_s)
             response = asyncio.run(run_file(request)).SerializeToString()
             signal.setitimer(signal.ITIMER_REAL, 0)
@@ -81,7 +85,7 @@ def main(time_limit_s: float) -> None:
 
 
 async def run_file(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
-    """The results of a file, or what is wrong with it."""
+    """Run a file, and return its results or its errors."""
     try:
         return await _run(request)
     except InvalidSchema as error:
@@ -155,11 +159,12 @@ def _shortened(text: str) -> str:
 
 
 def _as_check(assertion: Assertion, chosen: str) -> CheckCase | None:
-    """The check itself, or the one that decides whether a lookup lists an id."""
+    """Return the check of an assertion; for a lookup, the check that decides whether it lists the chosen id."""
     match case := assertion.case:
         case CheckCase():
             return case
         case EntityFilterCase() if chosen:
+            # A lookup checks its entities with one more level of depth than its request has.
             return CheckCase(EntityRef(case.entity_type, chosen), case.subject, {}, case.depth + 1, case.context)
         case SubjectFilterCase(subject_reference=(kind, relation)) if chosen:
             return CheckCase(case.entity, SubjectRef(kind, chosen, relation), {}, case.depth, case.context)

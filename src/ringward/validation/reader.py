@@ -51,9 +51,12 @@ D = TypeVar("D", RelationTuple, Relationship, Attribute)
 
 
 def read_validation_file(document: SourceDocument, *, is_self_contained: bool = False) -> ValidationFile:
-    """The file a document holds. Raises UnusableFile with everything that is wrong with it, each with its line.
+    """Read the validation file in a document.
 
-    is_self_contained: the schema is never taken for a path or an address. Also raises as ``ComposedSchema``.
+    Raises UnusableFile with all of its problems, each with its line, and the same errors as ``ComposedSchema``.
+
+    Args:
+        is_self_contained: Never take the schema for a path or an address.
     """
     if not document.text.strip():
         raise UnusableFile(f"{document.place}: the file is empty, so the schema is missing")
@@ -64,7 +67,10 @@ def read_validation_file(document: SourceDocument, *, is_self_contained: bool = 
 
 
 def schema_of(document: SourceDocument) -> list[SchemaFile]:
-    """The schema of a validation file, or of a file that is nothing but schema. Raises UnusableFile."""
+    """Return the schema of a validation file, or of a file that is only a schema.
+
+    Raises UnusableFile if the document has no usable schema.
+    """
     if not document.text.strip():
         raise UnusableFile(f"{document.place}: the file is empty, so the schema has no entity")
     itself = [SchemaFile(document.place, document.text)]
@@ -74,6 +80,7 @@ def schema_of(document: SourceDocument) -> list[SchemaFile]:
     try:
         root = parse_yaml(document)
     except UnusableFile:
+        # A plain schema need not be valid YAML, so the error counts only if the document looks like YAML or JSON.
         if is_yaml or wrapped_json_problem(document.text):
             raise
         return itself
@@ -97,9 +104,10 @@ def tenant_of(document: SourceDocument) -> str:
 
 
 def parse_yaml(document: SourceDocument) -> YamlNode:
-    """Parse a document, which may also be JSON. Raises UnusableFile."""
+    """Parse a document of YAML or JSON, or raise UnusableFile."""
     problem = wrapped_json_problem(document.text)
-    if problem and not document.text.lstrip().startswith(("#", "---")):  # YAML has these; it may read others as a key
+    # Comments and --- are valid YAML. Any other text around JSON might be read as a key, so refuse it here.
+    if problem and not document.text.lstrip().startswith(("#", "---")):
         raise UnusableFile(f"{document.place}: {problem}")
     try:
         return read_yaml(document.text, name=document.place)
@@ -113,14 +121,15 @@ def _tenant_in(root: YamlNode) -> str:
 
 
 def _resolve_schema(document: SourceDocument, fields: FieldReader, field: Field) -> list[SchemaFile]:
-    """The schema itself, or the files that its path, address, or list of these names."""
+    """Return the schema in a field, or the files that the field names by paths or addresses."""
     if isinstance(field.node, YamlList) and field.node.items:
         names = [fields.text(item).strip() for item in fields.items(field)]
     else:
         text = fields.text(field)
         names = [text.strip()]
         if not is_web_address(names[0]) and (not names[0] or "\n" in names[0] or "{" in text):
-            is_block = _BLOCK.search(document.text)  # other styles may fold lines
+            # Only a literal block keeps the lines of the file; other YAML styles may fold them.
+            is_block = _BLOCK.search(document.text)
             return [SchemaFile(document.place, text, field.node.line + 1 if is_block else None)]
     if not all(names):
         raise UnusableFile(f"{document.place}: each item of the list must be a path")
@@ -192,8 +201,12 @@ class _ValidationFileReader:
         return item
 
     def _timed_relationship(self, text: str) -> Relationship:
-        """Raises InvalidRequest, also for a relationship that came before with other times."""
+        """Parse a relationship with its times.
+
+        Raises InvalidRequest if it is invalid, or was given before with other times.
+        """
         key, period = parse_relationship(text)
+        # Only for its errors: this validates the names and ids.
         _parse_relationship(text if period == ALWAYS else str(key))
         if self._periods.setdefault(key, period) != period:
             raise InvalidRequest(f"{key} is given twice, with different times")
@@ -225,6 +238,7 @@ class _ValidationFileReader:
         problems = len(self._fields.problems)
         require, forbid, delete = (listed(key, DataPattern.parse) for key in ("require", "forbid", "delete"))
         change = PatternChange(require, forbid, delete, listed("write", _parse_written))
+        # A change that is empty because its items are invalid has been reported already.
         if change.is_empty and len(self._fields.problems) == problems:
             self._fields.complain(field, "a change needs require, forbid, delete or write")
         expected = self._fields.parsed(sections["expect"], _parse_change_result) if "expect" in sections else None
@@ -314,7 +328,7 @@ class _ValidationFileReader:
 
 
 def _surprising_values(node: YamlNode) -> Iterator[YamlScalar]:
-    """The values that look like text but are booleans or numbers, such as ``no``, ``17:30`` and ``01234``."""
+    """Yield the values that look like text but are booleans or numbers, such as ``no``, ``17:30`` and ``01234``."""
     if not isinstance(node, YamlScalar):
         for item in node.entries.values() if isinstance(node, YamlMap) else node.items:
             yield from _surprising_values(item)

@@ -49,7 +49,12 @@ MAX_PER_WRITE = 1000
 
 
 class Result(Enum):
-    """How an assertion ended. BROKEN: the question could not be answered; NOT_CHECKED: the server has no such call."""
+    """The result of an assertion.
+
+    Attributes:
+        BROKEN: The question could not be answered.
+        NOT_CHECKED: The server does not have the call.
+    """
 
     PASSED = "passed"
     FAILED = "failed"
@@ -84,7 +89,7 @@ class Assertion:
 
     @property
     def line(self) -> int:
-        """Where in the file it stands."""
+        """The line of the assertion in the file."""
         return self.case.line if isinstance(self.case, ChangeCase) else self.case.lines[self.permission]
 
     @property
@@ -105,7 +110,12 @@ class Assertion:
 
 @dataclass(frozen=True, slots=True)
 class AssertionResult:
-    """What became of an assertion. actual: None unless answered; error: why not, or which precondition failed."""
+    """The outcome of running an assertion.
+
+    Attributes:
+        actual: The answer; None if there was none.
+        error: Why there was no answer, or which precondition failed.
+    """
 
     assertion: Assertion
     result: Result
@@ -114,7 +124,7 @@ class AssertionResult:
 
 
 def answer_text(answer: Answer) -> str:
-    """Such as ``allowed`` or ``[ann, ben]``."""
+    """Return an answer as text, such as ``allowed`` or ``[ann, ben]``."""
     if isinstance(answer, ChangeResult | Undecided):
         return answer.value
     if isinstance(answer, bool):
@@ -125,7 +135,10 @@ def answer_text(answer: Answer) -> str:
 
 
 def assertions_of(file: ValidationFile) -> list[Assertion]:
-    """All assertions, scenario by scenario with its changes first. They must be settled in this order."""
+    """Return all assertions, scenario by scenario, each with its changes first.
+
+    They must be run in this order.
+    """
     assertions = []
     for number, scenario in enumerate(file.scenarios):
         name = scenario.name
@@ -156,7 +169,7 @@ async def load(server: ServiceClient, file: ValidationFile) -> dict[str, float]:
 
 
 async def settle(server: ServiceClient, assertion: Assertion) -> AssertionResult:
-    """Put one assertion to the server; what the server cannot answer is an outcome too, never an error."""
+    """Run one assertion against the server; an error of the call becomes a result, and is not raised."""
     try:
         actual = await _ask(_TenantClient(server, assertion.tenant), assertion)
     except FailedPrecondition as error:
@@ -172,7 +185,10 @@ async def settle(server: ServiceClient, assertion: Assertion) -> AssertionResult
 
 
 def _tenant_of(number: int, scenario: Scenario) -> str:
-    """A scenario that changes data or sets the time gets a copy of the file's data, in a tenant of its own."""
+    """Return the tenant in which a scenario runs.
+
+    One that changes data or sets the time gets a tenant of its own, with a copy of the file's data.
+    """
     return f"scenario-{number}" if scenario.changes or scenario.at is not None else TENANT
 
 
@@ -212,7 +228,11 @@ def _is_allowed(response: Message) -> bool:
 
 
 async def _all_ids(server: ServiceClient, method: str, page_request: Callable[[str], Message]) -> Ids | EveryoneExcept:
-    """The ids of all pages; page_request makes the request that continues at a token, empty for the first page."""
+    """Return the ids of all pages of a lookup.
+
+    Args:
+        page_request: Builds the request for a continuation token, which is empty for the first page.
+    """
     ids: set[str] = set()
     token = ""
     while True:
@@ -232,12 +252,12 @@ async def _all_ids(server: ServiceClient, method: str, page_request: Callable[[s
 
 
 def schema_request(file: ValidationFile) -> service_pb2.SchemaWriteRequest:
-    """Write the file's schema."""
+    """Return the request that writes the file's schema."""
     return service_pb2.SchemaWriteRequest(tenant_id=TENANT, schema=file.schema)
 
 
 def data_requests(file: ValidationFile, at: float) -> Iterator[service_pb2.DataWriteRequest]:
-    """Write the data that holds at a Unix time, in pieces as large as a server takes; none if there is no data."""
+    """Yield the requests that write the data that holds at a Unix time, each as large as a server takes."""
     tuples = [tuple_to_proto(key) for key, period in file.relationships if period.holds_at(at)]
     attributes = [attribute_to_proto(item) for item in file.attributes]
     for start in range(0, len(tuples), MAX_PER_WRITE):
@@ -247,7 +267,7 @@ def data_requests(file: ValidationFile, at: float) -> Iterator[service_pb2.DataW
 
 
 def check_request(case: CheckCase, permission: str) -> service_pb2.PermissionCheckRequest:
-    """Ask for one permission of a check case."""
+    """Return the request for one permission of a check case."""
     return service_pb2.PermissionCheckRequest(
         tenant_id=TENANT,
         metadata=service_pb2.PermissionCheckRequestMetadata(depth=case.depth),
@@ -261,7 +281,7 @@ def check_request(case: CheckCase, permission: str) -> service_pb2.PermissionChe
 def entity_filter_request(
     case: EntityFilterCase, permission: str, continuous_token: str
 ) -> service_pb2.PermissionLookupEntityRequest:
-    """Ask for one page of the entities of a case."""
+    """Return the request for one page of the entities of a case."""
     return service_pb2.PermissionLookupEntityRequest(
         tenant_id=TENANT,
         metadata=service_pb2.PermissionLookupEntityRequestMetadata(depth=case.depth),
@@ -276,7 +296,7 @@ def entity_filter_request(
 def subject_filter_request(
     case: SubjectFilterCase, permission: str, continuous_token: str
 ) -> service_pb2.PermissionLookupSubjectRequest:
-    """Ask for one page of the subjects of a case."""
+    """Return the request for one page of the subjects of a case."""
     reference = case.subject_reference
     return service_pb2.PermissionLookupSubjectRequest(
         tenant_id=TENANT,
@@ -309,5 +329,5 @@ def _subject(subject: SubjectRef) -> base_pb2.Subject:
 
 
 def _context(context: Context) -> base_pb2.Context | None:
-    """The context, or nothing where the case has none, as most clients would leave it out."""
+    """Convert a context; an empty one is left out, as most clients would do."""
     return None if context == NO_CONTEXT else checked_context_to_proto(context)

@@ -11,7 +11,7 @@ from ringward.text.documents import STANDARD_INPUT, UnusableFile, read_document
 
 
 def read_schema_files(sources: Iterable[str]) -> list[SchemaFile]:
-    """Read the files of ``schema_paths``. Raises UnusableFile."""
+    """Read the files of ``schema_paths``, or raise UnusableFile."""
     return [SchemaFile(each.place, each.text) for each in map(read_document, schema_paths(sources))]
 
 
@@ -43,12 +43,12 @@ def files_in(source: str, suffixes: tuple[str, ...]) -> list[str]:
 
 
 def is_folder(source: str) -> bool:
-    """Whether an argument names a folder."""
+    """Return whether an argument names a folder."""
     return source != STANDARD_INPUT and os.path.isdir(source)
 
 
 def refuse_special_file(path: str) -> None:
-    """Raise UnusableFile for a pipe, socket or device that the user has not named. Reading it may never end."""
+    """Raise UnusableFile for a pipe, socket or device that the user has not named, since reading it may never end."""
     if os.path.exists(path) and not (os.path.isfile(path) or os.path.isdir(path)):
         raise UnusableFile(f"{path}: not a regular file; remove it, or name it as an argument if it is a pipe to read")
 

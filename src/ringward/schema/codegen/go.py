@@ -61,9 +61,12 @@ func schemaColumn(lookup ringward.Lookup, name string, column ringward.Column) {
 
 
 def render(schema: CompiledSchema, *, package: str, module: str = "ringward") -> str:
-    """Return the source of one file, as gofmt would format it. module: the path under which it imports the client.
+    """Return the source of one file, as gofmt would format it.
 
     Raises InvalidRequest for an invalid package name or module path.
+
+    Args:
+        module: The path under which the file imports the client.
     """
     if not _is_module_path(module):
         raise InvalidRequest(f"{module!r} is not the path of a Go module; use one such as 'example.com/acme/ringward'")
@@ -87,7 +90,10 @@ def render(schema: CompiledSchema, *, package: str, module: str = "ringward") ->
 
 
 def _entity(entity: EntityDefinition) -> Iterator[str]:
-    """Yield the declarations for one entity. Its type is a struct, to which no constant or integer converts."""
+    """Yield the declarations for one entity.
+
+    Its type is a struct, so that no constant or integer converts to it.
+    """
     name = entity.name
     ref = _type_name(entity.name, "Ref")
     yield f"// {ref} is an entity of the type {name}.\ntype {ref} struct{{ id string }}"
@@ -105,7 +111,11 @@ def _entity(entity: EntityDefinition) -> Iterator[str]:
 
 
 def _member(entity: EntityDefinition, name: str, *, is_subject: bool) -> Iterator[str]:
-    """Yield the declarations for a relation or permission. is_subject: some relation admits its subject sets."""
+    """Yield the declarations for a relation or permission.
+
+    Args:
+        is_subject: Whether any relation admits its subject sets.
+    """
     receiver = f"e {_type_name(entity.name, 'Ref')}"
     method = _member_name(name)
     permission = f'e.AsEntity().Permission("{name}")'
@@ -125,7 +135,10 @@ def _member(entity: EntityDefinition, name: str, *, is_subject: bool) -> Iterato
 
 
 def _relation(entity: EntityDefinition, name: str) -> Iterator[str]:
-    """Yield the methods that write and select. Only the admitted subjects implement the interface that ``Is`` takes."""
+    """Yield the methods that write and select the relationships of a relation.
+
+    Only the admitted subjects implement the interface that ``Is`` takes.
+    """
     receiver = f"r {_subject_type(RelationTarget(entity.name, name))}"
     path = _joined(_type_name(entity.name), _member_name(name))
     signature = f"Is(subject subjectOf{path}) ringward.Relationship"
@@ -224,6 +237,9 @@ def _camel_case(name: str) -> str:
 
 
 def _joined(*identifiers: str) -> str:
-    """Join two identifiers or more. If they contain the separator, their lengths come first."""
+    """Join two or more identifiers with underscores.
+
+    If any contains an underscore, their lengths come first, so that the result is unambiguous.
+    """
     lengths = "".join(f"{len(each)}_" for each in identifiers)
     return (f"X{lengths}" if any("_" in each for each in identifiers) else "") + "_".join(identifiers)

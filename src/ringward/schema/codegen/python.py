@@ -53,7 +53,10 @@ def render(schema: CompiledSchema) -> str:
 
 
 def _class_name(entity_type: str) -> str:
-    """``api_key`` gives ``ApiKey``, and ``apiKey`` gives ``Type_apiKey``: no two types share a name in any schema."""
+    """Return the class name of an entity type, which no other type can have.
+
+    ``api_key`` gives ``ApiKey``, and ``apiKey`` gives ``Type_apiKey``.
+    """
     if not _is_snake_case(entity_type):
         return f"Type_{entity_type}"
     name = "".join(map(str.capitalize, entity_type.split("_")))
@@ -106,7 +109,8 @@ def _declarations(signatures: Sequence[str]) -> Iterator[str]:
 
 def _value(kind: AttributeKind) -> str:
     scalar = _SCALARS[kind.element]
-    return f"list[{scalar}] | tuple[{scalar}, ...]" if kind.is_array else scalar  # a str is a Sequence[str]
+    # Not Sequence[str], which would also accept a plain str.
+    return f"list[{scalar}] | tuple[{scalar}, ...]" if kind.is_array else scalar
 
 
 def _subjects(entity: EntityDefinition, relation: str) -> str:

@@ -39,5 +39,6 @@ def _object(members: Mapping[str, str]) -> str:
 
 
 def _key(name: str) -> str:
-    """Unless it is computed, the key ``__proto__`` sets the prototype."""
+    """Return a name as the key of an object literal."""
+    # Unless it is computed, the key __proto__ sets the prototype.
     return '["__proto__"]' if name == "__proto__" else name

@@ -36,7 +36,7 @@ def shorten_chains(body: str) -> str:
 
 
 def _tokens(body: str) -> Iterator[str]:
-    """The tokens, each with the blanks before it."""
+    """Yield the tokens, each with the whitespace before it."""
     for code, string in split_at_strings(body):
         trimmed = code.rstrip()
         yield from _TOKEN.findall(trimmed)
@@ -51,6 +51,7 @@ def _rewrite(tokens: Sequence[str], variable: str, *, level: int = 0) -> str:
     links: list[tuple[str, list[str]]] = [("", [])]  # each operand with the operator before it
     for token in tokens:
         operand = links[-1][1]
+        # An operator at the start, or after another operator, is unary and belongs to its operand.
         if token.strip() in _PRECEDENCE[level] and operand and operand[-1].strip() not in _OPERATORS:
             links.append((token, []))
         else:

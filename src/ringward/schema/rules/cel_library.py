@@ -1,4 +1,7 @@
-"""Imports the CEL library, which has no wheel for some platforms. Only schemas with rules need it."""
+"""Imports the CEL library, which has no wheel for some platforms.
+
+Only schemas with rules need it.
+"""
 
 from __future__ import annotations
 

@@ -16,7 +16,12 @@ from ringward.schema.rules.rule_functions import Parameter, parse_parameters
 
 @dataclass(frozen=True, slots=True)
 class Constant:
-    """A literal; text is its value if it is a string or bytes, decoded as far as it can be; number if it is numeric."""
+    """A literal.
+
+    Attributes:
+        text: The value of a string or bytes, decoded as far as possible.
+        number: The value of a number.
+    """
 
     text: str | None
     number: float | None = field(default=None, compare=False)
@@ -69,17 +74,23 @@ Node = Constant | Ident | Select | FunctionCall | Literal | Comprehension
 
 
 def unwrapped(serialised: bytes) -> bytes:
-    """The CheckedExpr inside the Any the library serialises to; google.api.expr.v1alpha1 has the same encoding."""
+    """Return the CheckedExpr inside the Any that the library serialises to.
+
+    The CheckedExpr of google.api.expr.v1alpha1 has the same encoding.
+    """
     return Any.FromString(serialised).value
 
 
 def tree_of(checked_expr: bytes) -> Node:
-    """The expression tree of a CheckedExpr. Recursive: the library bounds the depth of what it compiles."""
+    """Return the expression tree of a CheckedExpr.
+
+    Recursive: the library bounds the depth of what it compiles.
+    """
     return _node(pb.CheckedExpr.FromString(checked_expr).expr)
 
 
 def nodes_of(tree: Node) -> Iterator[Node]:
-    """Every node of a tree, each before its operands."""
+    """Yield every node of a tree, each before its operands."""
     open_nodes = [tree]
     while open_nodes:
         node = open_nodes.pop()
@@ -94,7 +105,10 @@ def nodes_of(tree: Node) -> Iterator[Node]:
 
 
 def declared_parameters(tree: Node) -> dict[str, Parameter]:
-    """What the calls of ``parameters`` in an expression declare. Raises ValueError for a malformed call."""
+    """Return the parameters that an expression declares in its calls of ``parameters``.
+
+    Raises ValueError for a malformed call.
+    """
     declared: dict[str, Parameter] = {}
     for node in nodes_of(tree):
         match node:
@@ -106,7 +120,7 @@ def declared_parameters(tree: Node) -> dict[str, Parameter]:
 
 
 def context_keys(tree: Node) -> frozenset[str] | None:
-    """The keys of ``context.data`` that an expression can read; None if it may read any."""
+    """Return the keys of ``context.data`` that an expression can read; None if it may read any."""
     keys: list[Iterable[str]] = []
     uses = 0
     for node in nodes_of(tree):
@@ -119,11 +133,12 @@ def context_keys(tree: Node) -> frozenset[str] | None:
                 keys.append([key])
             case FunctionCall("parameters"):
                 keys.append(declared_parameters(node))
+    # Each read that names its keys accounts for one use of context. Any other use may read any key.
     return frozenset().union(*keys) if len(keys) == uses else None
 
 
 def context_paths(tree: Node) -> set[tuple[str, ...]]:
-    """The key paths of the values in ``context.data`` that an expression can read; the empty path for all of it."""
+    """Return the key paths in ``context.data`` that an expression can read; the empty path stands for all of it."""
     paths: set[tuple[str, ...]] = set()
     inner: set[int] = set()  # operands of a longer path
     for outer in nodes_of(tree):
@@ -144,16 +159,17 @@ def context_paths(tree: Node) -> set[tuple[str, ...]]:
 
 
 def keys_beside_data(tree: Node) -> list[str]:
-    """The keys that an expression reads from ``context`` itself, which has only ``data``."""
+    """Return the keys that an expression reads from ``context`` itself, although that has only ``data``."""
     nodes = list(nodes_of(tree))
     if any(isinstance(node, Comprehension) and node.variable == "context" for node in nodes):
+        # A macro's variable shadows the name, so its keys say nothing about the request's context.
         return []
     selections = filter(None, map(_selection, nodes))
     return sorted({key for node, key in selections if node in (Ident("context"), Ident(".context"))} - {"data"})
 
 
 def _selection(node: Node) -> tuple[Node, str] | None:
-    """The operand and key of ``operand.key`` or ``operand["key"]``."""
+    """Return the operand and key of ``operand.key`` or ``operand["key"]``; None for any other node."""
     match node:
         case Select(operand, key) | FunctionCall("_[_]", (operand, Constant(str(key)))):
             return operand, key
@@ -168,6 +184,7 @@ def _node(encoded: bytes) -> Node:
         case "select":
             return Select(_node(expr.select.operand), expr.select.field)
         case "call":
+            # The target is empty in a call without a receiver.
             arguments = (expr.call.target, *expr.call.args)
             return FunctionCall(expr.call.function, tuple(_node(part) for part in arguments if part))
         case "create_list":

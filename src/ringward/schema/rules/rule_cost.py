@@ -1,9 +1,9 @@
 """Bounds the cost of a rule by the size of its inputs.
 
-CEL always ends, but not soon: a variable bound by a macro can be doubled in each of thirty nested ``map`` calls, and
-lists are copied as they grow. The library stops after 10 000 iterations and at its depth limit, yet what one iteration
-may cost it does not bound, nor can an evaluation be interrupted. So the bound is computed before: sizes and work are
-followed through the tree, as upper estimates, in units of about 20 ns and 16 bytes.
+CEL always terminates, but can take very long: a variable bound by a macro can be doubled in each of thirty nested
+``map`` calls, and lists are copied as they grow. The library stops after 10 000 iterations and at its depth limit, but
+it does not bound the cost of one iteration, and an evaluation cannot be interrupted. So the bound is computed first:
+upper estimates of sizes and work are propagated through the tree, in units of about 20 ns and 16 bytes.
 
 Sizes: a scalar is 1, a string 1 and another for every eight characters, a list or map the sum of its parts.
 Source: cel-spec, language definition, "Performance"; see also docs/adr/0002-cel-library.md.
@@ -21,8 +21,10 @@ from ringward.schema.rules.cel_tree import Comprehension, Constant, FunctionCall
 from ringward.schema.rules.rule_functions import parse_parameters, parse_values
 
 MAX_WORK = 4_000_000
-"""How much work one evaluation may cause: about 0.1 s and 100 MB at the very worst, were every estimate exact. Raise it
-for rules over large lists; the price is how long one request can hold the process."""
+"""The most work of one evaluation: about 0.1 s and 100 MB at the very worst, if every estimate were exact.
+
+Raising it allows rules over larger lists, and lets one request block the process for longer.
+"""
 
 MAX_ITERATIONS = 10_000
 """How many iterations the library allows one evaluation, over all macros together."""
@@ -40,11 +42,14 @@ _LOCKSTEP = {"_==_", "_!=_", "_<_", "_<=_", "_>_", "_>=_", "startsWith", "endsWi
 
 
 class CostEstimate(NamedTuple):
-    """What an expression can come to: the size of its value and the work to find it.
+    """Upper bounds on the size of an expression's value, and on the work to compute it.
 
-    text: the value itself where it is a string and known. fields: what is known of a map's values. element and length:
-    the size of the largest element of a list, or key of a map, and how many there are, where less than size is known.
-    only: the element of a list of one, with which a macro names a value.
+    Attributes:
+        text: The value itself, if it is a known string.
+        fields: The estimates for a map's values, by key, if known.
+        element: The size of the largest element of a list, or key of a map; None if only ``size`` is known.
+        length: The number of those elements or keys; None if only ``size`` is known.
+        only: The element of a list of one, with which a macro binds a value to a name.
     """
 
     size: int
@@ -57,7 +62,10 @@ class CostEstimate(NamedTuple):
 
     @classmethod
     def of(cls, value: object) -> CostEstimate:
-        """What is known of an input value, found in one pass over it. Recursive: inputs are held to a depth before."""
+        """Measure an input value, in one pass over it.
+
+        Recursive: the depth of inputs has been checked before.
+        """
         match value:
             case str():
                 return cls(size_of_text(value), text=value)
@@ -74,12 +82,12 @@ class CostEstimate(NamedTuple):
 
     @property
     def largest_element(self) -> int:
-        """The size of the largest element at most."""
+        """An upper bound on the size of the largest element."""
         return self.size if self.element is None else self.element
 
     @property
     def rounds(self) -> int:
-        """How many iterations over it there can be."""
+        """An upper bound on the iterations of a macro over the value."""
         return min(self.size if self.length is None else self.length, MAX_ITERATIONS)
 
 
@@ -88,18 +96,19 @@ _EMPTY = CostEstimate(0, element=0, length=0)
 
 @dataclass(frozen=True, slots=True)
 class RuleExpression:
-    """The expression tree of one rule, asked for its bound."""
+    """The expression tree of one rule, with methods that bound its cost."""
 
     tree: Node
 
     def bound(self, inputs: Mapping[str, CostEstimate]) -> int:
-        """The work of one evaluation over inputs of these sizes, at most."""
+        """Return an upper bound on the work of one evaluation over inputs of these sizes."""
         return _estimate(self.tree, inputs).work + _INPUT_WORK * sum(given.size for given in inputs.values())
 
     def largest_input(self, elements: Mapping[str, int | None]) -> int:
-        """The largest of a few sizes such that inputs of that size each stay within MAX_WORK; 0 if none does.
+        """Return the largest of a few sizes that every input may have within MAX_WORK; 0 if none fits.
 
-        elements: for each input the size of its elements, or None where it is not known.
+        Args:
+            elements: For each input, the size of its elements, or None if that is unknown.
         """
         for size in _SIZES:
             inputs = {name: CostEstimate(size, element=element) for name, element in elements.items()}
@@ -108,7 +117,7 @@ class RuleExpression:
         return 0
 
     def inputs(self) -> frozenset[str]:
-        """The names the expression mentions, comprehension variables among them."""
+        """Return the names that the expression mentions, including the variables of comprehensions."""
         return frozenset(node.name for node in nodes_of(self.tree) if isinstance(node, Ident))
 
 
@@ -117,15 +126,17 @@ MAX_INPUT_SIZE = MAX_WORK // _INPUT_WORK
 
 
 def size_of_text(text: str) -> int:
-    """The size of a string, in units."""
+    """Return the size of a string, in units."""
     return 1 + len(text) // CHARACTERS_PER_UNIT
 
 
 def _estimate(node: Node, scope: Mapping[str, CostEstimate]) -> CostEstimate:
+    """Estimate an expression, given the estimates of the variables in scope."""
     match node:
         case Constant(text):
             return CostEstimate(size_of_text(text or ""), 1, text)
         case Ident(name):
+            # Reading a variable is one step: the work to compute its value is counted where it is bound.
             return scope.get(name, CostEstimate(1))._replace(work=1)
         case Select(operand, field):
             return _selected(_estimate(operand, scope), field)
@@ -143,7 +154,7 @@ def _estimate(node: Node, scope: Mapping[str, CostEstimate]) -> CostEstimate:
 
 
 def _selected(operand: CostEstimate, field: str | None) -> CostEstimate:
-    """A map's value under a key, or a list's element; at most the whole where map or key is not known."""
+    """Estimate a map's value or a list's element; if the map or the key is unknown, it may be as large as the whole."""
     whole = CostEstimate(operand.size)
     known = operand.fields.get(field, whole) if operand.fields and field is not None else whole
     return known._replace(work=operand.work + 1)
@@ -167,18 +178,20 @@ def _called(function: str, arguments: Sequence[CostEstimate]) -> CostEstimate:
 
 
 def _result(function: str, arguments: Sequence[CostEstimate]) -> CostEstimate:
-    """The size of what a function gives and of its elements."""
+    """Estimate the size of a function's result and of its elements."""
     match function:
         case "dyn":
             return arguments[0]
         case "_[_]":
             return _selected(arguments[0], arguments[1].text)
         case "_?_:_":
+            # Either branch may be taken, so each bound is the larger of the two.
             chosen = arguments[1:]
             element = max(part.largest_element for part in chosen)
             length = max(part.rounds for part in chosen)
             return CostEstimate(max(part.size for part in chosen), element=element, length=length)
         case "_+_":
+            # The operands may be strings or lists, which are concatenated.
             size = min(sum(part.size for part in arguments), _CAP)
             element = max(part.largest_element for part in arguments)
             return CostEstimate(size, element=element, length=sum(part.rounds for part in arguments))
@@ -189,7 +202,10 @@ def _result(function: str, arguments: Sequence[CostEstimate]) -> CostEstimate:
 
 
 def _parameters(declaration: CostEstimate, stored: CostEstimate, data: CostEstimate) -> CostEstimate:
-    """The map that ``parameters`` returns. Only values that it leaves as they are have a known text."""
+    """Estimate the map that ``parameters`` returns.
+
+    Only values that it leaves unchanged have a known text.
+    """
     known = None
     if stored.text is not None and data.fields is not None and stored.size * _PARAMETER_WORK <= MAX_WORK:
         with suppress(ValueError, RecursionError):
@@ -198,7 +214,7 @@ def _parameters(declaration: CostEstimate, stored: CostEstimate, data: CostEstim
     for name, (type_, _) in parse_parameters(declaration.text or "").items():
         largest = max(data.size, stored.size * (1 if type_ == "string" else _VALUES_PER_UNIT))
         field = CostEstimate(largest) if known is None else known.get(name, CostEstimate(1))
-        may_grow = "duration" in type_ or "ipaddress" in type_  # these are spelt anew
+        may_grow = "duration" in type_ or "ipaddress" in type_  # their canonical spelling can be longer
         fields[name] = CostEstimate(3 * field.size, length=field.length) if may_grow else field
     return CostEstimate(declaration.size + sum(1 + field.size for field in fields.values()), fields=fields)
 
@@ -212,8 +228,9 @@ def _matching(text: CostEstimate, pattern: CostEstimate) -> int:
 
 
 def _folded(node: Comprehension, scope: Mapping[str, CostEstimate]) -> CostEstimate:
-    """A fold. Its step is walked once, over an empty accumulator, or nested folds would take time exponential in depth.
+    """Estimate a comprehension.
 
+    Its step is estimated once, with an empty accumulator, or nested folds would take time exponential in their depth.
     That is enough, since only macros make folds and they use the accumulator in one way: as a flag or a counter, or as
     a list that each round may copy and add an element to.
     """
@@ -257,7 +274,10 @@ _SET_STATES = 10
 
 
 def states_of(pattern: str) -> int:
-    """An upper estimate of the states of the pattern's program, at most MAX_STATES. Never raises."""
+    """Return an upper estimate of the states in a pattern's program, at most MAX_STATES.
+
+    Never raises, even for an invalid pattern.
+    """
     levels = [0]  # the states of each open group
     atom = 0  # the states of the last atom, which a count would multiply
     for piece in _PIECE.finditer(pattern):

@@ -27,7 +27,11 @@ _WITHOUT_OPERANDS = re.compile(
 
 
 def failure_reason(message: str, tree: Node, data: Mapping[str, Any], *, reads_attributes: bool) -> str:
-    """Return what a caller may learn from an error of the library. data: the request's context data."""
+    """Return the part of an error of the library that a caller may see.
+
+    Args:
+        data: The request's context data.
+    """
     if message == INVALID_TIME_ZONE:
         return invalid_time_zone(tree, {"context": {"data": data}})
     if message.startswith(_MISSING_KEY):
@@ -43,13 +47,16 @@ def failure_reason(message: str, tree: Node, data: Mapping[str, Any], *, reads_a
 
 
 def beside_data(key: str) -> str:
-    """Return what is wrong with ``context.key``."""
+    """Return the explanation of why ``context.key`` is wrong."""
     access = f".{key}" if key.isidentifier() else f"[{key!r}]"
     return f"context{access} never exists, since a request's values are in context.data; write context.data{access}"
 
 
 def _missing_paths(tree: Node, data: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the keys that the rule spells out and the data lacks. The library's key may be an attribute's value."""
+    """Yield the key paths that the rule names and the data lacks.
+
+    The key in the library's message is not used, since it may be the value of an attribute.
+    """
     for path in context_paths(tree):
         value: object = data
         for length, key in enumerate(path, 1):

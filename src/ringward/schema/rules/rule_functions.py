@@ -32,14 +32,19 @@ _DURATION = re.compile(rf"[+-]?(0|({_DURATION_PART.pattern}){{1,8}})", re.ASCII)
 
 
 class Parameter(NamedTuple):
-    """A parameter's type, such as ``list<int>``. is_optional: without a value, only reading it fails the rule."""
+    """A parameter that a call of ``parameters`` declares.
+
+    Attributes:
+        type: Such as ``list<int>``.
+        is_optional: Whether it may lack a value. Then the rule fails only if it reads the parameter.
+    """
 
     type: str
     is_optional: bool
 
 
 def in_cidr(address: str, cidr: str) -> bool:
-    """Whether an address lies in a range such as ``10.0.0.0/8``; false if they are of different families."""
+    """Return whether an address lies in a range such as ``10.0.0.0/8``; false if their families differ."""
     try:
         network = ip_network(_matched(_RANGE, cidr)[0], strict=False)
     except ValueError:
@@ -56,7 +61,10 @@ def canonical_address(text: str) -> str:
 
 @lru_cache(256)
 def parse_parameters(declaration: str) -> Mapping[str, Parameter]:
-    """Read ``amount: double, tags?: list<string>``. Raises ValueError, which quotes the part at fault."""
+    """Parse a declaration such as ``amount: double, tags?: list<string>``.
+
+    Raises ValueError, which quotes the invalid part.
+    """
     parameters = {}
     for part in declaration.split(","):
         found = _PARAMETER.fullmatch(part)
@@ -81,7 +89,10 @@ def bind_parameters(declaration: str, stored: str, data: Mapping[str, Any]) -> d
 
 
 def parse_values(text: str) -> dict[str, Any]:
-    """Read a JSON object without repeated keys. Raises ValueError, also for the empty default of an attribute."""
+    """Parse a JSON object without repeated keys.
+
+    Raises ValueError for any other text, including the empty default of an attribute.
+    """
     try:
         return dict(_of_type(dict, _decode(text)))
     except (ValueError, RecursionError):
@@ -89,7 +100,10 @@ def parse_values(text: str) -> dict[str, Any]:
 
 
 def typed_values(parameters: Mapping[str, Parameter], values: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert the values of parameters to their types. Times and addresses stay strings. Raises ValueError."""
+    """Convert the values of parameters to their types.
+
+    Times and addresses stay strings. Raises ValueError for a value that does not fit its type.
+    """
     typed = {}
     for name, parameter in parameters.items():
         try:
@@ -120,7 +134,10 @@ def _string(value: Any) -> str:
 
 
 def _number(value: Any) -> Fraction:
-    """A number is a double, as on the wire. A string keeps all its digits."""
+    """Return the exact value of a number or a numeric string.
+
+    A number is first rounded to a double, as on the wire. A string keeps all its digits.
+    """
     return Fraction(float(value) if type(value) in (int, float) else _matched(_NUMBER, value)[0])
 
 
@@ -181,7 +198,7 @@ def _require(is_valid: bool) -> None:
 
 @cache
 def cel_extension() -> cel.CelExtension:
-    """The functions, declared for the library."""
+    """Return the extension that declares these functions to the library."""
     return cel.CelExtension(
         "ringward",
         [
@@ -195,7 +212,11 @@ def cel_extension() -> cel.CelExtension:
 def declare(
     name: str, function: Callable[..., Any], *arguments: cel.Type, result: cel.Type, is_member: bool = False
 ) -> cel.FunctionDecl:
-    """Declare a Python function for the library. is_member: its first argument is the receiver."""
+    """Declare a Python function for the library.
+
+    Args:
+        is_member: Whether its first argument is the receiver.
+    """
     return cel.FunctionDecl(name, [cel.Overload(f"ringward_{name}", result, arguments, is_member, function)])
 
 

@@ -1,7 +1,7 @@
-"""CEL rules: type-checked once per schema version, evaluated with typed arguments and the request's context.
+"""Compiles CEL rules once per schema version, and evaluates them with typed arguments and the request's context.
 
-Nothing a user writes may hang a node or bring it down, and the library cannot be interrupted, so both sides are bounded
-before it runs: the expression by the library's own depth limit, MAX_BODY_CHARACTERS and the work it can cause
+No input may hang or crash a node, and the library cannot be interrupted, so both sides are bounded before it runs: the
+expression by the library's own depth limit, MAX_BODY_CHARACTERS and the work it can cause
 (rule_cost.py), the values by MAX_VALUE_DEPTH and by their size.
 The choice of library: docs/adr/0002-cel-library.md.
 """
@@ -36,11 +36,16 @@ _TOO_DEEP = "Exceeded max recursion depth"
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule, ready to evaluate, from any thread. Equal when name, parameters and body are.
+    """A compiled rule, which any thread may evaluate.
 
-    parameters: in declared order. body: CEL as written, without the blanks around it. checked_expr: the serialised
-    google.api.expr.v1alpha1.CheckedExpr, positions counted in the body. context_keys: the keys of the context data that
-    it can read, None for all; it is not given the others. declared: by its calls of ``parameters()``.
+    Rules are equal if their names, parameters and bodies are.
+
+    Attributes:
+        parameters: In order of declaration.
+        body: The CEL as written, without surrounding whitespace.
+        checked_expr: The serialised google.api.expr.v1alpha1.CheckedExpr, with positions counted in the body.
+        context_keys: The keys of the context data that the rule can read; None for all. It is not given the others.
+        declared: The parameters that its calls of ``parameters()`` declare.
     """
 
     name: str
@@ -58,9 +63,11 @@ class Rule:
 
     @classmethod
     def compile(cls, name: str, parameters: Mapping[str, AttributeKind], body: str) -> Rule:
-        """Check the body against its parameters. Raises InvalidSchema, its position counted from the body's start.
+        """Type-check a body against its parameters, and return the rule.
 
-        Raises RulesUnavailable without the CEL library.
+        Raises:
+            InvalidSchema: With a position that is counted from the start of the body.
+            RulesUnavailable: Without the CEL library.
         """
         require_cel()
         if "context" in parameters:
@@ -75,18 +82,21 @@ class Rule:
             hint = "compare it, for example with == true" if found == "dyn" else ""
             raise _fault(f"rule expression must result in a boolean type not {found}", hint=hint)
         checked_expr = unwrapped(expression.serialize())
-        for parameter, alias in aliases.items():  # both have the same length, so the message stays whole
+        # An alias is as long as its parameter, so replacing it in the bytes leaves the protobuf encoding valid.
+        for parameter, alias in aliases.items():
             checked_expr = checked_expr.replace(alias.encode(), parameter.encode())
         workload = RuleExpression(tree_of(checked_expr))
         try:
             declared = declared_parameters(workload.tree)
         except ValueError as error:
             raise _fault(str(error)) from None
+        # Booleans and numbers have size 1, while a string can have any size.
         elements = {name: None if kind.element is AttributeKind.STRING else 1 for name, kind in parameters.items()}
         largest = workload.largest_input({**elements, "context": None})
         if largest < MIN_INPUT_SIZE:
             hint = "a macro repeats a costly operation: nested map calls that double a value, or a large counted regex"
             raise _fault(f"rule may need more than {MAX_WORK} steps even for small inputs", hint=hint)
+        # Only the expression that runs gets the checks of time zones. checked_expr stays as the author wrote it.
         if needs_zone_checks(workload.tree):
             try:
                 expression = _compiled(parameters, with_zone_checks(body, may_nest=True), aliases, zone_extension())
@@ -110,13 +120,19 @@ class Rule:
         )
 
     def evaluate(self, arguments: Mapping[str, PlainValue], data: Mapping[str, Any]) -> bool:
-        """True if the rule holds for the arguments, one per parameter, and the request's context data.
+        """Return whether the rule holds for the arguments and the request's context data.
 
-        data: JSON-shaped, numbers as floats. Raises RuleFailed where CEL does (a missing key of the data, division by
-        zero, overflow, mixed arithmetic), and for values the rule could need more than MAX_WORK steps for. Its text
-        names the rule, and never quotes an argument.
+        Args:
+            arguments: One value per parameter.
+            data: JSON values, with numbers as floats.
+
+        Raises:
+            RuleFailed: Where CEL fails (a missing key of the data, division by zero, overflow, mixed arithmetic), and
+                for values that could need more than MAX_WORK steps. Its text names the rule, and never quotes an
+                argument.
         """
-        variables: dict[str, Any] = {}  # what the body does not mention is not converted for it either
+        # Pass only what the body mentions, so that nothing else is converted or counts towards the bound.
+        variables: dict[str, Any] = {}
         for name in self._inputs:
             if name in arguments:
                 value = arguments[name]
@@ -135,6 +151,7 @@ class Rule:
             result = self._expression.eval(data=variables).value()
         except (RuntimeError, MemoryError, TypeError, ValueError) as error:
             result = error
+        # The library raises some errors and returns others as the value.
         if isinstance(result, bool):
             return result
         tree = self._workload.tree
@@ -145,6 +162,7 @@ class Rule:
 
     def _require_bounded(self, variables: Mapping[str, Any]) -> None:
         size = sum([weigh(value) for value in variables.values()])
+        # Inputs up to this size were proved safe when the rule was compiled. Larger ones need an estimate of their own.
         if size <= self._largest_input:
             return
         if size <= MAX_INPUT_SIZE:
@@ -155,7 +173,7 @@ class Rule:
 
 
 def weigh(value: object, depth: int = 0) -> int:
-    """The size of a value in the units of rule_cost.
+    """Return the size of a value in the units of rule_cost.py.
 
     Raises RuleFailed for what the library cannot take: values nested deeper than MAX_VALUE_DEPTH, and strings that hold
     a NUL, which it would cut off there, or a lone surrogate.
@@ -203,6 +221,8 @@ def _compiled(
     except (RuntimeError, TypeError) as error:
         if _TOO_DEEP not in str(error):
             raise _first_fault(without_aliases(str(error), aliases)) from error
+    # A long chain of operators may be what is too deep. The rewritten text has other positions, so they are not
+    # reported.
     try:
         return environment.compile(shorten_chains(text))
     except (RuntimeError, TypeError) as error:
@@ -220,7 +240,7 @@ def _cel_type(kind: AttributeKind) -> cel.Type:
 
 
 def _first_fault(text: str, *, has_positions: bool = True) -> InvalidSchema:
-    """The fault the library's report mentions that stands first in the body; it lists them in order of discovery."""
+    """Return the error of the library's report that comes first in the body; the report is in order of discovery."""
     found = re.findall(r"ERROR: <input>:(-?\d+):(-?\d+): ([^\n]*)", text)
     line, column, message = min(((int(line), int(column), text) for line, column, text in found), default=(1, 1, text))
     if "recursion" in message:
@@ -229,7 +249,7 @@ def _first_fault(text: str, *, has_positions: bool = True) -> InvalidSchema:
 
 
 def _plain(text: str) -> str:
-    """A message of the library without its status words."""
+    """Return the first line of a message of the library, without its status words."""
     return re.sub(r"^[A-Z_]+: | \[[A-Z_]+\]$", "", text.partition("\n")[0])
 
 
@@ -248,16 +268,16 @@ _TYPES = frozenset(
 )  # Source: cel-spec, language definition, "Values"
 
 Aliases = Mapping[str, str]
-"""By parameter."""
+"""The alias of each parameter that has one."""
 
 
 def aliases_for(parameters: Iterable[str], body: str) -> Aliases:
-    """An alias for each parameter that needs one."""
+    """Return an alias for each parameter that needs one."""
     return {name: _unused(len(name), body) for name in parameters if name in _TYPES}
 
 
 def with_aliases(body: str, aliases: Aliases) -> str:
-    """The body with aliases in place of parameters; fields and functions of the same name stay as they are."""
+    """Return the body with aliases in place of parameters; fields and functions of the same name stay as they are."""
     if not aliases:
         return body
     names = re.compile(rf"(?<![\w.])({'|'.join(aliases)})(?![\w]|\s*\()")
@@ -265,7 +285,7 @@ def with_aliases(body: str, aliases: Aliases) -> str:
 
 
 def without_aliases(text: str, aliases: Aliases) -> str:
-    """A text of the library that may name aliases."""
+    """Return a text of the library with the parameters' names in place of their aliases."""
     for name, alias in aliases.items():
         text = text.replace(alias, name)
     return text
@@ -277,5 +297,5 @@ def _alias_in(code: str, found: re.Match[str], aliases: Aliases) -> str:
 
 
 def _unused(length: int, body: str) -> str:
-    """A name that neither the body has nor the library gives to anything."""
+    """Return a name of this length that neither the body nor the library uses."""
     return next(name for letters in product("QZXJK", repeat=length) if (name := "".join(letters)) not in body)

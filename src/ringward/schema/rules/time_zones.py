@@ -1,4 +1,4 @@
-"""Restricts the time zones of rules to names and offsets, and tells which one a rule could not use.
+"""Restricts the time zones of rules to names and offsets, and reports the one that a rule could not use.
 
 The CEL library opens any text as a path, and caches the outcome for ever, also a failure. So a rule runs with
 ``getHours(time_zone(x))`` in place of ``getHours(x)``, and the library sees only a finite set of texts.
@@ -19,7 +19,7 @@ from ringward.schema.rules.rule_functions import declare
 from ringward.schema.tokens import split_at_strings
 
 INVALID_TIME_ZONE = "Invalid timezone"
-"""What the library says."""
+"""The library's message for an invalid zone."""
 
 _ACCESSORS = frozenset(
     {
@@ -34,14 +34,15 @@ _PARENTHESIS = re.compile(rf"\b({'|'.join(_ACCESSORS)})\s*\((?!\s*\))|[()]")
 
 
 def needs_zone_checks(tree: Node) -> bool:
-    """Whether an expression has a time zone that is not a valid constant."""
+    """Return whether an expression has a time zone that is not a valid constant."""
     return not all(isinstance(zone, Constant) and _is_zone(zone.text or "") for zone in _zones_in(tree))
 
 
 def with_zone_checks(body: str, *, may_nest: bool) -> str:
-    """A valid body with each time zone passed through a function of ``zone_extension``.
+    """Rewrite a valid body so that each time zone passes through a function of ``zone_extension``.
 
-    Unless may_nest, it has ``in_zone("getHours", x)``, which is slower, but no deeper than the original.
+    Args:
+        may_nest: If False, use ``in_zone("getHours", x)``, which is slower, but no deeper than the original.
     """
     closings: list[str] = []
 
@@ -58,7 +59,7 @@ def with_zone_checks(body: str, *, may_nest: bool) -> str:
 
 @cache
 def zone_extension() -> cel.CelExtension:
-    """Declares ``time_zone``, which replaces all invalid zones by one, and ``in_zone``."""
+    """Return the extension with ``time_zone``, which maps all invalid zones to one, and ``in_zone``."""
     names = _zone_names()  # read while a schema compiles, not during a check
     string = cel.Type.STRING
     environment = cel.NewEnv(variables={"time": cel.Type.TIMESTAMP, "zone": string})
@@ -81,10 +82,13 @@ def zone_extension() -> cel.CelExtension:
 
 
 def invalid_time_zone(tree: Node, variables: Mapping[str, Any]) -> str:
-    """The library's words, with the zone they are about, and what to do if the machine has no zones at all.
+    """Return the library's message with the invalid zone, and advice if the machine has no zones at all.
 
-    tree: of the expression that failed; variables: those whose values may be named. A zone that the expression puts
-    together itself is not named.
+    A zone that the expression computes is not named.
+
+    Args:
+        tree: The expression that failed.
+        variables: The variables whose values may be quoted.
     """
     zones = (_value_of(node, variables) for node in _zones_in(tree))
     zone = next((zone for zone in zones if isinstance(zone, str) and not _is_zone(zone)), None)
@@ -99,7 +103,7 @@ def _zones_in(tree: Node) -> Iterator[Node]:
 
 
 def _value_of(node: Node, variables: Mapping[str, Any]) -> object:
-    """The value of a constant, a variable or a field of one; None for all else."""
+    """Return the value of a constant, a variable or a field of one; None for anything else."""
     match node:
         case Constant(text):
             return text
@@ -118,7 +122,8 @@ def _is_zone(text: str) -> bool:
 
 @cache
 def _zone_names() -> frozenset[str]:
-    """The zones in the library's folder, and its two names for UTC. Files such as ``localtime`` have no capital."""
+    """Return the zones in the library's folder, and its two names for UTC."""
     folder = Path(os.environ.get("TZDIR") or "/usr/share/zoneinfo")
+    # Other files in the folder, such as localtime, don't begin with a capital.
     files = (*folder.glob("[A-Z]*"), *folder.glob("[A-Z]*/**/*"))
     return frozenset({"", "UTC", *(file.relative_to(folder).as_posix() for file in files if file.is_file())})

@@ -1,4 +1,4 @@
-"""The syntax tree of a schema: what was written, in the order it was written, each node with its span.
+"""Defines the syntax tree of a schema, which has its nodes in source order, each with its span.
 
 Spans take no part in comparison, so two texts that differ in blanks, comments and parentheses alone have equal trees.
 """
@@ -11,7 +11,7 @@ from ringward.schema.compiled import RewriteOperator
 from ringward.schema.source import SchemaText, TextSpan
 
 EVERYTHING = "*"
-"""In ``SchemaNode.unread``: an error leaves it open which definitions there are, or where they end."""
+"""In ``SchemaNode.unread``: after an error, it is unknown which definitions there are, or where they end."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class SubjectPath:
 
 @dataclass(frozen=True, slots=True)
 class RuleCallNode:
-    """``rule(argument, …)``; the arguments may be none."""
+    """``rule(argument, …)``, possibly without arguments."""
 
     rule: Name
     arguments: tuple[Path, ...]
@@ -72,7 +72,7 @@ class TargetNode:
     is_wildcard: bool = False
 
     def __str__(self) -> str:
-        """The text form."""
+        """Return the text form."""
         if self.relation:
             return f"@{self.type.text}#{self.relation.text}"
         return f"@{self.type.text}:*" if self.is_wildcard else f"@{self.type.text}"
@@ -112,7 +112,9 @@ Member = RelationNode | AttributeNode | PermissionNode
 class EntityNode:
     """``entity name { member … }``; member names are distinct.
 
-    body_start: the offset after the brace. is_extension: it begins with ``extend``; see ``parse_module``.
+    Attributes:
+        body_start: The offset after the opening brace.
+        is_extension: Whether it begins with ``extend``; see ``parse_module``.
     """
 
     name: Name
@@ -158,9 +160,13 @@ class RuleNode:
 
 @dataclass(frozen=True, slots=True)
 class SchemaNode:
-    """A whole text: entities and rules in order; their names are distinct, unless the parser reported errors.
+    """A whole text: its entities and rules, in order.
 
-    unread: what is unknown because of these errors, as ``entity#member``, a definition's name, or EVERYTHING.
+    Their names are distinct, unless the parser has reported errors.
+
+    Attributes:
+        unread: The names whose definitions are unknown because of these errors: ``entity#member``, the name of an
+            entity or rule, or EVERYTHING.
     """
 
     source: SchemaText = field(compare=False, repr=False)

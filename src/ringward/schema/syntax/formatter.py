@@ -26,10 +26,10 @@ _BEFORE_GROUP = frozenset({"=", "and", "or", "not"})
 
 
 def format_schema(text: str) -> str:
-    """Return the formatted text. It keeps a byte-order mark, and has CRLF if its first line had.
+    """Return the formatted text.
 
-    Raises InvalidSchema with all syntax errors, and InvalidRequest if formatting would change a definition or a
-    comment.
+    It keeps a byte-order mark, and uses CRLF if the first line did. Raises InvalidSchema with all syntax errors, and
+    InvalidRequest if formatting would change a definition or a comment.
     """
     if "\0" in text:  # the parser stops there, so the rest would be lost
         raise InvalidRequest("the text has a NUL character (U+0000); remove it")
@@ -50,7 +50,12 @@ _Role = Literal["first", "inner", "open", "close", "comment", "body"]
 
 
 class _Word(NamedTuple):
-    """A token or comment. role: ``first`` begins a definition or member. breaks: the line ends before it."""
+    """A token or comment.
+
+    Attributes:
+        role: Its part in the layout; ``first`` begins a definition or member.
+        breaks: The number of line breaks before it in the source.
+    """
 
     text: str
     role: _Role
@@ -108,10 +113,14 @@ def _layout(words: Iterator[_Word]) -> Iterator[str]:
         elif word.role == "close":
             space = "" if previous.role == "open" else "\n"
         elif word.role != "first" and not word.breaks:
+            # The word stays on its line, as in the source.
             space = " " * _has_space(previous, word)
         elif _continues(last_on_line):
+            # The line before ended inside an expression, so this one is a continuation.
             space = "\n" + _INDENT * (2 + parentheses)
         else:
+            # One blank line follows each definition. Elsewhere keep at most one of the author's, but none after an
+            # opening brace.
             has_gap = last_on_line.role == "close" or (word.breaks > 1 and last_on_line.role != "open")
             space = "\n" * (1 + has_gap) + _INDENT * level
         yield space + word.text
@@ -134,13 +143,17 @@ def _has_space(previous: _Word, word: _Word) -> bool:
 
 
 def _indented(body: str) -> str:
-    """Return a rule's body with its margin at one level. Lines inside strings and comments do not move."""
+    """Return a rule's body with its margin at one level of indentation.
+
+    Lines inside strings and comments do not move.
+    """
     lines = code_replaced(body, lambda code: code.replace("\n", "\0")).split("\0")
     texts = [line.strip(" \t") for line in lines]
     widths = [len(line.removesuffix(line.lstrip(" \t")).expandtabs(len(_INDENT))) for line in lines]
     widths[0] = margin = min((width for width, text in zip(widths[1:], texts[1:], strict=True) if text), default=0)
     moved = (text and _INDENT + " " * (width - margin) + text for width, text in zip(widths, texts, strict=True))
     result = "\n".join(moved).strip("\n")
+    # Indenting must not push the body over the length limit of rules.
     return result if len(result.lstrip(" ")) <= MAX_BODY_CHARACTERS else _INDENT + body.strip(" \t\n")
 
 

@@ -1,8 +1,8 @@
-"""Text to syntax tree: the grammar run by lark's LALR parser, its callbacks building our nodes.
+"""Parses schema text into a syntax tree, with lark's LALR parser and callbacks that build the nodes.
 
-LALR keeps its own stack, so deep input costs memory in proportion and never Python frames; how deep a tree may get is
-bounded in tokens.py all the same, since everybody after the parser walks it. Duplicate names are faults of syntax here,
-as in Permify: the builder sees definitions in source order, so faults are found in the order of the text.
+LALR keeps its own stack, so deep input costs memory but no Python frames. The depth of a tree is still bounded
+(``schema/tokens.py``), since later phases walk it recursively. Duplicate names are syntax errors here, as in Permify.
+The builder sees definitions in source order, so errors are found in that order.
 """
 
 from __future__ import annotations
@@ -43,23 +43,30 @@ from ringward.schema.tokens import MAX_NESTING, TokenLexer, tokenise, with_exten
 
 
 def parse_schema(text: str, faults: Faults | None = None) -> SchemaNode:
-    """The syntax tree of a schema text; an empty text has no definitions.
+    """Return the syntax tree of a schema text; an empty text has no definitions.
 
-    Raises InvalidSchema for a fault of syntax or a duplicate name, the first in source order, and LimitExceeded for a
-    text longer than source.MAX_SCHEMA_BYTES. faults: collects such faults instead; the tree then lacks what is broken.
+    Args:
+        faults: Collects syntax errors instead of raising the first. The tree then lacks what is broken.
+
+    Raises:
+        InvalidSchema: For the first syntax error or duplicate name in source order.
+        LimitExceeded: For a text longer than ``MAX_SCHEMA_BYTES``.
     """
     source = SchemaText.of(text)
     return cast("SchemaNode", _parse(source, "start", tokenise(source), faults))
 
 
 def parse_module(text: str, faults: Faults | None = None) -> SchemaNode:
-    """As parse_schema, for one of several files: it may have ``extend entity``, which only composition accepts."""
+    """Parse one of several files, as ``parse_schema`` does, but also accept ``extend entity`` for composition."""
     source = SchemaText.of(text)
     return cast("SchemaNode", _parse(source, "start", with_extensions(tokenise(source)), faults))
 
 
 def parse_member(text: str) -> Member:
-    """The one member a text holds: a relation, an attribute or a permission. Raises as parse_schema does."""
+    """Parse a text that holds one relation, attribute or permission.
+
+    Raises the same errors as ``parse_schema``.
+    """
     source = SchemaText.of(text)
     if not text.strip(" \t\r\n;"):
         hint = "a statement begins with relation, attribute or permission"
@@ -68,7 +75,10 @@ def parse_member(text: str) -> Member:
 
 
 class _Parser:
-    """Lark with its builder. One text at a time: the builder keeps the names seen so far."""
+    """Lark's parser with its tree builder.
+
+    It parses one text at a time, since the builder keeps the names seen so far.
+    """
 
     def __init__(self) -> None:
         grammar = files("ringward.schema.syntax").joinpath("grammar.lark").read_text(encoding="utf-8")
@@ -77,12 +87,13 @@ class _Parser:
         self._lark = Lark(grammar, parser="lalr", lexer=TokenLexer, transformer=self._builder, start=starts)
 
     def parse(self, source: SchemaText, start: str, tokens: Iterator[Token], faults: Faults) -> object:
-        """What the builder makes of the start symbol."""
+        """Return the node that the builder makes of the start symbol."""
         self._builder.begin(source, faults)
         try:
             parser = self._lark.parse_interactive(start=start)
             return RecoveringParser(parser, source, faults=faults, unread=self._builder.unread).parse(tokens)
         finally:
+            # The parser is cached, so don't let it keep this text alive.
             self._builder.begin(_NOTHING, Faults())
 
 
@@ -90,14 +101,18 @@ def _parse(source: SchemaText, start: str, tokens: Iterator[Token], faults: Faul
     me = object()
     _parsing.add(me)
     try:
-        with _LOCK:  # also while the parser is built, or each thread that comes meanwhile would build one
+        # Build the parser under the lock too, or each thread that arrives meanwhile would build its own.
+        with _LOCK:
             return _parser().parse(source, start, _in_turns(tokens), faults or Faults(all_errors=False))
     finally:
         _parsing.remove(me)
 
 
 def _in_turns(tokens: Iterator[Token]) -> Iterator[Token]:
-    """Give way to checks, unless another thread waits for the parser: checks may be waiting for that schema."""
+    """Yield the tokens, and pause for checks in between.
+
+    There are no pauses while another thread waits for the parser, since checks may be waiting for that thread's schema.
+    """
     for token in tokens:
         if len(_parsing) == 1:
             give_way_on_thread()
@@ -126,7 +141,7 @@ class _TreeBuilder(Transformer[Token, object]):
     """The callbacks, one per grammar rule, each given the rule's children in order."""
 
     def begin(self, source: SchemaText, faults: Faults) -> None:
-        """Forget the names of the text before."""
+        """Reset the builder for a new text."""
         self.unread: set[str] = set()
         self._source = source
         self._faults = faults
@@ -259,7 +274,7 @@ def _depth(expression: Expression) -> int:
 
 
 def _stripped(body: Token) -> Name:
-    """The body without the blanks around it."""
+    """Return a rule's body without surrounding whitespace."""
     text = body.value
     start = _span(body).start
     stripped = text.strip(" \t\n")

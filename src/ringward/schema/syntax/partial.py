@@ -1,4 +1,4 @@
-"""Partial writes: members added to, replaced in and deleted from the entities of a schema.
+"""Applies partial writes, which add, replace and delete members in the entities of a schema.
 
 Entities are taken in order of name, and within one entity all writes, then all updates, then all deletes, so the result
 does not depend on the order a map was sent in. A string holds exactly one member; where Permify ignores what
@@ -41,7 +41,7 @@ class _Statement(NamedTuple):
 
 
 def apply_partials(schema: str | SchemaNode, partials: Mapping[str, Partial]) -> str:
-    """The text of the schema with the changes made, by entity name; still to be compiled.
+    """Return the text of a schema with the changes to each entity applied; it still has to be compiled.
 
     An update of a member to another kind (a relation to a permission, say) leaves both in the text, which then fails to
     compile as a duplicate: delete and write in two calls. Raises InvalidRequest for a written name that exists and for
@@ -69,9 +69,13 @@ def _entity(schema: SchemaNode, name: str) -> EntityNode:
 
 
 def _edits(source: SchemaText, entity: EntityNode, partial: Partial) -> Iterator[tuple[TextSpan, str]]:
-    """The replacements that change one entity. A new member follows the last one of its kind, or ends the entity."""
+    """Yield the replacements that change one entity.
+
+    A new member follows the last one of its kind, or else ends the entity.
+    """
     written = {member.name.text: _Statement(member, source.at(member.span)) for member in entity.members}
     wanted, moved = _changed(written, entity, partial)
+    # Where to insert new members of each kind, and with which indentation.
     places: dict[type[Member], tuple[int, str]] = {}
     for old in entity.members:
         start, end = old.span
@@ -79,6 +83,7 @@ def _edits(source: SchemaText, entity: EntityNode, partial: Partial) -> Iterator
         rest = _REST_OF_LINE.match(source.text, end)
         new = wanted.pop(old.name.text, None)
         if new is None:
+            # Delete the whole line, with its comment, if the member is alone on it.
             yield TextSpan(start - len(indent), rest.end()) if rest and indent is not None else old.span, ""
             continue
         if new.node is not old:
@@ -86,19 +91,21 @@ def _edits(source: SchemaText, entity: EntityNode, partial: Partial) -> Iterator
         if rest and indent is not None:
             places[type(old)] = rest.end(), indent
         else:
+            # The last member of this kind shares its line, so new ones go to the end of the entity.
             places.pop(type(old), None)
     closing = entity.span.end - 1
     outer = _indent_before(source, closing)
     last_place = closing - len(outer or ""), next((indent for _, indent in places.values()), f"{outer or ''}  ")
     added = [(*places.get(type(new.node), last_place), new.text) for new in (*wanted.values(), *moved)]
     if outer is None and any(offset == closing for offset, _, _ in added):
+        # The closing brace shares its line, so start a new one for the added members.
         yield TextSpan(closing, closing), "\n"
     for offset, indent, text in added:
         yield TextSpan(offset, offset), f"{indent}{text}\n"
 
 
 def _indent_before(source: SchemaText, offset: int) -> str | None:
-    """The blanks from the start of the line to an offset; None if anything else stands there, or too many."""
+    """Return the whitespace from the start of the line to an offset; None if there is other text, or too much."""
     start = offset - source.position(offset)[1] + 1
     blanks = _BLANKS.fullmatch(source.text, start, offset) if offset - start <= _MAX_INDENT else None
     return blanks[0] if blanks else None
@@ -107,7 +114,7 @@ def _indent_before(source: SchemaText, offset: int) -> str | None:
 def _changed(
     written: Mapping[str, _Statement], entity: EntityNode, partial: Partial
 ) -> tuple[dict[str, _Statement], list[_Statement]]:
-    """The members after the changes, by name, and the updates that would change the kind of a member."""
+    """Return the members after the changes, by name, and the updates that would change the kind of a member."""
     members = dict(written)
     for new in map(_statement, partial.write):
         name = new.node.name.text

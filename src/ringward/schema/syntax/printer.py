@@ -37,14 +37,14 @@ _BLANKS = re.compile(r"\s+")
 
 
 def readable_text(schema: SchemaNode) -> str:
-    """The text that a schema was parsed from; without needless parentheses if a program generated it."""
+    """Return the text that a schema was parsed from; without needless parentheses if a program generated it."""
     if not _is_generated(schema):
         return schema.source.text
     return schema.source.edited((one.expression.span, _plain(one.expression)) for one in _permissions(schema))
 
 
 def shown_text(stored: str) -> str:
-    """``readable_text`` of a stored text; the text itself if it does not parse."""
+    """Return the ``readable_text`` of a stored text, or the text itself if it does not parse."""
     try:
         return readable_text(parse_schema(stored))
     except (InvalidSchema, LimitExceeded):  # the canonical text of a large schema may be over the limit
@@ -52,7 +52,10 @@ def shown_text(stored: str) -> str:
 
 
 def source_lines(schema: SchemaNode) -> dict[tuple[str, str], MemberSource]:
-    """Where each member stands in ``readable_text``, by entity type and name. Entities and rules have the type ""."""
+    """Return the line and definition of each member in ``readable_text``, by entity type and name.
+
+    Entities and rules are listed under the empty type.
+    """
     is_generated = _is_generated(schema)
     source = schema.source
 
@@ -69,9 +72,11 @@ def source_lines(schema: SchemaNode) -> dict[tuple[str, str], MemberSource]:
 
 
 def print_schema(schema: SchemaNode) -> str:
-    """The canonical text, which earlier releases store. It has no comments, except in rule bodies.
+    """Return the canonical text, which earlier releases store.
 
-    Definitions keep their order, and members are grouped: relations, attributes, permissions.
+    It has no comments, except in rule bodies. Definitions keep their order, and members are grouped: relations,
+    attributes,
+    permissions.
     """
     return "\n".join(_canonical_definition(node) for node in schema.definitions)
 
@@ -96,7 +101,7 @@ def _canonical_member(node: Member) -> str:
 
 
 def _is_generated(schema: SchemaNode) -> bool:
-    """True if each permission is a line of the canonical text, and only rules have comments."""
+    """Return whether each permission is a line of the canonical text, and only rules have comments."""
     source = schema.source
     for one in _permissions(schema):
         if source.at(TextSpan(one.span.start - 2, one.span.end + 1)) != f"\n\t{_canonical_member(one)}\n":
@@ -113,9 +118,13 @@ def _plain(expression: Expression) -> str:
 
 
 def _pieces(expression: Expression, *, groups_all: bool, is_bare: bool = False) -> Iterator[str]:
-    """The text of an expression. Recursive: the parser bounds the depth.
+    """Yield the pieces of an expression's text.
 
-    groups_all: False leaves out the parentheses inside a chain of one operator. is_bare: none around the whole.
+    Recursive: the parser bounds the depth.
+
+    Args:
+        groups_all: If False, leave out the parentheses inside a chain of one operator.
+        is_bare: Leave out the parentheses around the whole.
     """
     match expression:
         case Path(names):
@@ -135,6 +144,6 @@ def _pieces(expression: Expression, *, groups_all: bool, is_bare: bool = False) 
 
 
 def _on_one_line(code: str) -> str:
-    """An expression or a rule's body without comments, and with single spaces outside of strings."""
+    """Return an expression or a rule's body without comments, and with single spaces outside of strings."""
     pieces = (_BLANKS.sub(" ", between) + string.replace("\n", r"\n") for between, string in split_at_strings(code))
     return "".join(pieces).strip()

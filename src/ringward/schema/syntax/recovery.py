@@ -26,7 +26,11 @@ _BEFORE_LINE_BREAK = frozenset({"_ASSIGN", "LP", "AND", "OR", "NOT"})
 
 
 class RecoveringParser:
-    """Parses one text. unread: gets the labels of ``SchemaNode.unread``."""
+    """Parses one text, and continues after syntax errors.
+
+    Args:
+        unread: Receives the labels for ``SchemaNode.unread``.
+    """
 
     def __init__(self, parser: InteractiveParser, source: SchemaText, *, faults: Faults, unread: set[str]) -> None:
         self._parser = parser
@@ -34,13 +38,16 @@ class RecoveringParser:
         self._faults = faults
         self._unread = unread
         self._statement: list[Token] = []  # the tokens of the unfinished member, rule, or head of an entity
-        self._depth = 0  # of the parser's stack before that statement
-        self._entity = ""  # the one that is open
+        self._depth = 0  # the depth of the parser's stack before that statement
+        self._entity = ""  # the name of the open entity, if any
         self._previous = "_NEWLINE"
         self._was_closed_early = False  # recovery closed the last entity, so more of its members may follow
 
     def parse(self, tokens: Iterator[Token]) -> object:
-        """Return what the builder makes of the statements that parse. Raises as ``Faults.add``."""
+        """Return the node that the builder makes of the statements that parse.
+
+        Raises the same errors as ``Faults.add``.
+        """
         end = Token("$END", "", len(self._source.text), end_pos=len(self._source.text))
         with self._faults.catching():  # the lexer cannot resume
             token: Token | None = next(tokens, end)
@@ -48,6 +55,7 @@ class RecoveringParser:
                 try:
                     result = self._feed(token)
                 except InvalidSchema as error:
+                    # If recovery closed the entity too early, its remaining members are not errors of their own.
                     if self._entity or not (self._was_closed_early and token.type in _MEMBERS):
                         self._faults.add(error)
                     token = self._skip(token, tokens)
@@ -55,6 +63,7 @@ class RecoveringParser:
                     if token is end:
                         return result
                     token = next(tokens, end)
+        # The rest of the text could not be read. Close what is open, so that the parser can return a tree.
         self._drop_statement()
         if self._entity:
             self._close_entity(end)
@@ -147,7 +156,7 @@ class RecoveringParser:
 
 
 def _has_line_of_its_own(kinds: list[str]) -> bool:
-    """Whether a line begins with a word, such as a misspelt keyword, and does not continue the line before."""
+    """Return whether a line begins with a word, such as a misspelt keyword, and does not continue the line before."""
     last = ""  # before the line breaks
     for previous, kind in pairwise(kinds):
         if previous != "_NEWLINE":

@@ -45,9 +45,11 @@ _MAX_QUOTE_LENGTH = 40
 
 
 def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: str) -> InvalidSchema:
-    """The fault for a token the parser could not take; the end of the text counts as one.
+    """Return the error for a token that the parser refused, which may be the end of the text.
 
-    accepts: the types that it could have taken. after: the type of the token before.
+    Args:
+        accepts: The types of token that the parser would have accepted.
+        after: The type of the previous token.
     """
     got = _kind(token.type)
     offset = cast("int", token.start_pos)
@@ -70,7 +72,8 @@ def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: st
     elif "RELATION" in kinds and (got == "EOF" or (got in _TOP_LEVEL and after == "_NEWLINE")):
         summary = f"expected `}}` to close the entity, found {_found(token, got)}"
         advice = ""
-    elif got == "IDENT" and not kinds.isdisjoint({"AND", "SIGN", "LSB"}):  # it is not a misspelt keyword
+    elif got == "IDENT" and not kinds.isdisjoint({"AND", "SIGN", "LSB"}):
+        # The name follows a member on the same line, so don't suggest that it is a misspelt keyword.
         advice = foreign
     hint = foreign or slip or _listed(wanted)
     code = ErrorCode.SCHEMA_PARSE
