@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 
 import click
 import grpc
@@ -65,6 +65,7 @@ def apply(
     # Probe before the change: afterwards, a deleted pattern matches nothing in any case.
     warn_of_wildcards(*unmatched_wildcards(node, [*require, *forbid, *delete]))
     try:
+        calling: AbstractContextManager[NodeClient]
         # Only a deletion by pattern can take minutes, so other changes keep the default timeout.
         if delete:
             calling = long_running(node, "applying", if_cancelled=f"the change {ALL_OR_NOTHING}")
