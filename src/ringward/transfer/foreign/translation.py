@@ -110,15 +110,16 @@ class Translation:
             target = target._replace(is_wildcard=bool(tokens.take("*")))
         elif tokens.skip("#"):
             target = target._replace(relation=self.take_member(tokens))
-        if tokens.skip("with"):
-            is_only_expiration = tokens.skip("expiration") if has_expiration else False
-            if not is_only_expiration:
-                if tokens.skip("$"):
-                    self.complain(line, f"{target} with ${tokens.take()}: conditions must be defined in the model")
-                    return target
-                target = target._replace(condition=self._take_name(tokens, "condition"))
-                if has_expiration and tokens.skip("and"):
-                    tokens.take("expiration")
+        has_condition = tokens.skip("with")
+        if has_condition and has_expiration:
+            has_condition = not tokens.skip("expiration")
+        if has_condition:
+            if tokens.skip("$"):
+                self.complain(line, f"{target} with ${tokens.take()}: conditions must be defined in the model")
+                return target
+            target = target._replace(condition=self._take_name(tokens, "condition"))
+            if has_expiration and tokens.skip("and"):
+                tokens.take("expiration")
         if target not in targets:
             targets.append(target)
         return target
