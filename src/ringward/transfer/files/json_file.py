@@ -212,7 +212,7 @@ class JsonMapper:
         return parts
 
     def _new_mapper(self, keys: tuple[str, ...]) -> RowMapper:
-        """Return a mapper for objects with these keys, adding the columns that the options name and the object lacks."""
+        """Return a mapper for objects with these keys, adding the columns that only the options name."""
         present = set(map(column_name, keys))
         for each in self._context.options.filters:
             if each.value and column_name(each.column) not in present:

@@ -115,7 +115,7 @@ def declared_by(template: str, schema: CompiledSchema) -> Declared:
             raise
     targets = schema.entities[entity_type].targets_with_wildcards(relation)
     grants = {target for target in targets if is_grant(schema, target)}
-    # A relation with conditions passes only if its sole target is the grant that the template names.
+    # A relation with conditions passes only if all its targets are grants, and the template names one of them.
     if grants and grants != {*targets, RelationTarget(subject_type, userset)}:
         raise InvalidRequest(
             f"{entity_type}#{relation} takes conditions, so {template!r} cannot declare all its rows, and a repair"
