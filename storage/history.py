@@ -109,7 +109,7 @@ async def read_history(table: HistoryTable, tenant: str, where: HistoryFilter, p
     if page.token:
         start = min(start, _position_in(page.token))
     scans = [await _HistoryScan(table, tenant, part).run(start, page.size + 1) for part in _parts_of(where)]
-    # With ``involving`` there are two scans. The page is complete only down to where the first of them stopped, so
+    # With ``involving`` there are two scans. The page is complete only down to where the shorter one stopped, so
     # older rows of the other are left for the next page.
     rest = max((scan.rest for scan in scans if scan.rest), default=None)
     # Keyed by position, since both scans find an entry whose entity is also its subject.

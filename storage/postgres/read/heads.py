@@ -267,7 +267,7 @@ class HeadReader:
         return update._replace(head=head._replace(epochs=epochs))
 
     async def _fetch(self, statement: str, *arguments: object) -> Sequence[asyncpg.Record]:
-        """Run a statement that contains ``POSITION``, with ``POSITION_BY_SESSION`` instead if the server refuses that."""
+        """Run a statement that contains ``POSITION``; fall back to ``POSITION_BY_SESSION`` if that is refused."""
         if self._refusals and perf_counter() < self._by_session_until:
             return await self._writer.fetch(statement.replace(POSITION, POSITION_BY_SESSION), *arguments)
         try:

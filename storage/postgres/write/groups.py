@@ -223,6 +223,7 @@ def _concatenated(changes: Sequence[AtomicChange]) -> AtomicChange:
 
 def _merged(changesets: Sequence[Changeset]) -> Changeset:
     """Return one changeset for several that have no key in common."""
+    # Merging moves the writes of one changeset ahead of the deletes of another, which matters only for a shared key.
     return Changeset(
         [row for each in changesets for row in each.tuples_written],
         [row for each in changesets for row in each.attributes_written],

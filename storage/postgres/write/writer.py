@@ -139,8 +139,7 @@ class PostgresWriter:
             return await self.turns.run(kind, work_and_remember)
         except OutcomeUnknown as unknown:
             lost = unknown.__cause__
-            # Only a lost connection leaves a cause. After a timeout or a warning, it is the standby's confirmation that
-            # is missing, and a lookup would not supply it.
+            # Only a lost connection leaves a cause. After a timeout or a warning, the outcome stays unknown.
             if lost is None or record is None:
                 raise
             if not await self._is_applied(record):
