@@ -110,11 +110,11 @@ class Merge(Generic[Q]):
         pending: The runs to read next, each from its ``last`` on. The merge is finished when this is empty.
     """
 
-    def __init__(self, runs: Sequence[SortedRun[Q]], about: int, *, most: int, first: int | None = None) -> None:
+    def __init__(self, runs: Sequence[SortedRun[Q]], about: int, *, max_portion: int, first: int | None = None) -> None:
         self._open = list(runs)
         self._about = about
-        self._most = min(most, about + 1)
-        self._growing = max(_MIN_PORTION, min(first or most, 2 * about // max(1, len(runs))))
+        self._max_portion = min(max_portion, about + 1)
+        self._growing = max(_MIN_PORTION, min(first or max_portion, 2 * about // max(1, len(runs))))
         self._ids: set[str] = set()
         self._bound: str | None = None  # the id up to which the list is wanted, once there are enough
         self.pending: Sequence[SortedRun[Q]] = self._open
@@ -122,7 +122,7 @@ class Merge(Generic[Q]):
     @property
     def portion(self) -> int:
         """How many ids to read of each run in this round."""
-        return min(self._growing, self._most)
+        return min(self._growing, self._max_portion)
 
     def add(
         self,

@@ -64,7 +64,7 @@ class StatementBatcher(Generic[Q, A]):
         # True while a leader waits for the other ready tasks to run. New callers then join its batch.
         self._is_leader_waiting = False
         self._at_once = at_once
-        self._most = most
+        self._max_size = most
         self._gathered: list[_BatchWaiter[Q, A]] = []
 
     @property
@@ -128,17 +128,17 @@ class StatementBatcher(Generic[Q, A]):
             self._take_lead_back()
             raise
         self._is_leader_waiting = False
-        company = self._take(self._most - self._size_of(questions))
+        company = self._take(self._max_size - self._size_of(questions))
         # Callers that did not fit can start a statement of their own.
         self._pass_lead_on()
         return company
 
-    def _take(self, most: int) -> list[_BatchWaiter[Q, A]]:
+    def _take(self, room: int) -> list[_BatchWaiter[Q, A]]:
         """Remove and return the callers that have waited longest, as many as fit."""
         taken = 0
         for waiter in self._gathered:
-            most -= self._size_of(waiter.questions)
-            if most < 0:
+            room -= self._size_of(waiter.questions)
+            if room < 0:
                 break
             taken += 1
         company = self._gathered[:taken]
@@ -184,7 +184,8 @@ class KeyedStatementBatcher(Generic[K, Q, A]):
         size_of: Callable[[Sequence[Q]], int] = len,
     ) -> None:
         self._ask = ask
-        self._bounds = {"at_once": at_once, "most": most}
+        self._at_once = at_once
+        self._max_size = most
         self._size_of = size_of
         self._joint: dict[tuple[K, bool], StatementBatcher[Q, A]] = {}
 
@@ -196,7 +197,9 @@ class KeyedStatementBatcher(Generic[K, Q, A]):
         place = key, is_writer_lost()
         joint = self._joint.get(place)
         if joint is None:
-            joint = StatementBatcher(partial(self._ask, key), **self._bounds, size_of=self._size_of)
+            joint = StatementBatcher(
+                partial(self._ask, key), at_once=self._at_once, most=self._max_size, size_of=self._size_of
+            )
             self._joint[place] = joint
         try:
             return await joint.ask(questions)

@@ -119,7 +119,7 @@ def _steps(
     execute: Execute, scope: tuple[str, int], listing: Listing, *, beyond: str, about: int, ranges: list[IdRange]
 ) -> Iterator[int]:
     """Add the ids of a list to ``ranges``; yield the cost of each statement, in rows."""
-    merge = Merge(_STATEMENTS.runs_of(listing, beyond), about, most=about + 1)
+    merge = Merge(_STATEMENTS.runs_of(listing, beyond), about, max_portion=about + 1)
     while merge.pending:
         for runs in _statements(merge.pending):
             query = runs[0].query

@@ -13,7 +13,7 @@ _runs = st.lists(st.sets(st.text("abc", min_size=1, max_size=4), max_size=30), m
 
 def merged(runs: list[set[str]], beyond: str, about: int, most: int) -> tuple[IdRange, int]:
     """Part of the list, and how many rows were read for it."""
-    merge = Merge([SortedRun("all", str(number), beyond) for number in range(len(runs))], about, most=most)
+    merge = Merge([SortedRun("all", str(number), beyond) for number in range(len(runs))], about, max_portion=most)
     read = 0
     while merge.pending:
         rows = [

@@ -163,7 +163,7 @@ class PostgresEntityReader:
 
 
 @lru_cache(maxsize=32)
-def statement_of(sorts: tuple[int, ...], most: int = MAX_ROWS) -> str:
+def statement_of(sorts: tuple[int, ...], max_subjects: int = MAX_ROWS) -> str:
     """Return the statement that reads some kinds of facts.
 
     Args:
@@ -181,7 +181,7 @@ def statement_of(sorts: tuple[int, ...], most: int = MAX_ROWS) -> str:
         lines = _LINES.replace("{columns}", ", ".join(columns)).replace("{arrays}", arrays)
         parts.append(_PARTS[sort].replace("{sort}", str(sort)).replace("{lines}", lines))
     limit = f" LIMIT {MAX_ROWS}" if not _LISTED.isdisjoint(sorts) else ""
-    return " UNION ALL ".join(parts).replace("{most}", str(most)) + limit
+    return " UNION ALL ".join(parts).replace("{most}", str(max_subjects)) + limit
 
 
 def _arguments_of(reads: Sequence[EntityRead]) -> tuple[tuple[int, ...], tuple[Sequence[object], ...]]:

@@ -172,7 +172,7 @@ class PostgresListReader:
         runs = [_runs_of(listing, beyond) for listing in listings]
         # The first round shares one statement's ids among all runs, since most lists need no second statement.
         first = max(_MIN_PORTION, _MAX_IDS // max(1, sum(map(len, runs))))
-        merges = [Merge(of_listing, about, most=_MAX_IDS, first=first) for of_listing in runs]
+        merges = [Merge(of_listing, about, max_portion=_MAX_IDS, first=first) for of_listing in runs]
         # There is nothing to read, but the snapshot must still be validated.
         if not any(merge.pending for merge in merges):
             await self._reads.fetch(snapshot, NO_ROWS)
