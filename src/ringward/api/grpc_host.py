@@ -290,7 +290,7 @@ class SharedSerializer:
         return self._raw
 
     def shared(self, raw: bytes) -> bytes:
-        """Return one shared object for consecutive equal bytes, since grpcio keeps each until its client has read it."""
+        """Return one shared object for consecutive equal bytes, since grpcio keeps each until it is read."""
         if raw != self._last_large:
             self._last_large = raw
         return self._last_large

@@ -30,7 +30,7 @@ PATIENCE_S = 5.0
 longer than this for a check."""
 
 DEGRADED_PATIENCE_S = 0.5
-"""The timeout where the node can answer without its store: probes give up after a second, and would count it as dead."""
+"""The timeout if the node can answer without its store: probes give up after a second, and count it as dead."""
 
 
 class NodeStatus(Enum):

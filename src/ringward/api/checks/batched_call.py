@@ -4,7 +4,7 @@
                                                            ├─ owned by a peer ──▸ send ──▸ its answer ──▸ reply
                                                            └─ needs I/O ──▸ a task awaits the results ──▸ reply
 
-A task would cost more than a cached check, so the steps are callbacks. Every step runs in the call's own ``Context``,
+The steps are callbacks, which saves the cost of a task for each check. Every step runs in the call's own ``Context``,
 which holds what a task's context would: the caller, the span and the waiting times.
 
 A call that must wait before it is parsed (for authentication, the cluster's rate limit or a large body) has a task from

@@ -48,7 +48,7 @@ _FIRST_PAUSE_S = 1.0
 _MAX_PAUSE_S = 30.0
 
 # KEYS: the bucket. ARGV: tokens per second, which is also the capacity; how many are wanted. The clock is that of
-# Redis; if it goes backwards, no time has passed. The key expires once the bucket is full: a missing one counts as full.
+# Redis; if it goes backwards, no time has passed. The key expires once the bucket is full: a missing one is full.
 _LEASE_SCRIPT = """
 local time = redis.call('TIME')
 local now = tonumber(time[1]) + tonumber(time[2]) / 1000000

@@ -263,7 +263,7 @@ class HttpConnection(asyncio.Protocol):
         is_sending = bool(self._queued) or self._refusal is not None or not self._parser.is_between_requests
         self._queued.clear()
         self._refusal = self._parser.receiving = None
-        # TLS cannot half-close, and a client may read until the close. So with TLS, linger only if it is still sending.
+        # TLS cannot half-close, and a client may read until the close. So with TLS, linger only if input is pending.
         if self.transport.is_closing() or not self._may_linger or not (is_sending or self.transport.can_write_eof()):
             self._close()
             return

@@ -143,7 +143,7 @@ def _paths_with_values(path: str, value: Any, level: int = 0) -> Iterator[str]:
         yield path
         return
     for name, member in value.items():
-        # Clients keep their own notes in metadata. Of its keys, only the snap token restricts other calls.
+        # Clients keep their own notes in metadata. Only the snap token counts, since other calls take it there.
         if key != "metadata" or key_of(name) == "snaptoken":
             yield from _paths_with_values(f"{path}.{name}", member, level + 1)
 

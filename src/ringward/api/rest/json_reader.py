@@ -152,7 +152,7 @@ def _message_fill(fields: _Fields, descriptor: Descriptor, *, is_strict: bool) -
                 name, scalar_types, fill = fields[key]
                 if type(value) in scalar_types:
                     setattr(message, name, value)
-                # A null leaves a field unset. But for some types, such as Value, it is a value: leave those to json_format.
+                # A null leaves a field unset, but it is a value of some types: leave those to json_format.
                 elif value is not None or (fill is _refuse and not scalar_types):
                     fill(getattr(message, name), value, depth + 1)
             elif is_strict or not key.isidentifier() or misspelt_field(key, members, descriptor):

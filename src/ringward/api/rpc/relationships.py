@@ -82,7 +82,7 @@ class RelationshipService:
         return await read_rows(self._invoker, request.tenant_id, count, snap_token=request.snap_token, before=before)
 
     async def _ensure_can_match(self, selection: _RequestFilter, version: str) -> None:
-        """Raise NotFound if the filter cannot match, since a mistyped name would otherwise look like an empty result."""
+        """Raise NotFound if the filter cannot match, since a mistyped name would look like an empty result."""
         tenant = selection.tenant
         where = selection.where
         filters = [replace(where, relation=each) for each in selection.relations] or [where]
