@@ -1,1 +1,16 @@
-"""Serves the API: authenticates, validates and answers requests, and turns errors into statuses."""
+"""Serves the API over gRPC and REST: admits, validates and answers requests, and turns errors into statuses.
+
+Both transports share the same admission, validation, handlers and table of errors. A call is authenticated and admitted
+before its request is parsed.
+
+    listeners   grpc_host.py, rest/, operations/; context.py is what those for clients share;
+                tls.py, addresses.py, health.py, reflection.py
+    admission   auth/ identifies the caller, limits/ admits the call, observation/ reports it
+    requests    services.py makes an endpoint of each RPC; validation.py, headers.py, ignored_input.py
+    handlers    rpc/ for all services, checks/ for the batched path of checks;
+                atomic_change.py, bundle_changes.py and convert_schema.py convert their messages
+    responses   errors.py, streams.py
+    settings    settings.py
+
+Start at services.py, then grpc_host.py. For the path of a check, start at checks/.
+"""

@@ -2,7 +2,7 @@
 
 The head is read after the calls of a batch have arrived, so an exact answer shows every write that was acknowledged
 before its call. Over REST and the native gRPC transport, a check that is answered from memory or by a peer normally
-needs no asyncio task. This is the hot path: even one more function call per check is measurable.
+needs no asyncio task. This is the hot path, so the code avoids function calls and allocations.
 
     batches.py        gathers calls, reads the head once, and runs them; tenants take turns under load
     batched_call.py   the steps of one call without a task, from admission to the reply

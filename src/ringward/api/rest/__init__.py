@@ -1,14 +1,14 @@
 """Serves the API as JSON over HTTP, at the paths of the contract's ``google.api.http`` annotations.
 
-REST calls pass the same admission, validation and handlers as gRPC calls. The HTTP server is our own, on httptools, so
-that a check needs no asyncio task; Starlette serves only the routes that are not API calls.
+REST calls pass the same admission, validation and handlers as gRPC calls. The HTTP server is our own, on httptools, and
+can answer a check without an asyncio task. Starlette serves only the routes that are not API calls.
 
-    HTTP server   server.py, listener.py, connection.py, parser.py, request.py; asgi.py runs Starlette on it
-    API calls     host.py routes; checks.py serves checks, and calls.py the other RPCs;
-                  exchange.py reads a body and writes the response; long_lines.py prints large stream messages
-    JSON          json_form.py, with the fast paths json_reader.py and json_printer.py
-    unknown input field_names.py, misspellings.py, dropped_input.py and filter_names.py refuse or log it
-    other routes  authzen/, console/, health.py, description.py
+    HTTP server    server.py, listener.py, connection.py, parser.py, request.py; asgi.py runs Starlette on it
+    API calls      host.py routes them; checks.py serves checks, calls.py the other RPCs, and authzen/ AuthZEN;
+                   exchange.py reads a body and writes the response; long_lines.py prints large stream messages
+    JSON           json_form.py, with the fast paths json_reader.py and json_printer.py
+    unknown input  field_names.py, misspellings.py, dropped_input.py and filter_names.py refuse or log it
+    other routes   console/, health.py, description.py
 
 Start at host.py.
 """

@@ -1,15 +1,16 @@
 """Implements the contract's services, independently of transports.
 
-A handler gets a request that ``api/services.py`` has validated, and whose tenant the caller may use. It returns a
-message or raises an AuthzError. Pages and streamed messages are bounded in size.
+A client's request reaches a handler only after it is validated, and the caller may use its tenant
+(``api/services.py``). A handler returns a message or raises an AuthzError. Pages and streamed messages are bounded in
+size.
 
-    permission.py, reads.py                      checks, lookups and expansions; reads at one state
-    peer_calls.py                                the calls that other nodes forward
-    data.py, relationships.py, bundle.py         writes, reads and deletes of data; bundles
-    schema.py, tenancy.py, backup.py             schema versions, tenants, and their export and restore
+    permission.py, reads.py                        checks, lookups and expansions; reads at one state
+    peer_calls.py                                  the calls that other nodes forward
+    data.py, relationships.py, bundle.py           writes, reads and deletes of data; bundles
+    schema.py, tenancy.py, backup.py               schema versions, tenants, and their export and restore
     watch.py, commit_messages.py, feed_options.py  the streams of changes
     inspect.py, stored_orphans.py, playground.py   the cluster's state, drafts of schemas, validation files
-    pages.py, author.py                          paging, and the author of a change
+    pages.py, author.py                            paging, and the author of a change
 
 Start at permission.py for a check, or at data.py for a write.
 """
