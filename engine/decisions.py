@@ -66,7 +66,7 @@ class CheckMemory(Protocol):
         """Return a function that gets the entity records that are in memory."""
 
     def holders(self) -> PeekHolders | None:
-        """Return a function that lists a subject's holders from memory; None if no records are kept for this request."""
+        """Return a function that lists a subject's holders from memory; None if this request has no records there."""
 
     def find(self, subject: SubjectRef, entity: EntityKey, name: str) -> Decision | None:
         """Return the cached decision of a sub-check, with its reason if the request wants reasons."""

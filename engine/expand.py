@@ -81,7 +81,7 @@ class _Expander:
         self._nodes = 0
 
     async def expand_place(self, place: Place, *, path: tuple[Place, ...], depth: int) -> Expansion:
-        """Return the tree of a predicate; an empty leaf if there is no such predicate, or if it occurs on its own path."""
+        """Return the tree of a predicate; an empty leaf if it does not exist, or occurs on its own path."""
         entity = EntityRef(*place[:2])
         name = place[2]
         self._count(depth)

@@ -20,13 +20,17 @@ Read = Callable[[Sequence[EntityRead]], Awaitable[Sequence[Facts]]]
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class _WantedWithWildcards(Wanted):
-    """of_wildcard: what to read for the wildcard of the subject's type."""
+    """A selection that also reads wildcards.
+
+    Attributes:
+        of_wildcard: What to read for the wildcard of the subject's type.
+    """
 
     of_wildcard: Wanted
 
 
 def with_wildcards(wanted: Wanted, relations: tuple[str, ...]) -> Wanted:
-    """A selection that also has the wildcards of these relations, which are sorted."""
+    """Return a selection that also reads the wildcards of these relations, which must be sorted."""
     if not relations:
         return wanted
     parts = (wanted.memberships, wanted.usersets, wanted.subjects, wanted.attributes)
@@ -34,12 +38,12 @@ def with_wildcards(wanted: Wanted, relations: tuple[str, ...]) -> Wanted:
 
 
 def wildcards_in(wanted: Wanted) -> tuple[str, ...]:
-    """The relations whose wildcards a selection has."""
+    """Return the relations whose wildcards a selection reads."""
     return wanted.of_wildcard.memberships if isinstance(wanted, _WantedWithWildcards) else ()
 
 
 def wildcard_reader(read: Read, schema: CompiledSchema) -> Read:
-    """A read function that also returns the wildcards that are selected."""
+    """Wrap a read function so that it also returns the selected wildcards."""
     return partial(_read_with_wildcards, read) if schema.wildcard_types else read
 
 

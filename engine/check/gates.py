@@ -203,7 +203,10 @@ def _need(gate: Gate) -> None:
 
 
 def _release_operands(gate: Gate) -> None:
-    """Stop counting a decided gate as a needed parent of its operands, and so on below those that lose their last one."""
+    """Stop counting a decided gate as a needed parent of its operands.
+
+    An operand that loses its last needed parent does the same for its own operands.
+    """
     released = [gate]
     while released:
         for child in released.pop().operands():

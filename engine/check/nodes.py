@@ -87,7 +87,7 @@ class SubCheck(Gate):
     def subjects_of(
         self, relation: str, stored: Sequence[SubjectRef], targets: Set[RelationTarget]
     ) -> Sequence[SubjectRef]:
-        """Return the subjects of a relation of this entity: contextual ones, then stored ones that the schema admits."""
+        """Return the subjects of a relation of this entity: contextual ones, then stored ones the schema admits."""
         found = [subject for subject in stored if (subject.type, subject.relation) in targets]
         if overlaid := self.walk.overlay.subjects:
             return [*overlaid.get(EntityRelation(self.entity_type, self.entity_id, relation), ()), *found]
@@ -211,7 +211,7 @@ def _evaluated(operand: GatePlan | Leaf, node: SubCheck, facts: Facts) -> Gate |
 
 
 def _tuple_to_userset(arrow: ArrowLeaf, node: SubCheck, facts: Facts) -> Gate | Outcome:
-    """Evaluate an arrow: DENIED if its relation is empty, the sub-check of a single entity, else a union of sub-checks."""
+    """Return DENIED for an arrow over an empty relation, else the sub-check of its one entity or a union of several."""
     ends = node.subjects_of(arrow.relation, facts.subjects.get(arrow.relation, ()), arrow.targets)
     if len(ends) == 1:
         (end,) = ends

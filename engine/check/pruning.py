@@ -131,7 +131,7 @@ class Pruner:
                 self._grow_in_memory(ancestors, limit, _STEPS_PER_TURN // len(limits))
 
     def _grow_in_memory(self, ancestors: Ancestors, limit: int, max_steps: int) -> bool:
-        """Run the lookups that the index or the cache can answer, and return whether this request has records in memory."""
+        """Run the lookups that the index or the cache can answer, and return whether the request has an index."""
         if self._memory is None:
             return False
         holders = self._memory.holders()

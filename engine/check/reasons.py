@@ -104,6 +104,7 @@ class _NodeFacts:
         """Return the proof behind a ``not`` that made an operand DENIED."""
         match operand:
             case GatePlan():
+                # An allowed exclusion is reason enough. Otherwise look for one further down, in the denied operands.
                 against = (self._allowed(one) for one in operand.excluded)
                 return next(filter(None, against), None) or _joined(
                     filter(None, (self._denied(one) for one in operand.operands))

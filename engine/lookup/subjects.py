@@ -118,7 +118,11 @@ class _SubjectSearch:
         self.has_wildcard = not request.subject_relation and request.subject_type in plan.schema.wildcard_types
 
     async def ids(self, kind: ListKind, *, about: int, cache: WindowCache | None) -> AsyncGenerator[str]:
-        """Yield the denied subjects for the kind "except", else the known allowed ones, with the wildcard if all are."""
+        """Yield the ids of one kind of list.
+
+        For "except" these are the denied subjects. Otherwise they are the known allowed subjects, and the wildcard if
+        all subjects are allowed.
+        """
         lists_denied = kind == "except"
         read = partial(self._window, lists_denied=lists_denied)
         parts = candidate_parts(read, beyond=self._request.beyond, about=about, cache=cache, kind=kind)

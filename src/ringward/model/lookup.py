@@ -1,4 +1,4 @@
-"""Defines the requests of lookups: for the entities a subject may act on, and the subjects that may act on an entity."""
+"""Defines the requests that look up entities, subjects and list filters."""
 
 from __future__ import annotations
 

@@ -52,7 +52,7 @@ class EntityRef(NamedTuple):
 
 
 class SubjectRef(NamedTuple):
-    """The subject of a tuple: an entity, or a userset such as ``group:1#member``, which is all who hold the relation."""
+    """The subject of a tuple: an entity, or a userset such as ``group:1#member``, all who hold that relation."""
 
     type: str
     id: str

@@ -121,7 +121,7 @@ def tokenise(source: SchemaText) -> Iterator[Token]:
         value = found.group()
         if group == "word":
             kind = KEYWORDS.get(value, "IDENT")
-            # The next brace opens a rule's body. `entity` cancels that, since `rule` may have been misused as a name.
+            # After `rule`, the next brace opens its body. `entity` cancels that: `rule` may be misused as a name.
             in_rule = kind == "RULE" or (in_rule and kind != "ENTITY")
         elif group == "sign":
             kind = _SIGNS.get(value, "ILLEGAL")
