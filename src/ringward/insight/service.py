@@ -45,7 +45,7 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.base import Storage
 
-_USUAL_DEPTH = 100  # for a recorded check without a depth
+_DEFAULT_DEPTH = 100  # for a recorded check without a depth
 _OTHER_PATHS = {None: pb.OTHER_PATHS_UNSPECIFIED, False: pb.OTHER_PATHS_NONE, True: pb.OTHER_PATHS_SOME}
 
 
@@ -88,7 +88,7 @@ def _recorded(decision: pb.Decision) -> RecordedCheck | InvalidRequest:
         )
         return RecordedCheck(
             question,
-            depth=decision.depth or _USUAL_DEPTH,
+            depth=decision.depth or _DEFAULT_DEPTH,
             snap_token=decision.snap_token,
             schema_version=decision.schema_version,
             context=context_from_proto(decision.context),

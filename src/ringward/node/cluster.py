@@ -53,7 +53,7 @@ log = structlog.get_logger(__name__)
 PEER_SETTINGS = PeerSettings()
 
 # Addresses that are reserved for documentation, and so reached only by the default route.
-_OUTSIDE = (
+_PROBE_ADDRESSES = (
     ("192.0.2.1", socket.AF_INET),
     ("2001:db8::1", socket.AF_INET6),
 )
@@ -167,7 +167,7 @@ class Cluster:
             PEER_SETTINGS,
             info=self._current_info,
             on_leave=self.member_tracker.member_left,
-            hot_entries=self._give,
+            hot_entries=self._hot_entries_for,
             holdings=self._holdings,
             admin=self.admin,
         )
@@ -195,8 +195,8 @@ class Cluster:
                 self.peers.running(),
                 kept_running(
                     self.member_tracker.run,
-                    self._forget_who_has_gone,
-                    self._weigh_own_share,
+                    self._drop_departed_peers,
+                    self._track_own_share,
                     self._poll_database,
                     partial(self.router.handover.run, self._peer_client.fetch_holdings),
                 ),
@@ -277,15 +277,15 @@ class Cluster:
         except AuthzError as error:
             log.warning("the warm-up failed", reason=str(error))
 
-    async def _fetch(self, address: str, most: int) -> HotEntries:
+    async def _fetch(self, address: str, limit: int) -> HotEntries:
         """Return a peer's hot entries for this node; none if the peer does not answer."""
         try:
-            return await self._peer_client.fetch_hot_entries(address, self._info.member, most)
+            return await self._peer_client.fetch_hot_entries(address, self._info.member, limit)
         except NoAnswer as error:
             log.warning("no answers were taken over", peer=address, reason=str(error))
             return HotEntries([], [])
 
-    async def _give(self, newcomer: Member, most: int) -> HotEntries:
+    async def _hot_entries_for(self, newcomer: Member, limit: int) -> HotEntries:
         """Return the busy tenants and hot questions of this node that a joining node will own."""
         ring = self.member_tracker.ring
         me = self._info.member
@@ -301,7 +301,7 @@ class Cluster:
 
         busy = self._indexes.busy[:_MAX_TENANTS]
         tenants = [name for name in busy if placement.is_placed_on(name, newcomer.address, after)]
-        return HotEntries(tenants, await self.warm_up.hottest(is_needed, min(most, _MAX_TAKEN_OVER)))
+        return HotEntries(tenants, await self.warm_up.hottest(is_needed, min(limit, _MAX_TAKEN_OVER)))
 
     def _holdings(self, tenants: Sequence[str]) -> Holdings:
         holdings = self.router.handover.holdings(tenants)
@@ -328,14 +328,14 @@ class Cluster:
             self._info = replace(self._info, database=heads.database)
             self.member_tracker.use_database(heads.database)
 
-    async def _forget_who_has_gone(self) -> None:
+    async def _drop_departed_peers(self) -> None:
         """Drop the peers that are no longer members whenever the ring changes."""
         ring = self.member_tracker.ring
         while True:
             ring = await self.member_tracker.changed(ring)
             self.peers.keep_only({member.address for member in self.member_tracker.members})
 
-    async def _weigh_own_share(self) -> None:
+    async def _track_own_share(self) -> None:
         """Update ``own_share_ratio`` whenever the ring changes."""
         ring = self.member_tracker.ring
         while True:
@@ -369,7 +369,7 @@ def address_of(settings: NodeSettings) -> str:
 
 def own_host() -> str:
     """Return this machine's address on the interface of its default route, or loopback if it has none."""
-    for address, family in _OUTSIDE:
+    for address, family in _PROBE_ADDRESSES:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             try:
                 probe.connect((address, 9))  # for UDP, this only chooses the interface and sends nothing

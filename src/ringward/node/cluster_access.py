@@ -14,7 +14,7 @@ from ringward.cluster.peers.settings import PeerSettings
 from ringward.transport.grpcio import GrpcioTransport
 
 _NAME = "ringward cluster"  # identifies the caller in the handshake, in place of an address
-_PATIENCE_S = 5.0  # longer than a node's connect timeout: unlike a node, an operator has no fallback
+_CONNECT_TIMEOUT_S = 5.0  # longer than a node's connect timeout: unlike a node, an operator has no fallback
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ def cluster_admin_of(access: ClusterAccess) -> RemoteClusterAdmin:
         Misconfigured: A certificate cannot be used. The message names the file.
     """
     handshake = Handshake(_NAME, ClusterKey(access.key), PROTOCOLS)
-    settings = PeerSettings(connecting_s=_PATIENCE_S)
+    settings = PeerSettings(connecting_s=_CONNECT_TIMEOUT_S)
     client = GrpcioTransport().client(settings.bounds, access.server_name)
     if access.tls is not None:
         identity = Identity.read(access.tls)

@@ -36,7 +36,7 @@ log = structlog.get_logger(__name__)
 
 _PER_BATCH = {DecisionSink.FILE: 2_000, DecisionSink.OTLP: 500, DecisionSink.POSTGRES: 500}
 _LINGER_S = 0.25
-_LAST_WORDS_S = 3.0
+_FLUSH_TIMEOUT_S = 3.0
 _MAX_TRIES = 10
 
 _Send = Callable[[Sequence[str]], Awaitable[RejectedItems | None]]
@@ -132,7 +132,7 @@ async def _is_written_soon(queue: CountedQueue) -> bool:
     # The sum of all counts is the number of records ever queued. Later ones don't prolong the wait.
     queued = sum(astuple(queue.counts))
     with suppress(TimeoutError):
-        async with asyncio.timeout(_LAST_WORDS_S):
+        async with asyncio.timeout(_FLUSH_TIMEOUT_S):
             while queue.counts.sent + queue.counts.lost < queued:  # noqa: ASYNC110 - queues have no event for it
                 await asyncio.sleep(_LINGER_S / 5)
             return True
@@ -168,7 +168,7 @@ def _queue_settings(decisions: DecisionLogSettings) -> ExportQueueSettings:
         max_per_batch=min(_PER_BATCH[decisions.sink], decisions.queue_size),
         linger_s=_LINGER_S,
         max_tries=sys.maxsize if decisions.when_full is WhenFull.WAIT else _MAX_TRIES,
-        last_words_s=_LAST_WORDS_S,
+        last_words_s=_FLUSH_TIMEOUT_S,
     )
 
 

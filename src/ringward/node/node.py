@@ -186,12 +186,16 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         host = transports.clients(settings, edge, tls.get("grpc"))
         rest_host = _rest_host(settings, edge, tls.get("http"))
         hosts = (host, rest_host) if rest_host else (host,)
-        beside = [answering.heads.watch_writer, answering.indexes.run, *(some.follow_files for some in tls.values())]
-        beside.append(partial(answering.heads.transitions.run, storage.schedule))
+        background = [
+            answering.heads.watch_writer,
+            answering.indexes.run,
+            *(some.follow_files for some in tls.values()),
+        ]
+        background.append(partial(answering.heads.transitions.run, storage.schedule))
         if cluster_limit is not None:
-            beside.append(cluster_limit.keep_filled)
+            background.append(cluster_limit.keep_filled)
         if retention_s := settings.database.history_retention_s:
-            beside.append(partial(remove_old_history, storage, retention_s))
+            background.append(partial(remove_old_history, storage, retention_s))
         collections = CollectionCounts()
         parts = MeasuredParts(
             storage, answering, admission, tails, collections, health, host, tls, cluster, export_queues
@@ -200,7 +204,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         # announces its leave and drains, ends the streams, stops the listeners, and only then closes the peer port.
         async with (
             measuring(measured, parts, settings),
-            kept_running(authenticator.keep_current, playground.serve, load.activity.run, *beside),
+            kept_running(authenticator.keep_current, playground.serve, load.activity.run, *background),
             cluster.running() if cluster else nullcontext(),
             _listening(hosts, health, settings.grace_s),
             garbage_collected(storage, settings.database.garbage_collection, collections),

@@ -94,11 +94,11 @@ def _database_file(settings: DatabaseSettings) -> Path | None:
         reason = os.strerror(error.errno or 0).lower()
         raise StorageFailed(f"cannot make the folder of the store {settings.path}: {reason}") from error
     if settings.is_default_path:
-        _keep_from_others(settings.path)
+        _make_private(settings.path)
     return settings.path
 
 
-def _keep_from_others(path: Path) -> None:
+def _make_private(path: Path) -> None:
     """Make an existing database private to its owner, since older releases created world-readable files."""
     for file in (path, *(path.with_name(path.name + end) for end in ("-wal", "-shm"))):
         try:

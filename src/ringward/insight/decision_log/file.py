@@ -37,7 +37,7 @@ T = TypeVar("T")
 
 _STDOUT = Path("/dev/stdout")
 _POLL_S = 0.25
-_POLLS_PER_SIGN = 4  # empty polls between two heartbeats
+_POLLS_PER_HEARTBEAT = 4  # empty polls between two heartbeats
 _TURN_S = 0.05  # how long a thread reads before it hands over its matches
 _PAUSE_S = 0.0005  # between blocks, or the thread would hold the GIL for most of that time
 _BLOCK_BYTES = 64 * 1024
@@ -152,7 +152,7 @@ class DecisionFile:
             raise InvalidRequest(f"the decision log is written to {self._path}, which cannot be searched")
         files: list[_ReadFile] = []
         try:
-            async for lines in self._found(query, files):
+            async for lines in self._matching_lines(query, files):
                 if not lines:
                     yield None
                 for number, line in enumerate(lines, 1):
@@ -169,14 +169,14 @@ class DecisionFile:
             for file in files:
                 file.close()
 
-    async def _found(self, query: DecisionQuery, files: list[_ReadFile]) -> AsyncGenerator[Sequence[bytes]]:
+    async def _matching_lines(self, query: DecisionQuery, files: list[_ReadFile]) -> AsyncGenerator[Sequence[bytes]]:
         """Yield batches of matching lines; an empty batch is a heartbeat.
 
         Args:
             files: Receives the files that this opens. The caller closes them.
         """
         wanted = LineFilter(query)
-        files += await _on_thread(lambda: self._opened(query))
+        files += await _on_thread(lambda: self._open_for_search(query))
         if query.most:
             if newest := await _newest(files, wanted, query.most):
                 yield newest
@@ -185,16 +185,16 @@ class DecisionFile:
                 async for lines in file.found(wanted):
                     yield lines
         if query.follows:
-            async for lines in self._followed(wanted, files):
+            async for lines in self._follow(wanted, files):
                 yield lines
 
-    async def _followed(self, wanted: LineFilter, files: list[_ReadFile]) -> AsyncGenerator[Sequence[bytes]]:
+    async def _follow(self, wanted: LineFilter, files: list[_ReadFile]) -> AsyncGenerator[Sequence[bytes]]:
         """Yield new matching lines as they are written, from the read position of the last file on."""
         polls = 0
         while True:
             # Look for a successor before reading. If there is one, the current file is complete, and this read misses
             # none of its lines.
-            following = await _on_thread(lambda: self._after(files[-1] if files else None))
+            following = await _on_thread(lambda: self._open_successor(files[-1] if files else None))
             for file in files[-1:]:
                 async for lines in file.found(wanted):
                     polls = 0
@@ -205,7 +205,7 @@ class DecisionFile:
                 files.append(following)
                 continue
             polls += 1
-            if polls % _POLLS_PER_SIGN == 0:
+            if polls % _POLLS_PER_HEARTBEAT == 0:
                 yield ()
             await asyncio.sleep(_POLL_S)
 
@@ -284,7 +284,7 @@ class DecisionFile:
     def _numbered(self, number: int) -> Path:
         return self._path.with_name(f"{self._path.name}.{number}") if number else self._path
 
-    def _opened(self, query: DecisionQuery) -> Sequence[_ReadFile]:
+    def _open_for_search(self, query: DecisionQuery) -> Sequence[_ReadFile]:
         """Open the current file and the older ones that may match a query, and return them oldest first."""
         since_s = query.since.timestamp() if query.since else 0.0
         files: list[_ReadFile] = []
@@ -301,7 +301,7 @@ class DecisionFile:
             files.insert(0, file)
         return files
 
-    def _after(self, current: _ReadFile | None) -> _ReadFile | None:
+    def _open_successor(self, current: _ReadFile | None) -> _ReadFile | None:
         """Open and return the file that follows ``current``, or return None if ``current`` is still being written.
 
         If ``current`` is None or has been removed, this is the oldest file.
@@ -337,13 +337,13 @@ class _ReadFile:
         found = os.fstat(self._file.fileno())
         self.inode = found.st_ino
         self.changed_s = found.st_mtime
-        self._begun_line = b""
+        self._partial_line = b""
         self._reading = Lock()
-        self._is_over = False
+        self._is_closing = False
 
     def close(self) -> None:
         """Close the file without waiting; if a thread is reading it, that thread closes it afterwards."""
-        self._is_over = True
+        self._is_closing = True
         if self._reading.acquire(blocking=False):
             self._file.close()
             self._reading.release()
@@ -352,16 +352,16 @@ class _ReadFile:
         """Yield batches of matching lines, from the read position to the present end of the file."""
         is_at_end = False
         while not is_at_end:
-            lines, is_at_end = await _on_thread(lambda: self._read_on(wanted))
+            lines, is_at_end = await _on_thread(lambda: self._read_batch(wanted))
             if lines:
                 yield lines
 
-    def _read_on(self, wanted: LineFilter) -> tuple[Sequence[bytes], bool]:
+    def _read_batch(self, wanted: LineFilter) -> tuple[Sequence[bytes], bool]:
         """Read for up to ``_TURN_S``, and return the matching lines and whether the end was reached."""
         with self._reading:
             found = self._read(wanted)
         # A ``close`` during the read could not take the lock, and left the closing to this thread.
-        if self._is_over:
+        if self._is_closing:
             self.close()
         return found
 
@@ -372,7 +372,7 @@ class _ReadFile:
             block = self._file.read(_BLOCK_BYTES)
             if not block:
                 return found, True
-            *lines, self._begun_line = (self._begun_line + block).split(b"\n")
+            *lines, self._partial_line = (self._partial_line + block).split(b"\n")
             found += filter(wanted, lines)
             time.sleep(_PAUSE_S)
         return found, False

@@ -31,8 +31,8 @@ from ringward.model.snapshot import Snapshot, encode_snap_token
 
 _MAX_CONTEXT_CHARACTERS = 16 * 1024
 _MAX_CONTEXTUAL = 100
-_REMEMBERED = 4_096  # about 1 kB each
-_MAX_REMEMBERED_CHARACTERS = 2_000
+_MAX_CACHED = 4_096  # about 1 kB each
+_MAX_CACHED_CHARACTERS = 2_000
 _MASKED = ',"masked":true'
 _MASKED_FAILURE = RuleFailed("failed to evaluate expression: details omitted, as they may quote masked context data")
 
@@ -51,7 +51,7 @@ class DecisionEncoder:
         self._process = secrets.token_hex(3)
         self._numbers = count(1)
         self._token = lru_cache(16)(self._encoded_token)
-        self._known: dict[int, _KnownAnswer] = {}
+        self._known: dict[int, _CachedAnswerText] = {}
         # The current second, and the prefixes of the id and the time that all its records share.
         self._second = self._begin = self._time = ""
 
@@ -79,11 +79,11 @@ class DecisionEncoder:
         if known is None or not known.is_of(request, results):
             text = self.answer("Check", request, 0, results, rate)
             # An entry holds the request and the text, so caching large ones would leave its size unbounded.
-            if request.context is not NO_CONTEXT or len(text) > _MAX_REMEMBERED_CHARACTERS:
+            if request.context is not NO_CONTEXT or len(text) > _MAX_CACHED_CHARACTERS:
                 return text
-            if len(self._known) >= _REMEMBERED:
+            if len(self._known) >= _MAX_CACHED:
                 self._known.clear()
-            known = self._known[id(request)] = _KnownAnswer(request, results, text)
+            known = self._known[id(request)] = _CachedAnswerText(request, results, text)
         return known.text
 
     def answer(
@@ -139,7 +139,7 @@ class DecisionEncoder:
         return encode_snap_token(snapshot, self._mark)
 
 
-class _KnownAnswer:
+class _CachedAnswerText:
     """The cached text of an answer, with the objects that it was encoded from.
 
     They are compared by identity, since a repeated check shares them.

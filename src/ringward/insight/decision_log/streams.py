@@ -64,17 +64,17 @@ class DecisionStreams:
         if query.follows:
             yield StreamOpened(STALL_TIMEOUT_S)
         async with aclosing(self._log.search(query)) as found:
-            heard_s = now_s()
+            last_sent_s = now_s()
             async for decision in found:
                 if decision is not None and (tenant is None or await tenant.owns(decision)):
                     yield DecisionsResponse(decision=decision)
                 elif self._is_ending:
                     raise Unavailable("the node is stopping")
-                elif now_s() - heard_s < _HEARTBEAT_S:
+                elif now_s() - last_sent_s < _HEARTBEAT_S:
                     continue
                 else:
                     yield DecisionsResponse()
-                heard_s = now_s()
+                last_sent_s = now_s()
 
 
 def _query(request: DecisionsRequest) -> DecisionQuery:

@@ -37,7 +37,7 @@ _ENOUGH_MEMBERS = 100  # members to read before the first search for changes
 _PRIVILEGED_NAME = re.compile("admin|owner|manager|maintainer|super|root", re.IGNORECASE)
 
 
-class Reversal:
+class ChangeLeaves:
     """Implements ``Leaves`` for a search for changes: each leaf needs the change that gives it the wanted outcome."""
 
     def __init__(self, members: Members) -> None:
@@ -103,7 +103,7 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
     """
     evaluation = members.evaluation
     reverse = reverse_schema(evaluation.plan)
-    reversal = Reversal(members)
+    leaves = ChangeLeaves(members)
 
     def nearest(facts: FactSet) -> tuple[object, ...]:
         changes = cast("frozenset[FactChange]", facts)
@@ -119,7 +119,7 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
         return len(permissions), privileged_names_in(changes)
 
     def best(rank: Callable[[FactSet], tuple[object, ...]]) -> list[Changes]:
-        return [*map(_sorted, Search(members.read, reversal, most=_MAX_ALTERNATIVES, rank=rank).solve(place))]
+        return [*map(_sorted, Search(members.read, leaves, max_sets=_MAX_ALTERNATIVES, rank=rank).solve(place))]
 
     distances: dict[EntityRef, int] = {}  # each entity's rank in the order of reading
     seen = {place}
@@ -129,7 +129,7 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
             distances.setdefault(entity, len(distances))
         await members.explore(frontier)
         # New members go first, so that a wide level does not use up the limit before any path is read to its end.
-        waiting = _open(members, frontier, seen) + waiting[MAX_AT_ONCE:]
+        waiting = _unread_to_flip(members, frontier, seen) + waiting[MAX_AT_ONCE:]
         frontier = waiting[:MAX_AT_ONCE]
         if frontier and len(seen) <= (MAX_MEMBERS if read_all else _ENOUGH_MEMBERS):
             continue
@@ -157,7 +157,7 @@ async def confirmed_changes(
     return [*dict.fromkeys([await _pruned(evaluation, place, changes) for changes in enough])]
 
 
-def _open(members: Members, places: Iterable[Place], seen: set[Place]) -> list[Place]:
+def _unread_to_flip(members: Members, places: Iterable[Place], seen: set[Place]) -> list[Place]:
     """Return the unread members whose outcome may have to flip for these places to flip.
 
     Every member that is visited is added to ``seen``.
@@ -166,14 +166,14 @@ def _open(members: Members, places: Iterable[Place], seen: set[Place]) -> list[P
     stack = [*places]
     while stack:
         place = stack.pop()
-        for one in _undesired(members, members.read[place].formula, wanted=members.outcomes[place] != ALLOWED):
+        for one in _members_to_flip(members, members.read[place].formula, wanted=members.outcomes[place] != ALLOWED):
             if one not in seen:
                 seen.add(one)
                 (stack if one in members.read else unread).append(one)
     return unread
 
 
-def _undesired(members: Members, formula: Formula, *, wanted: bool) -> Iterator[Place]:
+def _members_to_flip(members: Members, formula: Formula, *, wanted: bool) -> Iterator[Place]:
     """Yield the members whose outcome may have to flip for a formula to have the wanted outcome."""
     if members.outcome(formula) == (ALLOWED if wanted else DENIED):
         return
@@ -182,11 +182,11 @@ def _undesired(members: Members, formula: Formula, *, wanted: bool) -> Iterator[
             yield place
         case AnyOf(operands) | AllOf(operands):
             for operand in operands:
-                yield from _undesired(members, operand, wanted=wanted)
+                yield from _members_to_flip(members, operand, wanted=wanted)
         case Leaf(formula=inner):
-            yield from _undesired(members, inner, wanted=wanted)
+            yield from _members_to_flip(members, inner, wanted=wanted)
         case Not(operand):
-            yield from _undesired(members, operand, wanted=not wanted)
+            yield from _members_to_flip(members, operand, wanted=not wanted)
 
 
 async def _allows(evaluation: ExplainEvaluation, place: Place, changes: Sequence[FactChange]) -> bool:

@@ -33,7 +33,7 @@ async def ranked_proposals(
     """
     if not shows_all:
         candidates = [one for one in candidates if not breadth_of(one, evaluation)] or candidates
-    most = _MAX_PROPOSALS if shows_all else _FEW_PROPOSALS
+    limit = _MAX_PROPOSALS if shows_all else _FEW_PROPOSALS
     # Tiers sort by breadth, then by whether the list of effects was cut off. Neither needs a check.
     tiers: dict[tuple[int, bool], dict[Changes, Sequence[Influence]]] = {}
     for changes in candidates:
@@ -42,10 +42,10 @@ async def ranked_proposals(
         tiers.setdefault((breadth_of(changes, evaluation), not is_complete), {})[changes] = found
     proposals: list[Proposal] = []
     for (_, is_cut), tier in sorted(tiers.items()):
-        if len(proposals) < most:  # later tiers are not shown, so they need no checks
+        if len(proposals) < limit:  # later tiers are not shown, so they need no checks
             checked = [await _proposal(evaluation, *one, is_complete=not is_cut) for one in tier.items()]
             proposals += sorted(checked, key=lambda proposal: _rank(evaluation, proposal))
-    return proposals[:most]
+    return proposals[:limit]
 
 
 def _rank(evaluation: ExplainEvaluation, proposal: Proposal) -> tuple[int, ...]:

@@ -148,22 +148,22 @@ class ExplainEvaluation:
         added = [change.fact for change in changes if change.adds]
         removed = {_key_of(change.fact) for change in changes if not change.adds}
         context = self.request.context
-        laid_over = Context(
+        new_context = Context(
             tuples=(*context.tuples, *(fact for fact in added if isinstance(fact, RelationTuple))),
             attributes=(*(fact for fact in added if isinstance(fact, Attribute)), *context.attributes),
             data=context.data,
         )
-        return self._other(laid_over, self._reader.without(removed))
+        return self._other(new_context, self._reader.without(removed))
 
     def reduced_to(self, facts: Collection[Fact]) -> ExplainEvaluation:
         """Return an evaluation of the same question as if only these facts were stored."""
         context = self.request.context
-        laid_over = Context(
+        new_context = Context(
             tuples=(*context.tuples, *(fact for fact in facts if isinstance(fact, RelationTuple))),
             attributes=(*(fact for fact in facts if isinstance(fact, Attribute)), *context.attributes),
             data=context.data,
         )
-        return self._other(laid_over, _NothingStored())
+        return self._other(new_context, _NothingStored())
 
     def _other(self, context: Context, reader: GraphReader) -> ExplainEvaluation:
         request = replace(self.request, context=context)
@@ -180,27 +180,25 @@ def _key_of(fact: Fact) -> _FactKey:
 class _EditedReader:
     """A reader that caches each read, and hides some facts from the results."""
 
-    def __init__(
-        self, reader: GraphReader, left_out: Collection[_FactKey], remembered: dict[EntityRead, Facts]
-    ) -> None:
+    def __init__(self, reader: GraphReader, left_out: Collection[_FactKey], cache: dict[EntityRead, Facts]) -> None:
         self._reader = reader
         self._left_out = frozenset(left_out)
         self._entities = {(key[0], key[1]) for key in self._left_out}
-        self._remembered = remembered
+        self._cache = cache
         # Listings are not filtered: only pruning uses them, and extra ids merely make it prune less.
         self.list_ids = reader.list_ids
 
     def without(self, facts: Collection[_FactKey]) -> _EditedReader:
         """Return a reader that also hides these facts, and shares this one's cache."""
-        return _EditedReader(self._reader, self._left_out.union(facts), self._remembered)
+        return _EditedReader(self._reader, self._left_out.union(facts), self._cache)
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """As ``GraphReader.read``."""
-        unknown = [read for read in dict.fromkeys(reads) if read not in self._remembered]
+        unknown = [read for read in dict.fromkeys(reads) if read not in self._cache]
         if unknown:
             found = await self._reader.read(tenant, snapshot, unknown)
-            self._remembered.update(zip(unknown, found, strict=True))
-        return [self._edited(read, self._remembered[read]) for read in reads]
+            self._cache.update(zip(unknown, found, strict=True))
+        return [self._edited(read, self._cache[read]) for read in reads]
 
     def _edited(self, read: EntityRead, facts: Facts) -> Facts:
         if (read.entity_type, read.entity_id) not in self._entities:

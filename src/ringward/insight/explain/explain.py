@@ -151,7 +151,7 @@ async def _denied(
     candidates = await candidate_changes(members, place, read_all=shows_all)
     barrier = nearest_barrier(members, place)
     against = _evidence(members, await _read_what_holds(members, place, barrier))
-    proofs = Search(members.read, Proof(members), most=1, rank=rank_of_proof)
+    proofs = Search(members.read, Proof(members), max_sets=1, rank=rank_of_proof)
     if ALLOWED in members.outcomes.values():  # otherwise there is nothing to prove
         proofs.solve(place)
     steps = Steps(members, proofs, shows_all=shows_all, way=barrier.way if barrier else ())
@@ -236,7 +236,7 @@ async def _explained_rule(evaluation: ExplainEvaluation, question: Question, ver
     """Explain a question that names a rule instead of a permission."""
     members = Members(evaluation)
     rule = await members.rule(question.entity, question.permission, tuple(question.arguments))
-    steps = Steps(members, Search({}, Proof(members), most=1, rank=rank_of_proof), shows_all=False)
+    steps = Steps(members, Search({}, Proof(members), max_sets=1, rank=rank_of_proof), shows_all=False)
     step = steps.of_rule(f"{question.permission}({', '.join(question.arguments)})", rule)
     return Explanation(
         question=question,

@@ -60,7 +60,7 @@ class Search:
     """Finds the best sets for each member.
 
     Args:
-        most: How many sets to keep for each member.
+        max_sets: How many sets to keep for each member.
         rank: The sort key of sets; lower is better.
     """
 
@@ -69,12 +69,12 @@ class Search:
         members: Mapping[Place, ReadMember],
         leaves: Leaves,
         *,
-        most: int,
+        max_sets: int,
         rank: Callable[[FactSet], tuple[object, ...]],
     ) -> None:
         self._members = members
         self._leaves = leaves
-        self._most = most
+        self._max_sets = max_sets
         self._rank = lru_cache(maxsize=None)(rank)
         self._found: dict[tuple[Place, bool], Sets] = {}
 
@@ -83,9 +83,9 @@ class Search:
 
     def solve(self, place: Place, *, wanted: bool = True) -> Sets:
         """Return the best sets for a member."""
-        lowest_first, refer_to_each_other = self._needed((place, wanted))
+        lowest_first, has_cycle = self._needed((place, wanted))
         # Without a cycle, one pass in dependency order reaches the fixed point.
-        if refer_to_each_other:
+        if has_cycle:
             self._alternate(lowest_first)
         else:
             self._update(lowest_first)
@@ -185,7 +185,7 @@ class Search:
     def _best(self, sets: set[FactSet]) -> Sets:
         if len(sets) <= 1:
             return tuple(sets)
-        return tuple(sorted(sets, key=self._rank)[: self._most])
+        return tuple(sorted(sets, key=self._rank)[: self._max_sets])
 
 
 def _sides(formula: Formula, *, wanted: bool) -> Iterator[_Side]:

@@ -27,7 +27,7 @@ from ringward.schema.compiled import MemberSource
 
 _MAX_STEPS = 8  # below one step, in a short explanation
 _MAX_STEPS_IN_ALL = 100  # below one step, if all paths are shown
-_MAX_UNFOLDED = 1_000  # after so many steps, denied members are shown as in a short explanation
+_MAX_EXPANDED = 1_000  # after so many steps, denied members are shown as in a short explanation
 _MAX_LEVELS = 80  # clients parse messages that are nested up to a hundred levels deep
 _NO_LINE = MemberSource(0, "")
 
@@ -55,7 +55,7 @@ class Steps:
     def __init__(self, members: Members, proofs: Search, *, shows_all: bool, way: Collection[Place] = ()) -> None:
         self._members = members
         self._proofs = proofs
-        self._most = _MAX_STEPS_IN_ALL if shows_all else _MAX_STEPS
+        self._max_steps = _MAX_STEPS_IN_ALL if shows_all else _MAX_STEPS
         self._shows_all = shows_all
         self._way = way
         self._lines = members.evaluation.plan.schema.lines
@@ -79,7 +79,7 @@ class Steps:
         line = self._lines.get((entity.type, member_name), _NO_LINE)
         member = self._members.read.get(place)
         shown: Sequence[_ShownOperand] = []
-        if member is not None and self._is_unfolded(place, is_excluded=is_excluded) and level < _MAX_LEVELS:
+        if member is not None and self._is_expanded(place, is_excluded=is_excluded) and level < _MAX_LEVELS:
             self._shown.add(place)
             shown = list(self._relevant(member.formula, is_excluded=False))
         evidence = [*links, *(_evidence(one.formula) for one in shown if isinstance(one.formula, StoredFact))]
@@ -92,11 +92,11 @@ class Steps:
             definition=line.definition,
             line=line.number,
             evidence=evidence,
-            steps=[self._operand(one, level + 1) for one in below[: self._most]],
-            left_out=max(0, len(below) - self._most),
+            steps=[self._operand(one, level + 1) for one in below[: self._max_steps]],
+            left_out=max(0, len(below) - self._max_steps),
         )
 
-    def _is_unfolded(self, place: Place, *, is_excluded: bool) -> bool:
+    def _is_expanded(self, place: Place, *, is_excluded: bool) -> bool:
         """Return whether to expand a place.
 
         Each is expanded only once. In a short explanation, a denied one is expanded only if it is not excluded, and is
@@ -104,7 +104,7 @@ class Steps:
         """
         if place in self._shown:
             return False
-        if (self._shows_all and self._count < _MAX_UNFOLDED) or self._members.outcomes[place] == ALLOWED:
+        if (self._shows_all and self._count < _MAX_EXPANDED) or self._members.outcomes[place] == ALLOWED:
             return True
         question = self._members.evaluation.request.questions[0]
         return not is_excluded and (place[0] in (question.entity, question.subject[:2]) or place in self._way)
@@ -140,8 +140,8 @@ class Steps:
             outcome=_verdict(self._members.outcome(formula)),
             is_excluded=is_excluded,
             evidence=[_evidence(one.formula) for one in shown if isinstance(one.formula, StoredFact)],
-            steps=[self._operand(one, level + 1) for one in ends[: self._most]],
-            left_out=max(0, len(ends) - self._most),
+            steps=[self._operand(one, level + 1) for one in ends[: self._max_steps]],
+            left_out=max(0, len(ends) - self._max_steps),
         )
 
     def of_rule(self, name: str, rule: RuleResult, *, is_excluded: bool = False) -> Step:

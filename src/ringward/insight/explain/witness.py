@@ -91,7 +91,7 @@ async def witness_of(members: Members, place: Place, *, read_all: bool = False) 
     # An exclusion may itself be kept from holding by facts, which the witness then needs too. So read everything
     # that counts, and prove the false members as well.
     await _read_everything(members, place)
-    (best, *_) = Search(members.read, Proof(members), most=1, rank=rank_of_proof).solve(place) or (None,)
+    (best, *_) = Search(members.read, Proof(members), max_sets=1, rank=rank_of_proof).solve(place) or (None,)
     if best is None or not await _is_enough(members, place, best):
         # As a last resort, all facts that were read: not minimal, but they are what the check was allowed with.
         best = frozenset(_all_facts(members))
@@ -119,7 +119,7 @@ async def read_proofs(members: Members, place: Place, *, read_all: bool = False)
         # No proof can exist before some path has reached a leaf that holds, so don't search yet.
         if frontier and not reaches_subject and len(members.read) + len(frontier) <= MAX_MEMBERS:
             continue
-        search = Search(members.read, Proof(members), most=1, rank=rank_of_proof)
+        search = Search(members.read, Proof(members), max_sets=1, rank=rank_of_proof)
         proofs = search.solve(place)
         # A proof through an unread member has at least the links that lead there, so it cannot be shorter.
         if not frontier or (proofs and not read_all and len(proofs[0]) <= min(links[one] for one in waiting)):

@@ -20,12 +20,12 @@ from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.base import Storage
 from ringward.storage.reads import PageRequest, TupleFilter
 
-_USUAL_TIME_LIMIT_MS = 120_000
+_DEFAULT_TIME_LIMIT_MS = 120_000
 _MAX_TIME_LIMIT_MS = 3_600_000
-_USUAL_EXAMPLES = 5
+_DEFAULT_EXAMPLES = 5
 _MAX_EXAMPLES = 1_000
 _PROGRESS_EVERY_S = 0.25
-_AT_ONCE = 2
+_MAX_CONCURRENT = 2
 
 
 class SchemaComparer:
@@ -37,7 +37,7 @@ class SchemaComparer:
     def __init__(self, storage: Storage, invoker: Invoker) -> None:
         self._storage = storage
         self._invoker = invoker
-        self._running = asyncio.Semaphore(_AT_ONCE)
+        self._running = asyncio.Semaphore(_MAX_CONCURRENT)
         self._tenants: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def compare(self, request: pb.CompareSchemaRequest) -> Responses:
@@ -50,18 +50,18 @@ class SchemaComparer:
             NotFound: The stored version does not exist.
             FailedPrecondition: The latest version was replaced meanwhile, so storing the draft would undo that change.
         """
-        for name, most in (("time_limit_ms", _MAX_TIME_LIMIT_MS), ("examples", _MAX_EXAMPLES)):
-            if getattr(request, name) > most:
-                raise InvalidRequest(f"{name}: expected at most {most}, got {getattr(request, name)}")
+        for name, maximum in (("time_limit_ms", _MAX_TIME_LIMIT_MS), ("examples", _MAX_EXAMPLES)):
+            if getattr(request, name) > maximum:
+                raise InvalidRequest(f"{name}: expected at most {maximum}, got {getattr(request, name)}")
         tenant = request.tenant_id
         resolver = self._invoker.resolver
-        limit_s = (request.time_limit_ms or _USUAL_TIME_LIMIT_MS) / 1000
+        limit_s = (request.time_limit_ms or _DEFAULT_TIME_LIMIT_MS) / 1000
         draft = await resolver.catalog.draft(request.schema)
         wanted = StateRequest(tenant, schema_version=request.schema_version)
         at = await resolver.resolve(wanted)
         data = TenantSnapshot(self._invoker.lookups.memory(at, CheckRequest(tenant, (), 0)), tenant, at.snapshot)
         affected = await asyncio.to_thread(AffectedMembers, at.plan, draft)
-        examples = request.examples or _USUAL_EXAMPLES
+        examples = request.examples or _DEFAULT_EXAMPLES
         comparison = SchemaComparison(data, at.plan, draft, affected=affected, examples=examples)
         token = encode_snap_token(at.snapshot, self._storage.mark)
         response = partial(pb.CompareSchemaResponse, snap_token=token, schema_version=at.state.schema_version)

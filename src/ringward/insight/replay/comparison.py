@@ -25,7 +25,10 @@ from ringward.proto.base.v1.base_pb2 import (
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 
 _METHOD = "/ringward.v1.Insight/Replay"
-_TOO_MUCH = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.OUT_OF_RANGE)  # the batch is too slow or too large
+_BATCH_TOO_LARGE = (
+    grpc.StatusCode.DEADLINE_EXCEEDED,
+    grpc.StatusCode.OUT_OF_RANGE,
+)  # the batch is too slow or too large
 
 
 class AccessChange(StrEnum):
@@ -156,7 +159,7 @@ class ReplayComparison:
             CallFailed: A call failed despite retries.
         """
         decisions = [check.decision for check in checks]
-        answers = self._answers_now(decisions)
+        answers = self._new_answers(decisions)
         batch = ReplayedBatch(checks)
         batch.counts.checks = len(checks)
         batch.counts.at_present = sum(answer.at_present for answer in answers)
@@ -168,7 +171,7 @@ class ReplayComparison:
             for place, (decision, answer) in enumerate(zip(decisions, answers, strict=True))
             if answer.at_present or not decision.can
         ]
-        former = dict(zip(unrepeatable, self._answers_then([decisions[p] for p in unrepeatable]), strict=True))
+        former = dict(zip(unrepeatable, self._baseline_answers([decisions[p] for p in unrepeatable]), strict=True))
         for place, (check, answer) in enumerate(zip(checks, answers, strict=True)):
             decision = check.decision
             then = former.get(place)
@@ -198,10 +201,10 @@ class ReplayComparison:
             # The node explains only answers that differ from ``can``, so pass the baseline that was really used.
             decision.can = flips[place].before
             decisions.append(decision)
-        for place, answer in zip(wanted, self._answers_now(decisions, explains=True), strict=True):
+        for place, answer in zip(wanted, self._new_answers(decisions, explains=True), strict=True):
             flips[place] = flips[place]._replace(reason=answer.sentence or answer.error)
 
-    def _answers_now(self, decisions: Sequence[pb.Decision], *, explains: bool = False) -> list[pb.ReplayedDecision]:
+    def _new_answers(self, decisions: Sequence[pb.Decision], *, explains: bool = False) -> list[pb.ReplayedDecision]:
         request = pb.ReplayRequest(schema=self._schema, decisions=decisions, explain=explains)
         # Without a text, the node would use each record's own version. An empty version selects the latest.
         if not self._schema:
@@ -209,7 +212,7 @@ class ReplayComparison:
                 decision.schema_version = ""
         return self._answers(self._asked, request)
 
-    def _answers_then(self, decisions: Sequence[pb.Decision]) -> list[pb.ReplayedDecision]:
+    def _baseline_answers(self, decisions: Sequence[pb.Decision]) -> list[pb.ReplayedDecision]:
         return self._answers(self._original, pb.ReplayRequest(decisions=decisions))
 
     def _answers(self, caller: RetryingCaller, request: pb.ReplayRequest) -> list[pb.ReplayedDecision]:
@@ -221,7 +224,7 @@ class ReplayComparison:
         try:
             return list(caller.call(_METHOD, request, pb.ReplayResponse).decisions)
         except CallFailed as error:
-            if error.code not in _TOO_MUCH or len(decisions) == 1:
+            if error.code not in _BATCH_TOO_LARGE or len(decisions) == 1:
                 raise
         middle = len(decisions) // 2
         found = []

@@ -19,9 +19,9 @@ from ringward.text.documents import UnusableFile
 from ringward.text.limits import parse_json
 from ringward.text.text_file import NO_TEXT, TextFile, is_text
 
-_AROUND = ("", "[", "]")  # the lines around the items of a JSON list with one item on each line
+_LIST_DELIMITERS = ("", "[", "]")  # the lines around the items of a JSON list with one item on each line
 _MAX_LINES = 10_000  # of one JSON value
-_MAX_IN_VAIN = 100  # a file without a record in so many lines is not a decision log
+_MAX_LINES_WITHOUT_RECORD = 100  # a file without a record in so many lines is not a decision log
 _MAX_NAMED = 20  # damaged lines, and other tenants, that are listed
 
 _TENANT = re.compile(r"[a-zA-Z0-9_\-@.:+]{1,128}")
@@ -124,7 +124,7 @@ class RecordReader:
                             break
                         damage = self._note_damage(f"{file.place}:{line}", str(error))
                         first_damage = first_damage or damage
-                        if not has_records and line > _MAX_IN_VAIN:
+                        if not has_records and line > _MAX_LINES_WITHOUT_RECORD:
                             break
                         continue
                     has_records = True
@@ -173,7 +173,7 @@ def _values(lines: Iterator[str]) -> Iterator[tuple[int, str, bool]]:
             begins = number
             # The value ends at the closing brace with the same indentation.
             end = line.rstrip().replace("{", "}")
-        elif content not in _AROUND and content != ERASED_RECORD:
+        elif content not in _LIST_DELIMITERS and content != ERASED_RECORD:
             yield number, content, not line.endswith(("\n", "\r"))
     if spread:
         yield begins, "".join(spread), True

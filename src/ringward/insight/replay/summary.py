@@ -13,7 +13,7 @@ from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED, CHECK_RESULT_D
 MAX_LISTED = 2_000
 """How many questions are listed for each permission and change; further ones are only counted."""
 
-_MAX_IN_ALL = 50_000  # listed questions, of about 1 KB each; beyond these, a group lists only its ``_FIRST``
+_MAX_LISTED_TOTAL = 50_000  # listed questions, of about 1 KB each; beyond these, a group lists only its ``_FIRST``
 _FIRST = 20
 
 _ORDER = [*AccessChange]
@@ -157,7 +157,7 @@ class ReplaySummary:
 
     def _has_room(self, group: FlipGroup) -> bool:
         count = len(group.listed)
-        return count < _FIRST or (count < MAX_LISTED and self.listed < _MAX_IN_ALL)
+        return count < _FIRST or (count < MAX_LISTED and self.listed < _MAX_LISTED_TOTAL)
 
     def _add_flip(self, flip: Flip) -> Flip:
         group = self.groups.setdefault(_key_of(flip.check, flip.change), FlipGroup())

@@ -18,7 +18,7 @@ from ringward.telemetry.spans import current_span
 
 ReadLag = Callable[[], Awaitable[float | None]]
 
-LOOK_EVERY_S = 5.0
+POLL_EVERY_S = 5.0
 LAG_BOUNDS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
 _LAG_EVERY_S = 0.1
 
@@ -50,16 +50,16 @@ class Measurements:
         Args:
             read_lag: Reads the lag of the replica, if there can be one.
         """
-        async with kept_running(partial(measure_lags, self.lags_s), partial(self._look_now_and_then, health, read_lag)):
+        async with kept_running(partial(measure_lags, self.lags_s), partial(self._poll, health, read_lag)):
             yield
 
-    async def _look_now_and_then(self, health: Health, read_lag: ReadLag | None) -> None:
+    async def _poll(self, health: Health, read_lag: ReadLag | None) -> None:
         """Poll the health and the replica's lag, so that their metrics stay current even if nothing probes the node."""
         while True:
             await health.standing()
             if read_lag is not None:
-                self.replica_lag_s = await _known(read_lag)
-            await asyncio.sleep(LOOK_EVERY_S)
+                self.replica_lag_s = await _lag_or_none(read_lag)
+            await asyncio.sleep(POLL_EVERY_S)
 
 
 async def measure_lags(lags_s: Histogram) -> None:
@@ -70,7 +70,7 @@ async def measure_lags(lags_s: Histogram) -> None:
         lags_s.observe(max(0.0, time.perf_counter() - due_s))
 
 
-async def _known(read_lag: ReadLag) -> float | None:
+async def _lag_or_none(read_lag: ReadLag) -> float | None:
     """Return the replica's lag, or None if reading it fails; the health check reports outages."""
     try:
         return await read_lag()
