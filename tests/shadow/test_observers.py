@@ -56,9 +56,9 @@ def test_no_goaway_is_sent_in_the_middle_of_a_frame() -> None:
     observer = Http2Observer(Recorder())
     settings = frame(SETTINGS, 0, 0, b"")
     observer.server_sent(settings + settings[:4])
-    assert observer.farewell() is None
+    assert observer.goaway() is None
     observer.server_sent(settings[4:])
-    assert observer.farewell()
+    assert observer.goaway()
 
 
 @given(st.lists(st.binary(max_size=50), min_size=1, max_size=5), st.integers(1, 200))

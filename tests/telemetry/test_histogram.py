@@ -39,5 +39,5 @@ def test_of_the_exemplars_of_one_bound_the_newest_is_kept() -> None:
     histogram = Histogram((1, 2))
     older, newer, other = Exemplar("a", 0.1, 1.0), Exemplar("b", 0.9, 2.0), Exemplar("c", 7.0, 3.0)
     for exemplar in (older, newer, other):
-        histogram.illustrate(exemplar)
+        histogram.add_exemplar(exemplar)
     assert histogram.exemplars == {0: newer, 2: other}

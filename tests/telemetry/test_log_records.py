@@ -111,9 +111,9 @@ def test_a_tap_buffers_events_until_a_consumer_attaches() -> None:
     tap = LogTap()
     taken: list[Any] = []
     tap({"event": "first"})
-    tap.flow_into(taken.append)
+    tap.connect(taken.append)
     tap({"event": "second"})
-    tap.dry_up()
+    tap.disconnect()
     tap({"event": "third"})
     assert [event["event"] for event in taken] == ["first", "second"]
 
@@ -123,5 +123,5 @@ def test_a_tap_without_a_consumer_keeps_only_the_newest_events() -> None:
     for number in range(5_000):
         tap({"number": number})
     taken: list[Any] = []
-    tap.flow_into(taken.append)
+    tap.connect(taken.append)
     assert [event["number"] for event in taken] == list(range(4_000, 5_000))

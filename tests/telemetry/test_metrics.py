@@ -58,7 +58,7 @@ async def test_openmetrics_exemplars_are_attached_to_their_bucket() -> None:
     metrics, histogram = Metrics(), Histogram((0.5, 2))
     metrics.histogram("ringward_wait_seconds", "Wait.", lambda: histogram)
     histogram.observe(1.0)
-    histogram.illustrate(Exemplar("4bf92f3577b34da6a3ce929d0e0e4736", 1.0, 1234.5))
+    histogram.add_exemplar(Exemplar("4bf92f3577b34da6a3ce929d0e0e4736", 1.0, 1234.5))
     text, media_type = await metrics.text(OPENMETRICS)
     assert media_type.startswith("application/openmetrics-text")
     families = openmetrics(text.decode())  # type: ignore[no-untyped-call]  # as it comes

@@ -33,7 +33,7 @@ class RetryingCaller:
 
     def __init__(self, node: NodeClient, *, waits_for: frozenset[grpc.StatusCode] = TRANSIENT) -> None:
         self._node = node
-        self._waits_for = waits_for
+        self._retried_codes = waits_for
         self._stopped = Event()
 
     def call(self, method: str, request: Message, response: type[_M]) -> _M:
@@ -49,7 +49,7 @@ class RetryingCaller:
             is_large = error.code is grpc.StatusCode.RESOURCE_EXHAUSTED and request.ByteSize() > _LARGE_BYTES
             if (is_large and error.retry_after_s is None) or isinstance(error, TooLarge):
                 raise CallFailed(str(error), grpc.StatusCode.OUT_OF_RANGE, error.reason) from error
-            return PAUSES_S[retries] if error.code in self._waits_for and retries < len(PAUSES_S) else None
+            return PAUSES_S[retries] if error.code in self._retried_codes and retries < len(PAUSES_S) else None
 
         return cast("_M", self._node.run(retried(Call(method, request, response), policy), self._stopped.wait))
 

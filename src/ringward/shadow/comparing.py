@@ -86,7 +86,7 @@ class CallComparer:
         self._explaining = asyncio.Lock()
         self._unexplained = 0
         self._threads = ThreadPoolExecutor(_THREADS)
-        self._places = asyncio.Semaphore(_MAX_AT_ONCE)
+        self._slots = asyncio.Semaphore(_MAX_AT_ONCE)
 
     async def run(self, items: AsyncIterator[Any]) -> None:
         """Compare the observed calls in ``items``, and add the relay's counts in it to the report.
@@ -102,7 +102,7 @@ class CallComparer:
                     for reason, count in item["skipped"].items():
                         self.report.skip(reason, count)
                     continue
-                await self._places.acquire()
+                await self._slots.acquire()
                 task = group.create_task(self._compare(ObservedCall(*item)))
                 running.add(task)
                 task.add_done_callback(running.discard)
@@ -125,7 +125,7 @@ class CallComparer:
         except Exception as error:  # one odd answer must not end the comparison
             self.report.skip(f"an answer that cannot be understood ({type(error).__name__})")
         finally:
-            self._places.release()
+            self._slots.release()
 
     async def _settle(self, call: ComparableCall) -> None:
         """Compare one call and count the outcome, or raise _NotCompared."""

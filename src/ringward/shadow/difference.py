@@ -45,7 +45,7 @@ from ringward.shadow.known_differences import (
     known_refusal,
 )
 from ringward.shadow.report import AnswerDifference
-from ringward.shadow.scenario import StoredAround, read_around, validation_file, what_differs
+from ringward.shadow.scenario import StoredAround, describe_stored_difference, read_around, validation_file
 from ringward.shadow.system import ComparedSystem, CoveredIds
 from ringward.shadow.token_filter import is_ringward_token
 
@@ -75,8 +75,8 @@ def difference_of(call: ComparableCall, first: SystemAnswer, second: SystemAnswe
     verdict = next(iter(disputed.values()), None)
     return AnswerDifference(
         question=_title(call, disputed),
-        primary=_said(first, verdict),
-        second=_said(second, None if verdict is None else not verdict),
+        primary=_describe_answer(first, verdict),
+        second=_describe_answer(second, None if verdict is None else not verdict),
         cause=cause,
     )
 
@@ -111,7 +111,7 @@ class DifferenceExplainer:
                 read_around(self._first.client_for(call), list(disputed), version=version),
                 read_around(self._second.client_for(call), list(disputed), version=version),
             )
-            cause = what_differs(*stored, name=self._second.name)
+            cause = describe_stored_difference(*stored, name=self._second.name)
             # Only equal schemas and data leave the systems' own behaviour as the cause.
             if not cause:
                 if known := self._known_by_data(call, stored, disputed):
@@ -316,7 +316,7 @@ def _title(call: ComparableCall, disputed: Mapping[RelationTuple, bool]) -> str:
     return f"{call.rpc.rpartition('/')[2]} of {getattr(request, 'entity_type', '') or request.entity.type}"
 
 
-def _said(answer: SystemAnswer, verdict: bool | None = None) -> str:
+def _describe_answer(answer: SystemAnswer, verdict: bool | None = None) -> str:
     if isinstance(answer, CallFailure):
         return f"refused ({answer.text or answer.code.name})"
     return "answered" if verdict is None else _WORDS[verdict]

@@ -35,7 +35,7 @@ class Http1Observer:
         """Parse the server's next bytes, letting the errors of httptools through."""
         self._responses.read(data)
 
-    def farewell(self) -> bytes:
+    def goaway(self) -> bytes:
         """Return no bytes, since HTTP/1.1 has nothing like GOAWAY."""
         return b""
 

@@ -88,7 +88,7 @@ class Http2Observer:
                 else:
                     self._end(frame.stream)
 
-    def farewell(self) -> bytes | None:
+    def goaway(self) -> bytes | None:
         """Return the frame that stops the client from starting new calls, or None if it cannot be sent now."""
         return _GO_AWAY if self._server.is_between_frames else None
 

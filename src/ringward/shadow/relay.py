@@ -21,13 +21,13 @@ _log = logging.getLogger(__name__)
 
 _CAN_SHARE = hasattr(socket, "SO_REUSEPORT") or None
 _TLS_HANDSHAKE = 0x16
-_TELLING_BYTES = 4  # the client's first bytes, which identify the protocol; every request is at least this long
+_SNIFF_BYTES = 4  # the client's first bytes, which identify the protocol; every request is at least this long
 
 _GRACE_S = 10.0
-_LOOK_AGAIN_S = 0.05
+_POLL_S = 0.05
 _PORTS_KEPT = 250
-_MAX_RETURNED = 5
-_ON_THE_WAY_S = 0.5  # allows for calls that a client started before it received GOAWAY
+_MAX_LOOPED = 5
+_IN_FLIGHT_S = 0.5  # allows for calls that a client started before it received GOAWAY
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ class _ConnectionObserver(Protocol):
 
     def server_sent(self, data: bytes) -> None: ...
 
-    def farewell(self) -> bytes | None:
+    def goaway(self) -> bytes | None:
         """Return the bytes, possibly none, that stop the client from starting calls; None if they must wait."""
         ...
 
@@ -85,9 +85,9 @@ class Relay:
         self._connections: set[_RelayedConnection] = set()
         self._is_ending = False
         self._is_reachable = True
-        self._has_told_of_tls = False
+        self._has_warned_of_tls = False
         self._own_ports: deque[int] = deque(maxlen=_PORTS_KEPT)  # local ports of recent connections to the target
-        self._returned = 0
+        self._looped = 0
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[int]:
@@ -109,7 +109,7 @@ class Relay:
                 self._connections.add(connection)
                 connection.closed.add_done_callback(lambda _: self._connections.discard(connection))
                 connection.opening = group.create_task(self._open(connection))
-                connection.opening.add_done_callback(connection.end_has_closed)
+                connection.opening.add_done_callback(connection.on_side_closed)
 
             def accept() -> _End:
                 return _RelayedConnection(self._observer_for, begin, self._queue).client
@@ -126,10 +126,10 @@ class Relay:
 
     async def _open(self, connection: _RelayedConnection) -> None:
         route = self._route
-        if self._returned >= _MAX_RETURNED:
+        if self._looped >= _MAX_LOOPED:
             # The relay seems to be its own target. If this client is one of its own connections, give that time
             # to record its port.
-            await asyncio.sleep(_LOOK_AGAIN_S)
+            await asyncio.sleep(_POLL_S)
             if self._leads_back(connection.client.port):
                 connection.client.close()
                 return
@@ -159,20 +159,20 @@ class Relay:
         port, so one match is not enough.
         """
         if client_port not in self._own_ports:
-            self._returned = max(self._returned - 1, 0)
+            self._looped = max(self._looped - 1, 0)
             return False
-        self._returned += 1
-        if self._returned == _MAX_RETURNED:
+        self._looped += 1
+        if self._looped == _MAX_LOOPED:
             _log.error(f"{self._route.target} leads back to this command; name the primary by an address of its own")
-        return self._returned >= _MAX_RETURNED
+        return self._looped >= _MAX_LOOPED
 
     def _observer_for(self, begin: bytes) -> _ConnectionObserver | None:
         """Return the observer for the protocol of a client's first bytes, or None if they are encrypted."""
         if begin[0] != _TLS_HANDSHAKE:
             return Http2Observer(self._queue) if PREFACE.startswith(begin) else Http1Observer(self._queue)
         self._queue.skipped["encrypted connections"] += 1
-        if not self._has_told_of_tls:
-            self._has_told_of_tls = True
+        if not self._has_warned_of_tls:
+            self._has_warned_of_tls = True
             _log.warning(
                 f"calls on port {self._route.port} are encrypted, so they are passed on and not compared; "
                 "--grpc-tls-cert-path or --http-tls-cert-path makes it possible"
@@ -186,7 +186,7 @@ class Relay:
         while any(connection.client.is_open for connection in self._connections) and loop.time() < end:
             for connection in tuple(self._connections):
                 connection.end()
-            await asyncio.sleep(_LOOK_AGAIN_S)
+            await asyncio.sleep(_POLL_S)
         self._is_ending = True
         left = tuple(self._connections)
         for connection in left:
@@ -225,9 +225,9 @@ class _RelayedConnection:
         queue: ComparisonQueue,
     ) -> None:
         self.client = _End(
-            lambda data: self._read_later(data, is_from_client=True), self.end_has_closed, made=lambda: begin(self)
+            lambda data: self._read_later(data, is_from_client=True), self.on_side_closed, made=lambda: begin(self)
         )
-        self.server = _End(lambda data: self._read_later(data, is_from_client=False), self.end_has_closed)
+        self.server = _End(lambda data: self._read_later(data, is_from_client=False), self.on_side_closed)
         self.client.other = self.server
         self.server.other = self.client
         self.closed = asyncio.get_running_loop().create_future()
@@ -246,7 +246,7 @@ class _RelayedConnection:
         self.client.abort()
         self.server.abort()
 
-    def end_has_closed(self, _: object = None) -> None:
+    def on_side_closed(self, _: object = None) -> None:
         """Complete ``closed`` if neither side is open or opening any more."""
         is_opening = self.opening is not None and not self.opening.done()
         if not (is_opening or self.client.is_open or self.server.is_open or self.closed.done()):
@@ -259,11 +259,11 @@ class _RelayedConnection:
             return
         now = asyncio.get_running_loop().time()
         if self._close_from is None:
-            farewell = self._observer.farewell()
-            if farewell is None:
+            goaway = self._observer.goaway()
+            if goaway is None:
                 return
-            self.client.write(farewell)
-            self._close_from = now + (_ON_THE_WAY_S if farewell else 0)
+            self.client.write(goaway)
+            self._close_from = now + (_IN_FLIGHT_S if goaway else 0)
         if now >= self._close_from and self._observer.is_idle:
             self.client.close()
 
@@ -288,8 +288,8 @@ class _RelayedConnection:
     def _choose_observer(self, data: bytes, is_from_client: bool) -> None:
         """Buffer both directions until the client's bytes identify the protocol, then replay them to its observer."""
         self._early.append((data, is_from_client))
-        begin = b"".join(piece for piece, is_clients in self._early if is_clients)[:_TELLING_BYTES]
-        if len(begin) < _TELLING_BYTES:
+        begin = b"".join(piece for piece, is_clients in self._early if is_clients)[:_SNIFF_BYTES]
+        if len(begin) < _SNIFF_BYTES:
             return
         early = self._early
         self._early = []

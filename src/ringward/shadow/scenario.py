@@ -30,7 +30,7 @@ MAX_STORED = 5000
 """Reading around a question stops at this many relationships and attributes."""
 
 _PAGE_SIZE = 1000
-_MAX_TOLD = 3
+_MAX_LISTED = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +91,7 @@ def _admitted(definition: base_pb2.SchemaDefinition, stored: Collection[Stored])
             yield item
 
 
-def what_differs(first: StoredAround, second: StoredAround, *, name: str) -> str:
+def describe_stored_difference(first: StoredAround, second: StoredAround, *, name: str) -> str:
     """Describe how the second system's schema or data differs from the first's, or return "" if it does not."""
     changes = changes_between(first.schema, second.schema)
     if changes:
@@ -152,7 +152,7 @@ def _stored_of(
         return
     subjects = [base_pb2.SubjectFilter(type=type_, ids=sorted(ids)) for type_, ids in asked.items()]
     subjects += [
-        base_pb2.SubjectFilter(type=name) for name, other in schema.entity_definitions.items() if _leads_on(other)
+        base_pb2.SubjectFilter(type=name) for name, other in schema.entity_definitions.items() if _has_members(other)
     ]
     for subject in subjects:
         request = pb.RelationshipReadRequest(
@@ -174,7 +174,7 @@ def _stored_of(
             yield from map(attribute_from_proto, values.attributes)
 
 
-def _leads_on(definition: base_pb2.EntityDefinition) -> bool:
+def _has_members(definition: base_pb2.EntityDefinition) -> bool:
     return bool(definition.relations or definition.permissions or definition.attributes)
 
 
@@ -196,8 +196,8 @@ def _text_of(item: Stored) -> str:
 
 
 def _some(texts: Sequence[str]) -> str:
-    more = f" and {len(texts) - _MAX_TOLD} more" if len(texts) > _MAX_TOLD else ""
-    return ", ".join(texts[:_MAX_TOLD]) + more
+    more = f" and {len(texts) - _MAX_LISTED} more" if len(texts) > _MAX_LISTED else ""
+    return ", ".join(texts[:_MAX_LISTED]) + more
 
 
 def _quoted(text: str) -> str:

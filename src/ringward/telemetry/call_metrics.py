@@ -75,7 +75,7 @@ class RpcCalls:
         if self._span is not None:
             span = self._span()
             if span is not None:
-                self.durations_s.illustrate(Exemplar(span.trace_id, taken_s, time.time()))
+                self.durations_s.add_exemplar(Exemplar(span.trace_id, taken_s, time.time()))
 
 
 @dataclass(slots=True)

@@ -137,7 +137,7 @@ class ExportQueue(Generic[T]):
         self._not_before_s = 0.0
         self._trouble = _Trouble.NONE
         self._troubled_since_s = 0.0
-        self._has_told_of_rejected = False
+        self._has_logged_rejection = False
 
     def __repr__(self) -> str:
         return f"<ExportQueue {self._what} {self.counts}>"
@@ -179,9 +179,9 @@ class ExportQueue(Generic[T]):
         try:
             is_over = False
             while not is_over:
-                await _until(self._enough, self._settings.linger_s)
+                await _wait_for(self._enough, self._settings.linger_s)
                 self._enough.clear()
-                await self._send_what_waits()
+                await self._send_waiting()
                 # Tested last, so that a node that stops at once still sends what it has.
                 is_over = self._ending.is_set()
         finally:
@@ -194,15 +194,15 @@ class ExportQueue(Generic[T]):
         """Send what is left, for a bounded time; the caller then cancels ``run``."""
         self._ending.set()
         self._enough.set()
-        await _until(self._is_done, self._settings.last_words_s)
+        await _wait_for(self._is_done, self._settings.last_words_s)
 
-    async def _send_what_waits(self) -> None:
+    async def _send_waiting(self) -> None:
         while self._waiting:
             items = min(len(self._waiting), self._settings.max_per_batch)
             batch = [self._waiting.popleft() for _ in range(items)]
             self._has_room.set()
             self._sending = items
-            is_delivered = await self._delivered(batch)
+            is_delivered = await self._deliver(batch)
             self._sending = 0
             if not is_delivered and self._ending.is_set():
                 return
@@ -210,24 +210,24 @@ class ExportQueue(Generic[T]):
             if len(self._waiting) < self._settings.max_per_batch and not self._ending.is_set():
                 return
 
-    async def _delivered(self, batch: Sequence[T]) -> bool:
+    async def _deliver(self, batch: Sequence[T]) -> bool:
         """Send a batch with retries, and return whether it was accepted."""
         for _ in range(self._settings.max_tries):
-            await _until(self._ending, self._not_before_s - self._loop.time())
-            outcome = await self._outcome_of(batch)
+            await _wait_for(self._ending, self._not_before_s - self._loop.time())
+            outcome = await self._try_send(batch)
             if not isinstance(outcome, NotTaken):
-                self._accepted(batch, outcome)
+                self._on_accepted(batch, outcome)
                 return True
-            self._was_not_taken(str(outcome))
+            self._log_failure(str(outcome))
             if not outcome.may_come_again:
                 break
-            self._put_off(outcome.retry_after_s)
+            self._back_off(outcome.retry_after_s)
             if self._ending.is_set():
                 break
         self._lost += len(batch)
         return False
 
-    async def _outcome_of(self, batch: Sequence[T]) -> RejectedItems | NotTaken | None:
+    async def _try_send(self, batch: Sequence[T]) -> RejectedItems | NotTaken | None:
         try:
             async with asyncio.timeout(self._settings.patience_s):
                 return await self._send(batch)
@@ -239,40 +239,40 @@ class ExportQueue(Generic[T]):
             log.exception(f"{self._noun} could not be encoded", signal=self._what, exc_info=error)
             return NotTaken("it could not be encoded", may_come_again=False)
 
-    def _put_off(self, asked_s: float | None) -> None:
+    def _back_off(self, asked_s: float | None) -> None:
         """Back off before the next attempt, of this batch or the next, for longer if the collector asks for it."""
         pause_s = self._pause_s * random.uniform(0.75, 1.25)  # noqa: S311 - so that nodes do not retry in step
         asked_s = min(asked_s or 0.0, self._settings.longest_asked_pause_s)
         self._not_before_s = self._loop.time() + max(pause_s, asked_s)
         self._pause_s = min(2 * self._pause_s, self._settings.longest_pause_s)
 
-    def _accepted(self, batch: Sequence[T], rejected: RejectedItems | None) -> None:
+    def _on_accepted(self, batch: Sequence[T], rejected: RejectedItems | None) -> None:
         lost = min(rejected.items, len(batch)) if rejected else 0
         self._sent += len(batch) - lost
         self._pause_s = self._settings.first_pause_s
-        self._was_taken()
+        self._log_success()
         if rejected:
             self._lost += lost
             # Rejected items have their own warning, and must not look like an overflow in _was_taken.
             self._lost_before += lost
-            self._was_rejected(rejected)
+            self._log_rejection(rejected)
 
-    def _was_not_taken(self, reason: str) -> None:
+    def _log_failure(self, reason: str) -> None:
         if self._trouble is not _Trouble.REFUSED:
-            self._troubled(_Trouble.REFUSED, f"{self._noun} cannot be sent", reason=reason)
+            self._report_trouble(_Trouble.REFUSED, f"{self._noun} cannot be sent", reason=reason)
 
-    def _was_rejected(self, rejected: RejectedItems) -> None:
-        if not self._has_told_of_rejected:
-            self._has_told_of_rejected = True
+    def _log_rejection(self, rejected: RejectedItems) -> None:
+        if not self._has_logged_rejection:
+            self._has_logged_rejection = True
             facts = {"signal": self._what, "to": self._place, "reason": rejected.reason, "items": rejected.items}
             log.warning(f"the collector rejects some of the {self._noun}", **facts)
 
-    def _was_taken(self) -> None:
+    def _log_success(self) -> None:
         lost = self._lost - self._lost_before
         self._lost_before = self._lost
         # Losses without a failed attempt can only come from a full queue.
         if self._trouble is _Trouble.NONE and lost:
-            self._troubled(_Trouble.FLOODED, f"more {self._noun} comes than can be sent", lost=lost)
+            self._report_trouble(_Trouble.FLOODED, f"more {self._noun} comes than can be sent", lost=lost)
         elif self._trouble is _Trouble.REFUSED or (self._trouble is _Trouble.FLOODED and not lost):
             took_s = round(self._loop.time() - self._troubled_since_s, 1)
             log.info(
@@ -280,7 +280,7 @@ class ExportQueue(Generic[T]):
             )
             self._trouble = _Trouble.NONE
 
-    def _troubled(self, trouble: _Trouble, event: str, **facts: object) -> None:
+    def _report_trouble(self, trouble: _Trouble, event: str, **facts: object) -> None:
         if self._trouble is _Trouble.NONE:
             self._troubled_since_s = self._loop.time()
         self._trouble = trouble
@@ -293,7 +293,7 @@ class _Trouble(Enum):
     FLOODED = "flooded"
 
 
-async def _until(event: asyncio.Event, max_s: float) -> None:
+async def _wait_for(event: asyncio.Event, max_s: float) -> None:
     """Wait until the event is set, for ``max_s`` at most."""
     if max_s <= 0:
         return

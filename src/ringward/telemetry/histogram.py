@@ -59,6 +59,6 @@ class Histogram:
         self._counts[bisect_left(self.bounds, value)] += times
         self.sum += value * times
 
-    def illustrate(self, exemplar: Exemplar) -> None:
+    def add_exemplar(self, exemplar: Exemplar) -> None:
         """Keep an exemplar for the bucket of a value that was observed."""
         self.exemplars[bisect_left(self.bounds, exemplar.value)] = exemplar

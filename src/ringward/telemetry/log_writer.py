@@ -40,10 +40,10 @@ class LogWriter(io.TextIOBase):
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0  # includes the text that is being written
         self._changed = Condition()
-        self._is_over = False
+        self._is_closed = False
         self._is_torn = False  # the last write failed in the middle of a line
-        self._lost_and_told = 0
-        self._thread = Thread(target=self._pour, name=f"output {descriptor}", daemon=True)
+        self._lost_and_reported = 0
+        self._thread = Thread(target=self._write_loop, name=f"output {descriptor}", daemon=True)
         self._thread.start()
 
     def __repr__(self) -> str:
@@ -78,7 +78,7 @@ class LogWriter(io.TextIOBase):
         """Queue a text without blocking, or drop it if the queue is full."""
         content = text.encode("utf-8", "backslashreplace")
         with self._changed:
-            if self._is_over or self._waiting_bytes + len(content) > self._max_waiting_bytes:
+            if self._is_closed or self._waiting_bytes + len(content) > self._max_waiting_bytes:
                 self.lines_lost += _lines_in(content)
             elif content:
                 self._waiting.append(content)
@@ -92,28 +92,28 @@ class LogWriter(io.TextIOBase):
     def close(self) -> None:
         """Stop accepting text, and wait up to a second for the rest to be written."""
         with self._changed:
-            self._is_over = True
+            self._is_closed = True
             self._changed.notify_all()
         self._thread.join(_CLOSING_S)
 
-    def _pour(self) -> None:
+    def _write_loop(self) -> None:
         while content := self._next():
-            is_written = self._put(content)
+            is_written = self._write_all(content)
             with self._changed:
                 self._waiting_bytes -= len(content)
                 self.lines_lost += 0 if is_written else _lines_in(content)
-                lost = self.lines_lost - self._lost_and_told
+                lost = self.lines_lost - self._lost_and_reported
             if is_written and lost:
-                self._lost_and_told += lost
+                self._lost_and_reported += lost
                 structlog.get_logger(__name__).warning("log lines were lost: they could not be written", lines=lost)
 
     def _next(self) -> bytes:
         """Wait for the next text to write, and return no bytes once the stream is closed and drained."""
         with self._changed:
-            self._changed.wait_for(lambda: self._waiting or self._is_over)
+            self._changed.wait_for(lambda: self._waiting or self._is_closed)
             return self._waiting.popleft() if self._waiting else b""
 
-    def _put(self, content: bytes) -> bool:
+    def _write_all(self, content: bytes) -> bool:
         """Write all of the content, however long that takes, and return False on an error."""
         # End a torn line first, so that it does not spoil this one too.
         rest = memoryview(b"\n" + content if self._is_torn else content)

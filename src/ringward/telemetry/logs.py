@@ -53,13 +53,13 @@ class LogTap:
         """Pass on an event, from any thread."""
         self._receive(event)
 
-    def flow_into(self, receive: Callable[[EventDict], None]) -> None:
+    def connect(self, receive: Callable[[EventDict], None]) -> None:
         """Call the receiver with the events kept so far, and then with each new one."""
         while self._kept:
             receive(self._kept.popleft())
         self._receive = receive
 
-    def dry_up(self) -> None:
+    def disconnect(self) -> None:
         """Drop all further events."""
         self._receive = lambda _: None
 
@@ -83,7 +83,7 @@ def configure_logs(
     """
     target = stream or sys.stderr
     shared: list[Processor] = [
-        name_the_call,
+        add_call_ids,
         structlog.stdlib.add_log_level,
         structlog.processors.TimeStamper(fmt="iso", utc=True),
         mask_secrets,
@@ -102,7 +102,7 @@ def configure_logs(
     _route_libraries(level, shared, ending, target)
 
 
-def name_the_call(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+def add_call_ids(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
     """Add the current call's request id to an event, and its trace and span ids if it is traced."""
     call = current_call()
     if call is not None and call.request_id:

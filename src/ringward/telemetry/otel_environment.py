@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Mapping, MutableMapping
 from typing import NamedTuple
 
-_MOST = 2**31 - 1
+_MAX_VALUE = 2**31 - 1
 _DEFAULT_TIMEOUT_MS = 10_000
 
 
@@ -30,16 +30,16 @@ def one_of(*choices: str) -> ValueRule:
     return ValueRule(f"one of {', '.join(choices)}", lambda text: text.lower() in choices)
 
 
-def number(least: int, most: int = _MOST, *, is_whole: bool = False) -> ValueRule:
+def number(minimum: int, maximum: int = _MAX_VALUE, *, is_whole: bool = False) -> ValueRule:
     """Return a rule that accepts the numbers of an inclusive range."""
 
     def accepts(text: str) -> bool:
         try:
-            return least <= (int(text) if is_whole else float(text)) <= most
+            return minimum <= (int(text) if is_whole else float(text)) <= maximum
         except ValueError:
             return False
 
-    return ValueRule(f"a {'whole ' if is_whole else ''}number from {least} to {most}", accepts)
+    return ValueRule(f"a {'whole ' if is_whole else ''}number from {minimum} to {maximum}", accepts)
 
 
 _OTLP = "EXPORTER_OTLP(_TRACES|_METRICS|_LOGS)?"
@@ -90,7 +90,7 @@ class OtelEnvironment:
 
         Zero means the longest timeout. Values below 1000 are seconds already, as in Python's SDK.
         """
-        value = float(self.text(name) or _DEFAULT_TIMEOUT_MS) or _MOST
+        value = float(self.text(name) or _DEFAULT_TIMEOUT_MS) or _MAX_VALUE
         return value if value < 1000 else value / 1000
 
 

@@ -94,11 +94,11 @@ async def log_pipeline(settings: LogSettings, release: str, tap: LogTap) -> Asyn
             processor.on_emit(record)
 
     async with _flushed_at_exit(counted, partial(in_daemon_thread, processor.shutdown)):
-        tap.flow_into(export)
+        tap.connect(export)
         try:
             yield counted
         finally:
-            tap.dry_up()
+            tap.disconnect()
 
 
 @asynccontextmanager

@@ -84,7 +84,7 @@ def read_state(node: NodeClient, bundle_names: Sequence[str] = ()) -> TenantStat
     else:
         # Permify and older releases lack the Backup service.
         tenant = next((each for each in registered_tenants(node) if each.id == node.tenant), None)
-        snap_token, versions = _read_by_contract(node)
+        snap_token, versions = _read_by_base_api(node)
         if versions:
             gaps = {Omission.SCHEMA_LAYOUT} if snap_token else {Omission.SCHEMA_LAYOUT, Omission.SNAPSHOT}
     bundles = None if bundle_names else _list_bundles(node)
@@ -109,7 +109,7 @@ def _read_head(node: NodeClient) -> BackupReadTenantResponse | None:
     return None
 
 
-def _read_by_contract(node: NodeClient) -> tuple[str, Sequence[SchemaRecord]]:
+def _read_by_base_api(node: NodeClient) -> tuple[str, Sequence[SchemaRecord]]:
     """Return a snap token and the schema versions, using only ``base.v1``.
 
     The versions are read after the token, so that every row has a version that admits it.

@@ -151,7 +151,7 @@ class TableFile(FileReader):
         # A cell \N among tabs marks the text format of COPY, which escapes with backslashes and does not quote.
         if layout.delimiter == "\t" and any(_NULL in line.rstrip("\r\n").split("\t") for line in head):
             layout = replace(layout, is_escaped=True)
-        return layout, self._noting_the_last(chain(head, text))
+        return layout, self._tracking_last_line(chain(head, text))
 
     def _record_shape(self, layout: _TableLayout) -> None:
         shape = self._context.shape
@@ -161,7 +161,7 @@ class TableFile(FileReader):
             shape.columns.update(map(column_name, layout.columns))
             shape.has_times |= layout.mapper.has_times
 
-    def _noting_the_last(self, lines: Iterable[str]) -> Iterator[str]:
+    def _tracking_last_line(self, lines: Iterable[str]) -> Iterator[str]:
         for line in lines:
             self._last_line = line
             yield line
@@ -265,7 +265,7 @@ class TableFile(FileReader):
                         return replace(layout, mapped_names=frozenset())
                     return layout
         # Without a header, the file may still have one item per line in the text form.
-        if not options.templates and _is_stored(next(filter(str.strip, head), "").strip()):
+        if not options.templates and _is_item_text(next(filter(str.strip, head), "").strip()):
             return self._layout_of(_NO_DELIMITER, ["relationship"], first)
         delimiter = max(delimiters, key=lambda each: len(tops[each]))
         return self._layout_of(delimiter, tops[delimiter], first)  # raises, naming what the likeliest header lacks
@@ -302,7 +302,7 @@ def _first_rows(head: Sequence[str], delimiter: str) -> list[tuple[int, list[str
     return [(reader.line_num, [cell.strip() for cell in cells]) for cells in reader if any(map(str.strip, cells))]
 
 
-def _is_stored(text: str) -> bool:
+def _is_item_text(text: str) -> bool:
     try:
         parse_limited_item(text)
     except InvalidRequest:

@@ -174,7 +174,7 @@ class Mirror:
             mirror = self._tenants[tenant]
             mirror.update_definitions(snapshot, definitions.get(tenant, ""), names.get(tenant))
             if tenant in changed:
-                mirror.take_over_changes(snapshot, self._moment)
+                mirror.apply_changes(snapshot, self._moment)
         # Save the moment before the copy. If the copy is interrupted, the next run still applies the changes to the
         # rows that were copied.
         self._moment = snapshot.moment
@@ -291,7 +291,7 @@ class TenantMirror:
             _log.warning(f"tenant {self.tenant!r} is left out: no call accepts its id")
         self._definitions = definitions
 
-    def take_over_changes(self, snapshot: PermifySnapshot, since: str) -> None:
+    def apply_changes(self, snapshot: PermifySnapshot, since: str) -> None:
         """Apply the deletions and writes that Permify has made since an earlier moment."""
         if self._rules is None:
             return
