@@ -65,17 +65,17 @@ class StatementBatcher(Generic[Q, A]):
         self._is_leader_waiting = False
         self._at_once = at_once
         self._max_size = most
-        self._gathered: list[_BatchWaiter[Q, A]] = []
+        self._queue: list[_BatchWaiter[Q, A]] = []
 
     @property
     def is_idle(self) -> bool:
         """Whether no statement runs and no caller waits."""
-        return self._free == self._at_once and not self._gathered
+        return self._free == self._at_once and not self._queue
 
     @property
     def waiting(self) -> int:
         """How many callers wait for the next statement."""
-        return len(self._gathered)
+        return len(self._queue)
 
     async def ask(self, questions: Sequence[Q]) -> Sequence[A] | None:
         """Return the answers; None if those of the whole batch are too large for one statement.
@@ -86,7 +86,7 @@ class StatementBatcher(Generic[Q, A]):
             self._give_lead()
             return await self._lead(questions)
         waiter: _BatchWaiter[Q, A] = _BatchWaiter(questions)
-        self._gathered.append(waiter)
+        self._queue.append(waiter)
         try:
             with waiting_for("store"):
                 outcome = await waiter.outcome
@@ -97,29 +97,29 @@ class StatementBatcher(Generic[Q, A]):
 
     async def _lead(self, questions: Sequence[Q]) -> Sequence[A] | None:
         """Run one statement for these questions and those of queued callers, and distribute its answers."""
-        company = await self._company_of(questions)
+        batch = await self._gather_batch(questions)
         try:
-            answers = await self._ask([*questions, *(one for waiter in company for one in waiter.questions)])
+            answers = await self._ask([*questions, *(one for waiter in batch for one in waiter.questions)])
         except AuthzError as error:
-            for waiter in _still_waiting(company):
+            for waiter in _still_waiting(batch):
                 waiter.outcome.set_exception(error)
             raise
         except BaseException:
             # The leader was cancelled, or failed for a reason that is not the store's. Its batch goes back to the front
             # of the queue, for the next leader.
-            self._gathered[:0] = _still_waiting(company)
+            self._queue[:0] = _still_waiting(batch)
             raise
         finally:
             self._take_lead_back()
         start = len(questions)
-        for waiter in company:
+        for waiter in batch:
             end = start + len(waiter.questions)
             if not waiter.outcome.done():
                 waiter.outcome.set_result(answers and answers[start:end])
             start = end
         return answers and answers[: len(questions)]
 
-    async def _company_of(self, questions: Sequence[Q]) -> list[_BatchWaiter[Q, A]]:
+    async def _gather_batch(self, questions: Sequence[Q]) -> list[_BatchWaiter[Q, A]]:
         """Return the other callers of this batch: those queued now, and those that come while the ready tasks run."""
         try:
             await asyncio.sleep(0)
@@ -128,22 +128,22 @@ class StatementBatcher(Generic[Q, A]):
             self._take_lead_back()
             raise
         self._is_leader_waiting = False
-        company = self._take(self._max_size - self._size_of(questions))
+        batch = self._take(self._max_size - self._size_of(questions))
         # Callers that did not fit can start a statement of their own.
         self._pass_lead_on()
-        return company
+        return batch
 
     def _take(self, room: int) -> list[_BatchWaiter[Q, A]]:
         """Remove and return the callers that have waited longest, as many as fit."""
         taken = 0
-        for waiter in self._gathered:
+        for waiter in self._queue:
             room -= self._size_of(waiter.questions)
             if room < 0:
                 break
             taken += 1
-        company = self._gathered[:taken]
-        self._gathered = self._gathered[taken:]
-        return _still_waiting(company)
+        batch = self._queue[:taken]
+        self._queue = self._queue[taken:]
+        return _still_waiting(batch)
 
     def _give_lead(self) -> None:
         self._free -= 1
@@ -154,8 +154,8 @@ class StatementBatcher(Generic[Q, A]):
         self._pass_lead_on()
 
     def _pass_lead_on(self) -> None:
-        while self._gathered and self._free and not self._is_leader_waiting:
-            waiter = self._gathered.pop(0)
+        while self._queue and self._free and not self._is_leader_waiting:
+            waiter = self._queue.pop(0)
             # A waiter that was cancelled stays in the queue until its task runs.
             if not waiter.outcome.done():
                 waiter.outcome.set_result(_LEAD)
@@ -163,8 +163,8 @@ class StatementBatcher(Generic[Q, A]):
 
     def _leave(self, waiter: _BatchWaiter[Q, A]) -> None:
         """Remove a cancelled caller from the queue."""
-        if waiter in self._gathered:
-            self._gathered.remove(waiter)
+        if waiter in self._queue:
+            self._queue.remove(waiter)
         outcome = waiter.outcome
         if outcome.done() and not outcome.cancelled() and outcome.exception() is None and outcome.result() is _LEAD:
             # The caller got the lead just before it was cancelled. Unless that is passed on, the queue would stall.
@@ -187,7 +187,7 @@ class KeyedStatementBatcher(Generic[K, Q, A]):
         self._at_once = at_once
         self._max_size = most
         self._size_of = size_of
-        self._joint: dict[tuple[K, bool], StatementBatcher[Q, A]] = {}
+        self._batchers: dict[tuple[K, bool], StatementBatcher[Q, A]] = {}
 
     async def ask(self, key: K, questions: Sequence[Q]) -> Sequence[A] | None:
         """Return the answers as ``StatementBatcher.ask`` does, in a batch with other callers of the same key.
@@ -195,18 +195,18 @@ class KeyedStatementBatcher(Generic[K, Q, A]):
         Calls that are answered without the writer get batches of their own, since other batches may be waiting for it.
         """
         place = key, is_writer_lost()
-        joint = self._joint.get(place)
-        if joint is None:
-            joint = StatementBatcher(
+        batcher = self._batchers.get(place)
+        if batcher is None:
+            batcher = StatementBatcher(
                 partial(self._ask, key), at_once=self._at_once, most=self._max_size, size_of=self._size_of
             )
-            self._joint[place] = joint
+            self._batchers[place] = batcher
         try:
-            return await joint.ask(questions)
+            return await batcher.ask(questions)
         finally:
             # Another caller of the same batch may have removed this batcher already, and a new one may be in its place.
-            if joint.is_idle and self._joint.get(place) is joint:
-                del self._joint[place]
+            if batcher.is_idle and self._batchers.get(place) is batcher:
+                del self._batchers[place]
 
 
 def _still_waiting(waiters: Sequence[_BatchWaiter[Q, A]]) -> list[_BatchWaiter[Q, A]]:

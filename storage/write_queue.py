@@ -183,13 +183,13 @@ class _TenantQueue:
 
     Attributes:
         needed_s: How long the last group took to reach its commit.
-        hung_up_s: How long the last caller without a deadline waited before it gave up.
+        gave_up_after_s: How long the last caller without a deadline waited before it gave up.
     """
 
     waiting: list[QueuedWrite] = field(default_factory=list)
     running: dict[WriteGroup, asyncio.Task[Sequence[AppliedChange]]] = field(default_factory=dict)
     needed_s: float = 0.0
-    hung_up_s: float = inf
+    gave_up_after_s: float = inf
 
     def candidates(self) -> Iterator[QueuedWrite]:
         """Yield the write that is next, followed by those that may join it.
@@ -205,8 +205,8 @@ class _TenantQueue:
             waited_s = now_s - write.arrived_s
             left_s = min(write.deadline_s - now_s, write.not_after - now)
             # The caller sent no deadline, but may have a timeout. Assume that of the last caller that gave up.
-            if left_s == inf and waited_s < self.hung_up_s:
-                left_s = self.hung_up_s - waited_s
+            if left_s == inf and waited_s < self.gave_up_after_s:
+                left_s = self.gave_up_after_s - waited_s
             # All writes that are not late have the same rank, so the stable sort keeps their order of arrival.
             return (True, -left_s) if left_s < min(waited_s, 2 * self.needed_s) else (False, 0.0)
 
@@ -288,7 +288,7 @@ class WriteQueue:
         except asyncio.CancelledError:
             # The client may have a timeout that it did not send. Remember it to rank later writes without a deadline.
             if left_s is None:
-                queue.hung_up_s = time.monotonic() - now_s
+                queue.gave_up_after_s = time.monotonic() - now_s
             raise
         finally:
             for timer in timers:

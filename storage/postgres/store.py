@@ -144,7 +144,7 @@ class PostgresStorage:
             await ensure_ready(pools.writer.fetch)
             store = cls(pools, settings, clock)
             ((store.mark, id_offset),) = await pools.writer.fetch(_MARK)
-            store._heads.found_usable(id_offset)
+            store._heads.mark_usable(id_offset)
             with suppress(Unavailable, StorageFailed):  # the writer may be a standby now; tried again when needed
                 await store._heads.examine_files()
                 if replica := store.replica:
@@ -222,7 +222,7 @@ class PostgresStorage:
 
         Raises as ``ping``.
         """
-        return None if self._lag is None else await self._lag.look_s()
+        return None if self._lag is None else await self._lag.measure_s()
 
     async def close(self) -> None:
         """See Storage."""

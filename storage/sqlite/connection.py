@@ -178,7 +178,7 @@ def _identity_of(path: Path) -> tuple[int, int]:
 DRIVER_ERRORS = (sqlite3.Error, UnicodeEncodeError)
 """The foreign errors that a statement can raise: the driver's, and that for text without a UTF-8 form."""
 
-_OTHERS_TURN = frozenset({sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED})
+_LOCKED_CODES = frozenset({sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED})
 
 _FAILURES = {
     sqlite3.SQLITE_FULL: "has no space left on its disk; free some, nothing was written",
@@ -204,6 +204,6 @@ def translated(error: sqlite3.Error | UnicodeEncodeError, *, place: str, code: E
     if isinstance(error, UnicodeEncodeError):
         return InvalidRequest(f"{error.object[:200]!r} is not valid Unicode text", ErrorCode.VALIDATION)
     kind = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_ERROR) & 0xFF  # the low byte: extended codes refine it
-    if kind in _OTHERS_TURN:
+    if kind in _LOCKED_CODES:
         return Unavailable(f"the store {place} is locked by another process", code)
     return StorageFailed(f"the store {place} {_FAILURES.get(kind, f'failed: {error}')}", code)

@@ -35,14 +35,14 @@ _SUBJECTS = f"""
 SELECT * FROM ({_ALL_SUBJECTS} ORDER BY subject_relation, subject_type, subject_id LIMIT ?8)
 """  # noqa: S608 - names are constants
 _USERSETS_ONLY = "subject_relation > ''"
-_EVERYBODY = "subject_relation >= ''"
+_ANY_SUBJECT = "subject_relation >= ''"
 _PARTS = (
     f"""
     SELECT {{sort}}, {{name}}, '', '', ''
     {_OF_RELATION} AND subject_type = ?4 AND subject_id = ?5 AND subject_relation = ?6 {_VISIBLE}
     """,
     _SUBJECTS.replace("{bound}", _USERSETS_ONLY),
-    _SUBJECTS.replace("{bound}", _EVERYBODY),
+    _SUBJECTS.replace("{bound}", _ANY_SUBJECT),
     f"""
     SELECT {{sort}}, {{name}}, kind, value, '' FROM attributes INDEXED BY attributes_by_entity
     WHERE tenant = ?1 AND entity_type = ?2 AND entity_id = ?3 AND name = {{name}} {_VISIBLE}
@@ -51,7 +51,7 @@ _PARTS = (
 _UNLIMITED_PARTS = (
     _PARTS[_MEMBERSHIP],
     _ALL_SUBJECTS.replace("{bound}", _USERSETS_ONLY),
-    _ALL_SUBJECTS.replace("{bound}", _EVERYBODY),
+    _ALL_SUBJECTS.replace("{bound}", _ANY_SUBJECT),
     _PARTS[_ATTRIBUTE],
 )
 """The same parts without limits of their own, which is a tenth faster; the statement as a whole has one."""
@@ -111,13 +111,13 @@ class SqliteEntityReader:
             return NOTHING
         if len(names) > _MAX_PARTS:
             return None
-        most = FIRST_SUBJECTS if wanted.is_partial else _MAX_SUBJECTS
-        scope = (tenant, entity_type, entity_id, *subject, number, most, *names)
+        max_subjects = FIRST_SUBJECTS if wanted.is_partial else _MAX_SUBJECTS
+        scope = (tenant, entity_type, entity_id, *subject, number, max_subjects, *names)
         rows = self._reader.rows(statement, scope)
         if not rows:
             return NOTHING
         # The statement has one limit for all parts, so reaching it may have cut off any of them.
-        return _facts_in(rows)[0] if len(rows) < most else None
+        return _facts_in(rows)[0] if len(rows) < max_subjects else None
 
     def _steps(
         self, execute: Execute, *, tenant: str, number: int, reads: Sequence[EntityRead], facts: list[Facts]
@@ -125,9 +125,9 @@ class SqliteEntityReader:
         """Append the result of each read to ``facts``; yield the cost of each statement, in rows."""
         for entity_type, entity_id, subject, wanted in reads:
             rows: list[Row] = []
-            most = FIRST_SUBJECTS if wanted.is_partial else _MAX_SUBJECTS
+            max_subjects = FIRST_SUBJECTS if wanted.is_partial else _MAX_SUBJECTS
             for statement, names in self._prepared.get(wanted) or self._prepare(wanted):
-                scope = (tenant, entity_type, entity_id, *subject, number, most)
+                scope = (tenant, entity_type, entity_id, *subject, number, max_subjects)
                 rows += execute(statement, scope + names).fetchall()
                 yield STATEMENT_COST + len(rows)
             found, cut_short = _facts_in(rows)

@@ -54,7 +54,7 @@ class SqliteChangeReader:
         """Return whether ``commits_since`` would return a commit, and raise as it does."""
         return bool(self.numbers_between(tenant, self._commit_range.number_of(since), self._commit_range.head, 1))
 
-    async def commits_since(self, tenant: str, since: Snapshot, most: int) -> list[Commit]:
+    async def commits_since(self, tenant: str, since: Snapshot, max_commits: int) -> list[Commit]:
         """See ChangeFeed.
 
         Within a commit, deleted tuples come before created ones, each in the order of writing. The same holds for
@@ -65,7 +65,7 @@ class SqliteChangeReader:
         tenant was deleted.
         """
         first = self._commit_range.number_of(since)
-        numbers = self.numbers_between(tenant, first, self._commit_range.head, most)
+        numbers = self.numbers_between(tenant, first, self._commit_range.head, max_commits)
         sizes: list[Sequence[int]] = []
         commits: list[Commit] = []
 
@@ -130,15 +130,15 @@ class SqliteChangeReader:
             await asyncio.sleep(0.001)
         self.ensure_complete(tenant, number)
 
-    def numbers_between(self, tenant: str, first: int, last: int, most: int) -> list[int]:
-        """Return up to ``most`` commits of the tenant after ``first``, up to ``last``.
+    def numbers_between(self, tenant: str, first: int, last: int, max_commits: int) -> list[int]:
+        """Return up to ``max_commits`` commits of the tenant after ``first``, up to ``last``.
 
         Raises as ``ensure_complete``.
 
         Args:
             last: At most the published head. The file may have later commits, which must not be seen yet.
         """
-        rows = self._reader.rows(_COMMITS_BETWEEN, (tenant, first, last, most))
+        rows = self._reader.rows(_COMMITS_BETWEEN, (tenant, first, last, max_commits))
         self.ensure_complete(tenant, first)
         return [number for (number,) in rows]
 
@@ -237,7 +237,7 @@ class SqliteCommitNotifier:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
 
-    async def wait(self, tenant: str, has_come: Callable[[], bool]) -> None:
+    async def wait(self, tenant: str, has_commit: Callable[[], bool]) -> None:
         """Wait until a commit of the tenant is announced, unless ``has_commit`` returns True.
 
         Raises Unavailable once closed.
@@ -247,7 +247,7 @@ class SqliteCommitNotifier:
         waiter = self._loop.create_future()
         self._waiting.setdefault(tenant, set()).add(waiter)
         try:
-            if not has_come():
+            if not has_commit():
                 await waiter
         finally:
             self._leave(tenant, waiter)

@@ -43,7 +43,7 @@ class SqliteWriter:
         self._place = place
         self._ensure_in_place = ensure_in_place
         self._max_waiting = max_waiting
-        self._places = BoundedSemaphore(max_waiting)
+        self._slots = BoundedSemaphore(max_waiting)
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="sqlite-writer")
         self._stopped: Future[None] | None = None
 
@@ -57,10 +57,10 @@ class SqliteWriter:
             publish: Called with the result right after COMMIT, on the writer thread, even if the caller has left.
         """
         self.ensure_open()
-        if not self._places.acquire(blocking=False):
+        if not self._slots.acquire(blocking=False):
             raise queue_full(self._max_waiting)
         job = self._thread.submit(self._transact, work, publish)
-        job.add_done_callback(lambda _: self._places.release())
+        job.add_done_callback(lambda _: self._slots.release())
         with waiting_for("store"):
             return await asyncio.wrap_future(job)
 

@@ -204,4 +204,4 @@ async def test_keys_are_batched_separately_and_dropped_when_idle() -> None:
     answers = await asyncio.gather(*(reads.ask(key, [n]) for n in range(3) for key in "ab"))
     assert answers == [["a0"], ["b0"], ["a1"], ["b1"], ["a2"], ["b2"]]
     assert asked == [("a", [0, 1, 2]), ("b", [0, 1, 2])]
-    assert not reads._joint
+    assert not reads._batchers

@@ -150,7 +150,7 @@ class Migrations:
                 ensure_server_supported(int((await connection.execute(text("SHOW server_version_num"))).scalar_one()))
                 yield connection
         except DBAPIError as error:
-            raise _ours(error) from error
+            raise _translated(error) from error
         finally:
             await engine.dispose()
 
@@ -275,7 +275,7 @@ def _escaped(path: Path) -> str:
     return str(path).replace("%", "%%")
 
 
-def _ours(error: DBAPIError) -> AuthzError:
+def _translated(error: DBAPIError) -> AuthzError:
     """Translate an error of SQLAlchemy into ours."""
     # SQLAlchemy's error wraps that of its adapter, which wraps the driver's.
     cause = error.orig.__cause__ if error.orig else None

@@ -28,7 +28,7 @@ from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import MONITORING, POOLED, Opener, SessionKind
 from ringward.storage.postgres.settings import PostgresSettings
 
-_GOODBYE_S = 1.0
+_CLOSE_TIMEOUT_S = 1.0
 _ATTEMPTS_APART_S = 1.5  # before the next attempt to connect, after one that hangs or finds the server full
 _RECHECK_S = 0.25  # how often a waiting caller checks whether another attempt is due
 _TRIALS_APART_S = 1.0  # between two new connections that are tried while the present ones are read-only
@@ -100,7 +100,7 @@ class IdleConnections:
             return connection
         return await self._wait()
 
-    def bring_back(self, connection: PooledConnection) -> None:
+    def release(self, connection: PooledConnection) -> None:
         """Release a connection, which must be in no transaction and run no statement."""
         self.in_use.discard(connection)
         now_s = self._loop.time()
@@ -141,7 +141,7 @@ class IdleConnections:
             connection = self._idle.pop()
             try:
                 with suppress(*DRIVER_ERRORS):  # it may be closed already
-                    await connection.close(timeout=_GOODBYE_S)
+                    await connection.close(timeout=_CLOSE_TIMEOUT_S)
             finally:
                 connection.terminate()
 
@@ -168,7 +168,7 @@ class IdleConnections:
             if waiter.done():
                 unused = waiter.result()
                 if isinstance(unused, PooledConnection):
-                    self.bring_back(unused)
+                    self.release(unused)
             raise
         outcome = waiter.result()
         if isinstance(outcome, BaseException):

@@ -86,7 +86,7 @@ class Pool:
             POOLED.begin(mode, statement_timeout=statement_ms, idle_in_transaction_session_timeout=_IDLE_MS)
             for mode in ("READ COMMITTED", "REPEATABLE READ READ ONLY")
         )
-        self._places = asyncio.Semaphore(settings.max_connections)
+        self._slots = asyncio.Semaphore(settings.max_connections)
         self._waiting = 0
         self._uses = self._waits = self._refused = 0
         self._waited_s = 0.0
@@ -103,28 +103,28 @@ class Pool:
         """
         pool = cls(IdleConnections(uri, settings), place=place, settings=settings)
         try:
-            await pool.open_least()
+            await pool.open_min_connections()
         except BaseException:
             await pool.close()
             raise
         return pool
 
-    async def open_least(self) -> None:
+    async def open_min_connections(self) -> None:
         """Open ``min_connections`` connections, and at least one.
 
         Raises as ``open``.
         """
-        least = max(1, min(self._settings.min_connections, self._settings.max_connections))
+        minimum = max(1, min(self._settings.min_connections, self._settings.max_connections))
         taken: list[PooledConnection] = []
         try:
             # Hold each connection until the end, or the next call would take the same one again.
-            for _ in range(least):
+            for _ in range(minimum):
                 taken.append(await self._connections.take())  # noqa: PERF401 - those taken before an error are released
         except DRIVER_ERRORS as error:
             raise translated(error, place=self._place, code=ErrorCode.DATASTORE) from error
         finally:
             for connection in taken:
-                self._connections.bring_back(connection)
+                self._connections.release(connection)
 
     def fetch(self, statement: str, *arguments: object) -> Coroutine[object, None, list[asyncpg.Record]]:
         """Return all rows of a statement.
@@ -183,7 +183,7 @@ class Pool:
             taken = 0
             try:
                 for _ in range(self._settings.max_connections):
-                    await self._places.acquire()
+                    await self._slots.acquire()
                     taken += 1
             finally:
                 try:
@@ -191,7 +191,7 @@ class Pool:
                 finally:
                     # A later call of ``close`` needs the slots too, as when this one was cancelled.
                     for _ in range(taken):
-                        self._places.release()
+                        self._slots.release()
 
     @property
     def counts(self) -> PoolCounts:
@@ -245,7 +245,7 @@ class Pool:
             if is_retry or not is_lost_connection(error.__cause__):
                 raise
             return await self._read(work, is_retry=True)
-        self._give_back(connection)
+        self._release(connection)
         return result
 
     @asynccontextmanager
@@ -257,22 +257,22 @@ class Pool:
             except BaseException as error:
                 await self._recover(connection, error, code)
                 raise
-        self._give_back(connection)
+        self._release(connection)
 
     async def _take(self, code: ErrorCode) -> PooledConnection:
         self.ensure_open(code)
-        if self._places.locked():
-            await self._wait_for_place(code)
+        if self._slots.locked():
+            await self._wait_for_slot(code)
         else:
             # This does not wait, so it needs no timer and is not counted as a wait.
-            await self._places.acquire()
+            await self._slots.acquire()
         try:
             # The pool may have been closed during the wait.
             self.ensure_open(code)
             self._uses += 1
             return await self._connections.take()
         except BaseException as error:
-            self._places.release()
+            self._slots.release()
             if isinstance(error, DRIVER_ERRORS):
                 raise translated(error, place=self._place, code=code) from error
             raise
@@ -295,10 +295,10 @@ class Pool:
         if isinstance(error, DRIVER_ERRORS):
             raise translated(error, place=self._place, code=code) from error
 
-    def _give_back(self, connection: PooledConnection) -> None:
+    def _release(self, connection: PooledConnection) -> None:
         connection.is_watched = True
-        self._connections.bring_back(connection)
-        self._places.release()
+        self._connections.release(connection)
+        self._slots.release()
 
     def _start_cleaning(self, connection: PooledConnection) -> asyncio.Task[None]:
         """Start cleaning a connection in a task of its own.
@@ -314,7 +314,7 @@ class Pool:
         """Make a connection usable again, or close it; then release it."""
         try:
             if connection.commit is not None:
-                await self._finish(connection, connection.commit)
+                await self._wait_for_commit(connection, connection.commit)
             # The driver sends nothing until a cancellation is over, so the answer to ROLLBACK also proves that no
             # cancellation can hit the next user's statement.
             if not connection.is_closed():
@@ -329,9 +329,9 @@ class Pool:
             connection.terminate()
             raise
         finally:
-            self._give_back(connection)
+            self._release(connection)
 
-    async def _finish(self, connection: PooledConnection, sent: asyncio.Task[str]) -> None:
+    async def _wait_for_commit(self, connection: PooledConnection, sent: asyncio.Task[str]) -> None:
         """Wait for the answer to a COMMIT whose caller has left, until the connection is lost or the pool closed."""
         self._left_committing.add(connection)
         try:
@@ -348,7 +348,7 @@ class Pool:
             self._left_committing.discard(connection)
             connection.commit = None
 
-    async def _wait_for_place(self, code: ErrorCode) -> None:
+    async def _wait_for_slot(self, code: ErrorCode) -> None:
         if self._waiting >= self._settings.max_waiting:
             self._refused += 1
             raise LimitExceeded(
@@ -359,7 +359,7 @@ class Pool:
         began_s = asyncio.get_running_loop().time()
         try:
             async with asyncio.timeout(self._settings.acquire_timeout_s):
-                await self._places.acquire()
+                await self._slots.acquire()
         except TimeoutError as error:
             self._refused += 1
             raise Unavailable(f"no connection to {self._place} became free in time", code) from error
@@ -384,11 +384,11 @@ class Pools:
         writer = await Pool.open(settings.writer_uri, place="PostgreSQL", settings=settings)
         if settings.reader_uri is None:
             return cls(writer, writer)
-        patience = replace(settings, statement_timeout_s=settings.reader_timeout_s)
-        connections = IdleConnections(settings.reader_uri, patience, may_be_standby=True)
-        pools = cls(writer, Pool(connections, place="the replica", settings=patience))
+        replica_settings = replace(settings, statement_timeout_s=settings.reader_timeout_s)
+        connections = IdleConnections(settings.reader_uri, replica_settings, may_be_standby=True)
+        pools = cls(writer, Pool(connections, place="the replica", settings=replica_settings))
         try:
-            await pools.reader.open_least()
+            await pools.reader.open_min_connections()
         except (Unavailable, StorageFailed) as error:
             log.warning("the replica cannot be used now", reason=str(error))
         except BaseException:

@@ -127,5 +127,5 @@ class Watchdog:
             raise
         finally:
             self._latency_s = monotonic() - began_at
-            self._monitors.bring_back(monitor)
+            self._monitors.release(monitor)
         return [each for each in overdue if not each.is_progressing(working)]

@@ -37,7 +37,7 @@ log = structlog.get_logger(__name__)
 CHANNEL = "ringward_changes"
 
 _NOTIFY = f"SELECT pg_notify('{CHANNEL}', digest) FROM unnest($1::text[]) AS changed (digest)"  # noqa: S608 - a constant
-_HAVE_COME = f"""
+_HAVE_COMMITS = f"""
 SELECT {TIMELINE} AS timeline, (SELECT snapshot FROM {HORIZON}) AS horizon, EXISTS (
     SELECT FROM ringward.transactions
     WHERE tenant = waiting.tenant AND id >= pg_snapshot_xmin(since) AND NOT pg_visible_in_snapshot(id, since)
@@ -82,7 +82,7 @@ class PostgresCommitNotifier:
         self._work: asyncio.Task[None] | None = None
         self._is_closed = False
 
-    async def wait(self, tenant: str, since: Snapshot, has_come: Callable[[], Awaitable[bool]]) -> None:
+    async def wait(self, tenant: str, since: Snapshot, has_commit: Callable[[], Awaitable[bool]]) -> None:
         """Wait until a commit after a snapshot is announced; the call may return too early.
 
         Raises what ``has_commit`` raises, and Unavailable once closed.
@@ -93,8 +93,8 @@ class PostgresCommitNotifier:
         """
         self._ensure_open()
         # Register before the check, or a commit between the two would be missed.
-        with self._entered(tenant, since) as waiter:
-            if not await has_come():
+        with self._registered(tenant, since) as waiter:
+            if not await has_commit():
                 await waiter.woken.wait()
         self._ensure_open()
 
@@ -119,7 +119,7 @@ class PostgresCommitNotifier:
         return f"PostgresCommitNotifier({len(self._waiting)} tenants waited for)"
 
     @contextmanager
-    def _entered(self, tenant: str, since: Snapshot) -> Iterator[_CommitWaiter]:
+    def _registered(self, tenant: str, since: Snapshot) -> Iterator[_CommitWaiter]:
         digest = _digest_of(tenant)
         waiter = _CommitWaiter(tenant, since, asyncio.Event())
         waiting = self._waiting.setdefault(digest, set())
@@ -174,16 +174,16 @@ class PostgresCommitNotifier:
         while True:
             await self._has_waiters.wait()
             await asyncio.sleep(self._poll_s)
-            await self._look()
+            await self._poll_once()
 
-    async def _look(self) -> None:
+    async def _poll_once(self) -> None:
         """Wake the waiters whose commit exists, and those behind the horizon, whose next read is rejected."""
         waiters = [waiter for waiting in self._waiting.values() for waiter in waiting if not waiter.woken.is_set()]
         if not waiters:
             return
         tenants = [waiter.tenant for waiter in waiters]
         try:
-            rows = await self._pool.fetch(_HAVE_COME, tenants, [wire_of(waiter.since) for waiter in waiters])
+            rows = await self._pool.fetch(_HAVE_COMMITS, tenants, [wire_of(waiter.since) for waiter in waiters])
         except AuthzError as error:
             log.warning("waiting for changes goes on without the database", reason=str(error))
             return
@@ -191,8 +191,8 @@ class PostgresCommitNotifier:
         self._timeline = rows[0]["timeline"]
         # A server that has taken over may not know the waiters' snapshots, so all of them must read again.
         has_changed = before not in {"", self._timeline}
-        for waiter, (_, horizon, has_come) in zip(waiters, rows, strict=True):
-            if has_changed or has_come or not waiter.since.covers(snapshot_of(horizon)):
+        for waiter, (_, horizon, has_commit) in zip(waiters, rows, strict=True):
+            if has_changed or has_commit or not waiter.since.covers(snapshot_of(horizon)):
                 waiter.woken.set()
 
     async def _listen(self) -> None:
@@ -220,7 +220,7 @@ class PostgresCommitNotifier:
             async with asyncio.timeout(2 * _HEARTBEAT_S):
                 await connection.add_listener(CHANNEL, lambda *message: self._wake(str(message[3])))
             # Commits made before LISTEN took effect have sent this connection no notification.
-            await self._look()
+            await self._poll_once()
             while not lost.is_set():
                 try:
                     async with asyncio.timeout(_HEARTBEAT_S):

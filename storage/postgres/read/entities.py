@@ -91,7 +91,9 @@ class PostgresEntityReader:
 
     def __init__(self, reads: SnapshotReads) -> None:
         self._reads = reads
-        self._joint = KeyedStatementBatcher(self._answer_at_once, at_once=_STATEMENTS_AT_ONCE, most=READS_PER_STATEMENT)
+        self._batcher = KeyedStatementBatcher(
+            self._answer_at_once, at_once=_STATEMENTS_AT_ONCE, most=READS_PER_STATEMENT
+        )
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """Return the facts for each read, in the same order.
@@ -101,7 +103,7 @@ class PostgresEntityReader:
         """
         facts = None
         if len(reads) < READS_PER_STATEMENT:
-            facts = await self._joint.ask((tenant, snapshot), reads)
+            facts = await self._batcher.ask((tenant, snapshot), reads)
         # The reads, or the batch that they joined, were too large for one statement: read them alone, in parts.
         return facts if facts is not None else await self._answer(tenant, snapshot, reads)
 

@@ -74,7 +74,7 @@ class HeadReader:
         self.reads = 0
         self.reads_s = 0.0
         self._writer = writer
-        self._joint = StatementBatcher(self._read_tenants, at_once=1, most=_MAX_QUESTIONS)
+        self._batcher = StatementBatcher(self._read_tenants, at_once=1, most=_MAX_QUESTIONS)
         self._read_at = -inf  # when the writer was last found usable
         self._head: StoreHead | None = None  # the last one that read_head returned
         self._unchanged: dict[str, TenantUpdate] = {}  # the updates to return while that head is current
@@ -117,7 +117,7 @@ class HeadReader:
             tenant.encode()
         except UnicodeEncodeError as error:
             raise InvalidRequest(f"{tenant[:200]!r} is not valid Unicode text", ErrorCode.VALIDATION) from error
-        answers = await self._joint.ask([tenant])
+        answers = await self._batcher.ask([tenant])
         assert answers is not None, "heads are never too much at once"
         return answers[0]
 
@@ -140,7 +140,7 @@ class HeadReader:
             if began_s - self._succeeded_at > _SERVING_S:
                 raise
 
-    def found_usable(self, id_offset: int) -> None:
+    def mark_usable(self, id_offset: int) -> None:
         """Record that the writer was found usable in another way, and its ``id_offset``."""
         self.id_offset = id_offset
         self._read_at = perf_counter()
@@ -161,8 +161,8 @@ class HeadReader:
             await self.read("")
 
     def __repr__(self) -> str:
-        joint = self._joint
-        return f"HeadReader({joint.waiting} waiting, {'idle' if joint.is_idle else 'reading'})"
+        batcher = self._batcher
+        return f"HeadReader({batcher.waiting} waiting, {'idle' if batcher.is_idle else 'reading'})"
 
     def _expected_update(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None]

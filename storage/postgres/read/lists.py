@@ -106,7 +106,7 @@ SUBJECTS = _leaping("subject_id", "tuples", "subject_type = run.key")
 SUBJECTS_OF_RELATION = _leaping("subject_id", "tuples", "subject_type = run.key AND subject_relation = line.a")
 
 _MAX_IDS = 2000  # of one caller in a statement; the driver and the merge take under half a millisecond for these
-_MAX_IDS_JOINTLY = 16_000  # of all callers in a statement; it rarely returns half as many
+_MAX_IDS_PER_BATCH = 16_000  # of all callers in a statement; it rarely returns half as many
 _MIN_PORTION = 8
 _STATEMENTS_AT_ONCE = 2
 
@@ -156,8 +156,8 @@ class PostgresListReader:
 
     def __init__(self, reads: SnapshotReads) -> None:
         self._reads = reads
-        self._joint = KeyedStatementBatcher(
-            self._read, at_once=_STATEMENTS_AT_ONCE, most=_MAX_IDS_JOINTLY, size_of=_size_of
+        self._batcher = KeyedStatementBatcher(
+            self._read, at_once=_STATEMENTS_AT_ONCE, most=_MAX_IDS_PER_BATCH, size_of=_size_of
         )
 
     async def list_ids(
@@ -168,7 +168,7 @@ class PostgresListReader:
         Concurrent lists at the same snapshot are read together. Raises as ``SnapshotReads.fetch``.
         """
         # Text that can't be stored fails the statement, so it must not join the batch of other callers.
-        ask = self._joint.ask if is_searchable(beyond) else self._read
+        ask = self._batcher.ask if is_searchable(beyond) else self._read
         runs = [_runs_of(listing, beyond) for listing in listings]
         # The first round shares one statement's ids among all runs, since most lists need no second statement.
         first = max(_MIN_PORTION, _MAX_IDS // max(1, sum(map(len, runs))))
@@ -176,12 +176,12 @@ class PostgresListReader:
         # There is nothing to read, but the snapshot must still be validated.
         if not any(merge.pending for merge in merges):
             await self._reads.fetch(snapshot, NO_ROWS)
-        while holding := [merge for merge in merges if merge.pending]:
-            for lines in _statements(line for merge in holding for line in _lines_of(merge, beyond)):
+        while unfinished := [merge for merge in merges if merge.pending]:
+            for lines in _statements(line for merge in unfinished for line in _lines_of(merge, beyond)):
                 answers = await ask((tenant, snapshot, lines[0].statement), lines)
                 for line, found in zip(lines, answers or (), strict=True):
                     line.merge.add(line.runs, *found)
-            for merge in holding:
+            for merge in unfinished:
                 merge.end_round()
         return [merge.result() for merge in merges]
 

@@ -53,7 +53,7 @@ _TROUBLE = {
 }
 
 _PAUSE_S = 5.0
-_PAUSE_OF_BOTH_S = 0.5  # while the writer is lost too
+_PAUSE_WITHOUT_WRITER_S = 0.5  # while the writer is lost too
 _ARRIVAL_S = 1.0  # within which the start time of a new writer should reach the replica
 _SILENCE_S = 60.0  # the least time between two warnings
 _BEFORE_ALL = Snapshot(1, 1)
@@ -122,10 +122,10 @@ class ReplicaReader:
             if not is_trial:
                 log.warning("the replica fails, the writer answers", reason=str(error))
             # If the writer is lost too, only the replica can answer, so it is tried again sooner.
-            self._pause.failed(_PAUSE_OF_BOTH_S if is_writer_lost() else _PAUSE_S)
+            self._pause.failed(_PAUSE_WITHOUT_WRITER_S if is_writer_lost() else _PAUSE_S)
             self.counts["failed"] += 1
             return None
-        if not await self._is_known(result):
+        if not await self._is_trusted(result):
             return None
         self._pause.succeeded()
         if not self._shows(query.snapshot, result):
@@ -140,9 +140,9 @@ class ReplicaReader:
 
         Raises as ``Pool.fetch``.
         """
-        await self.shown()
+        await self.read_view()
 
-    async def shown(self) -> Snapshot | None:
+    async def read_view(self) -> Snapshot | None:
         """Return the snapshot that the replica shows now; None if it is not used.
 
         Raises as ``Pool.fetch``.
@@ -150,7 +150,7 @@ class ReplicaReader:
         if self._pause.is_on:
             return None
         result = await self._ask(SnapshotQuery(_BEFORE_ALL, NO_ROWS))
-        return result.view if await self._is_known(result) else None
+        return result.view if await self._is_trusted(result) else None
 
     async def record_writer_start(self) -> None:
         """Store the start time of the present writer in the database, unless this node has done so already.
@@ -173,14 +173,14 @@ class ReplicaReader:
     async def _ask(self, query: SnapshotQuery) -> SnapshotResult:
         return await ask(self._pools.reader, query._replace(more=_ORIGIN), self._heads.id_offset)
 
-    async def _is_known(self, result: SnapshotResult) -> bool:
+    async def _is_trusted(self, result: SnapshotResult) -> bool:
         """Return whether a result comes from a server whose data can be trusted, and pause the replica if not.
 
         Those are the writer and its standbys, and a promoted standby while the writer cannot be reached.
         """
         role, timeline = result.more
         if timeline != self._heads.timeline or (role == _PROMOTED and not is_writer_lost()):
-            await self._set_aside(role, timeline)
+            await self._pause_untrusted(role, timeline)
             return False
         if role == _STANDBY:
             self.view = result.view
@@ -201,9 +201,9 @@ class ReplicaReader:
         is_promoted = result.more[0] == _PROMOTED
         return not is_promoted or (self.view is not None and self.view.covers(snapshot))
 
-    async def _set_aside(self, role: str, timeline: str) -> None:
+    async def _pause_untrusted(self, role: str, timeline: str) -> None:
         """Pause a server that does not show the writer's start time, and report it unless that may be on its way."""
-        self._pause.failed(_PAUSE_OF_BOTH_S if is_writer_lost() else _ARRIVAL_S)
+        self._pause.failed(_PAUSE_WITHOUT_WRITER_S if is_writer_lost() else _ARRIVAL_S)
         # The writer may be new, with no node having recorded its start time yet.
         if not is_writer_lost():
             with suppress(Unavailable, StorageFailed):
@@ -246,7 +246,7 @@ class ReplicaLag:
     def __repr__(self) -> str:
         return f"<ReplicaLag over {len(self._noted)} heads>"
 
-    async def look_s(self) -> float:
+    async def measure_s(self) -> float:
         """Measure the lag now, and return it.
 
         The lag of a replica that does not answer, or is not used, keeps growing. Raises as ``HeadReader.read``.
@@ -256,7 +256,7 @@ class ReplicaLag:
         if is_new and len(self._noted) < _MAX_NOTED:
             self._noted.append((self._clock(), head))
         try:
-            view = await self._replica.shown()
+            view = await self._replica.read_view()
         except (Unavailable, StorageFailed):
             view = None
         while view and self._noted and view.covers(self._noted[0][1]):

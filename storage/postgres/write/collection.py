@@ -36,7 +36,7 @@ _ROWS_PER_STEP = 1000  # of each table; about 20 ms of the server
 
 _TRY_LOCK = "SELECT pg_try_advisory_xact_lock(x'72776764'::int, 1)"  # two numbers, unlike the locks of writers
 
-_LOOK = f"""
+_READ_STATE = f"""
 SELECT pg_current_snapshot() AS view, (SELECT snapshot FROM {HORIZON}) AS horizon,
     (SELECT snapshot FROM ringward.moments ORDER BY number DESC LIMIT 1) AS noted, recorded.id AS newest,
     ARRAY(({CONCURRENT}) EXCEPT SELECT id FROM ringward.transactions WHERE id = ANY (ARRAY({CONCURRENT}))) AS unrecorded
@@ -120,7 +120,7 @@ _NOTHING = _CollectedRows(0, 0, 0, 0)
 async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> Snapshot:
     """Store the current moment, and move the horizon to the newest one older than the window, never back; return it."""
     is_ours = await connection.fetchval(_TRY_LOCK)
-    (now,) = await connection.fetch(_LOOK)
+    (now,) = await connection.fetch(_READ_STATE)
     horizon = snapshot_of(now["horizon"])
     if not is_ours:
         return horizon

@@ -120,7 +120,7 @@ class WriteTurns:
                     until_locked.close()
                     if not kind.is_unbounded:
                         return await work(connection)
-                    run = _without_limit if is_long else _briefly
+                    run = _without_limit if is_long else _with_short_limit
                     return await run(connection, work)
             except Unavailable as error:
                 # A lock timeout during the work, as from the fence, is not one that a long turn would avoid.
@@ -179,7 +179,7 @@ async def _without_limit(connection: PooledConnection, work: Work[T]) -> T:
         connection.is_time_limited = True
 
 
-async def _briefly(connection: PooledConnection, work: Work[T]) -> T:
+async def _with_short_limit(connection: PooledConnection, work: Work[T]) -> T:
     try:
         async with asyncio.timeout(_SHORT_WORK_S):
             return await work(connection)

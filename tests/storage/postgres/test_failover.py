@@ -72,7 +72,7 @@ async def test_a_connection_to_a_standby_is_known_to_be_read_only(
     connections = IdleConnections(standby.uri(), PostgresSettings(standby.uri()))
     connection = await connections.take()
     assert connection.is_read_only
-    connections.bring_back(connection)
+    connections.release(connection)
     await connections.close()
 
 
@@ -206,7 +206,7 @@ async def test_old_primary_is_not_read_at_a_snapshot_of_the_new_one(
     busy = await connections.take()
     name.server_port = standby.port
     snapshot = await head_of(store)
-    connections.bring_back(busy)
+    connections.release(busy)
     assert await tuples_at(store, snapshot) == [_ANN]
 
     name.server_port = primary.port  # as from a name server that lags

@@ -40,7 +40,7 @@ async def test_callers_that_give_up_share_one_slow_attempt_to_connect(database, 
             taking = asyncio.create_task(connections.take())
             await asyncio.wait([taking], timeout=0.02)
             if not taking.cancel():
-                connections.bring_back(taking.result())
+                connections.release(taking.result())
             await asyncio.wait([taking])
             assert proxy.sessions <= 1
         assert connections.taken == 0
@@ -53,7 +53,7 @@ async def test_an_attempt_to_connect_that_hangs_is_followed_by_another(database,
         taking = asyncio.create_task(connections.take())
         await wait_until(lambda: proxy.sessions)
         proxy.connect_delay_s = 0
-        connections.bring_back(await taking)
+        connections.release(await taking)
 
 
 async def test_callers_share_the_open_connections_while_the_server_is_full(one_connection_only, monkeypatch):
@@ -63,10 +63,10 @@ async def test_callers_share_the_open_connections_while_the_server_is_full(one_c
         for _ in range(10):
             connection = await connections.take()
             await connection.execute("SELECT pg_sleep(0.01)")
-            connections.bring_back(connection)
+            connections.release(connection)
 
     async with through_proxy(one_connection_only) as (proxy, connections):
-        connections.bring_back(await connections.take())
+        connections.release(await connections.take())
         await asyncio.gather(work(), work(), work())
         assert proxy.sessions <= 4
 
@@ -77,4 +77,4 @@ async def test_the_wait_at_a_full_server_has_a_limit(one_connection_only, monkey
         held = await connections.take()
         with pytest.raises(asyncpg.TooManyConnectionsError):
             await connections.take()
-        connections.bring_back(held)
+        connections.release(held)

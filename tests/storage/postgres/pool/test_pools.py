@@ -405,7 +405,7 @@ async def test_keepalive_settings_apply_to_both_ends(database: str) -> None:
     assert network.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 7
     assert await connection.fetchval("SHOW tcp_keepalives_idle") == "7"
     assert await connection.fetchval("SHOW tcp_user_timeout") == "22000"
-    connections.bring_back(connection)
+    connections.release(connection)
     await connections.close()
 
 
