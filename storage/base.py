@@ -200,8 +200,8 @@ class Commit(NamedTuple):
 class ChangeFeed(Protocol):
     """The committed transactions of each tenant, in commit order, without gaps or duplicates."""
 
-    async def commits_since(self, tenant: str, since: Snapshot, limit: int) -> Sequence[Commit]:
-        """Return up to ``limit`` transactions of the tenant after a snapshot; empty if there are none yet.
+    async def commits_since(self, tenant: str, since: Snapshot, max_commits: int) -> Sequence[Commit]:
+        """Return up to ``max_commits`` transactions of the tenant after a snapshot; empty if there are none yet.
 
         Their number of changes is limited, so there may be fewer. Raises SnapshotExpired if the snapshot is behind
         the horizon or older than a deletion of the tenant, since later changes may be gone.

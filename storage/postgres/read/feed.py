@@ -98,7 +98,7 @@ class PostgresChangeReader:
         self._heads = heads
         self._notifier = notifier
 
-    async def commits_since(self, tenant: str, since: Snapshot, limit: int) -> list[Commit]:
+    async def commits_since(self, tenant: str, since: Snapshot, max_commits: int) -> list[Commit]:
         """See ChangeFeed.
 
         Within a commit, deleted tuples come before created ones, each in the order of writing. The same holds for
@@ -110,7 +110,7 @@ class PostgresChangeReader:
         """
 
         async def read(connection: asyncpg.Connection) -> list[Commit]:
-            ahead = await self._ahead(connection.fetch, tenant, since, limit)
+            ahead = await self._ahead(connection.fetch, tenant, since, max_commits)
             if not ahead.numbers:
                 return []
             counted = await connection.fetch(_SIZES, tenant, ahead.numbers, commit_changes.MAX_WHOLE_ROWS + 1)
@@ -166,13 +166,13 @@ class PostgresChangeReader:
         async with self._refusals_checked():
             return bool((await self._ahead(self._writer.fetch, tenant, since, 1)).numbers)
 
-    async def _ahead(self, fetch: Fetch, tenant: str, since: Snapshot, limit: int) -> _Ahead:
+    async def _ahead(self, fetch: Fetch, tenant: str, since: Snapshot, max_commits: int) -> _Ahead:
         """Return the tenant's next transactions after a snapshot.
 
         Raises SnapshotExpired if the snapshot is lost, or changes after it may have been removed.
         """
         id_offset = self._heads.id_offset
-        (row,) = await fetch(_AHEAD, tenant, wire_of(raised(since, -id_offset)), limit)
+        (row,) = await fetch(_AHEAD, tenant, wire_of(raised(since, -id_offset)), max_commits)
         if row["id_offset"] != id_offset:
             self._heads.id_offset = row["id_offset"]
             raise Unavailable("a repair of the database has just changed its transaction ids", ErrorCode.EXECUTION)
