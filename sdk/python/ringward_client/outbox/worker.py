@@ -86,9 +86,10 @@ def _compare(delivery: Delivery, kind: str, entity: str) -> None:
         report = reconcile(delivery, repair=True, shard=True, only=kind)
         if not report.undelivered:
             orphan = next(_orphans(delivery, report.unseen), None)
-            rest = []
             if orphan:
                 rest = [_refusal_mark(left, f"Ringward has entities without a row here, such as {orphan}")]
+            else:
+                rest = []
     except TooManyDeletions as error:
         rest = [_refusal_mark(left, str(error).partition(";")[0])]
     finally:
