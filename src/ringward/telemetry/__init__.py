@@ -1,7 +1,8 @@
 """Provides logs, metrics and traces, and sends them to collectors.
 
 The package knows nothing of schemas or relationships. Metrics are read on demand, and a call that is not traced
-creates no span. A slow collector delays no call: queues are bounded, and losses are counted (ADR 0013).
+creates no span. A slow collector of logs, metrics or traces delays no call: queues are bounded, and losses are
+counted (ADR 0013).
 
     logs       logs.py formats events, and log_writer.py writes them without blocking
     metrics    metrics.py is the registry; histogram.py and call_metrics.py count

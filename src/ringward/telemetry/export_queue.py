@@ -253,7 +253,7 @@ class ExportQueue(Generic[T]):
         self._log_success()
         if rejected:
             self._lost += lost
-            # Rejected items have their own warning, and must not look like an overflow in _was_taken.
+            # Rejected items have their own warning, and must not look like an overflow in _log_success.
             self._lost_before += lost
             self._log_rejection(rejected)
 

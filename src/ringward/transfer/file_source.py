@@ -71,7 +71,7 @@ class FileSource(FileReader):
         """Set the schema that the rows are written under, and forget earlier rows.
 
         Args:
-            versions: Further schema versions, as ``Grants`` takes them.
+            versions: The tenant's schema versions, for ``Grants``.
         """
         self._schema = schema
         if schema and not self._is_native:
