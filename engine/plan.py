@@ -103,7 +103,7 @@ class Plan:
     async def prepare(self, targets: Iterable[RelationTarget], *, fits_schema: bool = True) -> None:
         """Make the predicate plans for these types of subject; those of a long schema on a thread."""
         for target in targets:
-            key = (self._declared_or_not(target), fits_schema)
+            key = (self._canonical_target(target), fits_schema)
             if key in self._predicates:
                 continue
             if len(self.schema.reach) <= _MAX_PREDICATES_AT_ONCE:
@@ -122,7 +122,7 @@ class Plan:
         Args:
             fits_schema: False for a request whose contextual tuples go beyond the schema. Then nothing is left out.
         """
-        return self._subject_plan((self._declared_or_not(target), fits_schema)).predicates
+        return self._subject_plan((self._canonical_target(target), fits_schema)).predicates
 
     def unions_for(self, subject: SubjectRef) -> Mapping[tuple[str, str], Union]:
         """Return the compiled unions for the type of a subject, by entity type and name.
@@ -132,7 +132,7 @@ class Plan:
         """
         unions = self._unions.get((subject[0], subject[2]))
         if unions is None:
-            target = self._declared_or_not(RelationTarget(subject.type, subject.relation))
+            target = self._canonical_target(RelationTarget(subject.type, subject.relation))
             # Compiling a long schema here would block the event loop.
             if (target, True) not in self._predicates and len(self.schema.reach) > _MAX_PREDICATES_AT_ONCE:
                 return {}
@@ -141,7 +141,7 @@ class Plan:
 
     def whole_for(self, target: RelationTarget, entity_type: str, *, fits_schema: bool = True) -> WholePlan:
         """Return what to read of an entity for all of its predicates."""
-        key = (self._declared_or_not(target), fits_schema, entity_type)
+        key = (self._canonical_target(target), fits_schema, entity_type)
         whole = self._whole.get(key)
         if whole is None:
             predicates = self.predicates_for(target, fits_schema=fits_schema)
@@ -243,5 +243,5 @@ class Plan:
         unions = compile_unions(predicates, target) if fits_schema else {}
         return _SubjectPlan(predicates, unions, derived_bytes((predicates, unions)))
 
-    def _declared_or_not(self, target: RelationTarget) -> RelationTarget:
+    def _canonical_target(self, target: RelationTarget) -> RelationTarget:
         return target if target in self._declared else _UNDECLARED

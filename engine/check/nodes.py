@@ -169,7 +169,7 @@ NODE_TYPES: Mapping[type[NodePlan], type[SubCheck]] = {
 def _combine(plan: GatePlan, gate: Gate, node: SubCheck, facts: Facts) -> None:
     """Evaluate a union, intersection or exclusion: add its operands to a gate until one decides it, then close it."""
     for operand in plan.operands:
-        found = _evaluated(operand, node, facts)
+        found = _evaluate_operand(operand, node, facts)
         if isinstance(found, Gate):
             gate.add(found)
         else:
@@ -177,7 +177,7 @@ def _combine(plan: GatePlan, gate: Gate, node: SubCheck, facts: Facts) -> None:
         if gate.outcome is not None and not node.walk.is_exhaustive:
             return
     for operand in plan.excluded:
-        found = _evaluated(operand, node, facts)
+        found = _evaluate_operand(operand, node, facts)
         if isinstance(found, Gate):
             gate.exclude(found)
         else:
@@ -188,7 +188,7 @@ def _combine(plan: GatePlan, gate: Gate, node: SubCheck, facts: Facts) -> None:
         gate.close()
 
 
-def _evaluated(operand: GatePlan | Leaf, node: SubCheck, facts: Facts) -> Gate | Outcome:
+def _evaluate_operand(operand: GatePlan | Leaf, node: SubCheck, facts: Facts) -> Gate | Outcome:
     """Return the outcome of an operand if the facts settle it, else the gate to wait for."""
     match operand:
         case ArrowLeaf():

@@ -111,7 +111,7 @@ async def filter_of(
         async with aclosing(found):
             # A lookup lists only known entities, so it is not enough if unknown ones are allowed too.
             if not await _allows_unknown(search, request.permission):
-                ids = await _few(found)
+                ids = await _collect_if_few(found)
                 if ids is not None:
                     return one_of(ID, ids)
     sources, intermediate = await search.sets(expansion)
@@ -257,7 +257,7 @@ class _FilterTranslation:
         return negated(one_of(ID, others)) if at_zero else one_of(ID, others)
 
     async def _listed(self, listings: Sequence[Listing]) -> set[str]:
-        return set().union(*await list_whole(self._search.list_ids, listings, _ensure_few))
+        return set().union(*await list_whole(self._search.list_ids, listings, _ensure_within_limit))
 
 
 class _ColumnTest:
@@ -285,8 +285,8 @@ class _ColumnTest:
         several = await candidates.several(relation)
         timed = await candidates.timed(relation)
         # Listing the holders pays off if they are fewer than the timed relationships, or if it can save a scan.
-        most = _IDS_INSTEAD_OF_SCAN if several is None or timed is None else len(timed)
-        holders = await self._at_most(listing, most) if most else None
+        limit = _IDS_INSTEAD_OF_SCAN if several is None or timed is None else len(timed)
+        holders = await self._list_up_to(listing, limit) if limit else None
 
         # A column shows only one of several subjects, so such a row is included by id if any of them matches.
         if several is not None:
@@ -310,13 +310,13 @@ class _ColumnTest:
         by_column = all_of([one_of(column, self._subjects), negated(one_of(ID, self._excluded))])
         return any_of([by_column, one_of(ID, self._included)])
 
-    async def _at_most(self, listing: Listing, most: int) -> set[str] | None:
+    async def _list_up_to(self, listing: Listing, limit: int) -> set[str] | None:
         found: set[str] = set()
         beyond: str | None = ""
-        while beyond is not None and len(found) <= most:
-            ((ids, beyond),) = await self._search.list_ids([listing], beyond, min(most + 1, _FEW_RESULTS))
+        while beyond is not None and len(found) <= limit:
+            ((ids, beyond),) = await self._search.list_ids([listing], beyond, min(limit + 1, _FEW_RESULTS))
             found.update(ids)
-        return found if len(found) <= most else None
+        return found if len(found) <= limit else None
 
     async def _decide_several(self, ids: Set[str]) -> None:
         self._several = several = {entity: held async for entity, held in self._held(ids) if len(held) > 1}
@@ -339,7 +339,7 @@ class _ColumnTest:
                 elif held != {subject}:
                     # The row is allowed, but its column may show the timed subject instead of the one that matches.
                     self._included.add(entity)
-            _ensure_few(len(self._included) + len(self._excluded))
+            _ensure_within_limit(len(self._included) + len(self._excluded))
 
     async def _decide_by_holders(self, pairs: Sequence[TimedPair], holders: Set[str]) -> None:
         for start in range(0, len(pairs), _PAIRS_PER_TURN):
@@ -375,7 +375,7 @@ def _subjects_of(relation: str) -> Wanted:
     return Wanted(subjects=(relation,))
 
 
-def _ensure_few(entities: int) -> None:
+def _ensure_within_limit(entities: int) -> None:
     if entities > MAX_VALUES:
         raise LimitExceeded(f"the filter would have to name more than {MAX_VALUES} entities; {ADVICE}")
 
@@ -417,7 +417,7 @@ async def _allows_unknown(search: EntitySearch, name: str) -> bool:
     return (await search.check(search.request.entity_type, name, [_UNKNOWN]))[_UNKNOWN].verdict() is Verdict.ALLOWED
 
 
-async def _few(found: AsyncIterator[str]) -> set[str] | None:
+async def _collect_if_few(found: AsyncIterator[str]) -> set[str] | None:
     ids = set()
     async for each in found:
         ids.add(each)

@@ -237,7 +237,7 @@ def _leaves(
                 yield found
 
 
-_DEEPEST = 100
+_MAX_NESTING = 100
 """The most predicates that are expanded within each other.
 
 The next one becomes an intermediate set, which bounds the stack.
@@ -282,7 +282,7 @@ class _GoalExpansion:
 
     def _predicate(self, predicate: Predicate) -> Expression:
         """Return the set of a predicate, as an operand of another predicate of its entity."""
-        if predicate in self._open or len(self._open) == _DEEPEST:
+        if predicate in self._open or len(self._open) == _MAX_NESTING:
             self._intermediate.add(predicate)
         if predicate in self._intermediate:
             return IntermediateSet(predicate)

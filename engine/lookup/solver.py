@@ -120,14 +120,16 @@ class _EquationEvaluation(Generic[S]):
         """Solve the places of one strongly connected component, by the alternating fixpoint."""
         certain = dict.fromkeys(component, self._algebra.convert(NOBODY))
         while True:
-            possible = await self._grown(component, _POSSIBLE, excluded=certain)
-            raised = await self._grown(component, _CERTAIN, excluded=possible)
+            possible = await self._least_fixed_point(component, _POSSIBLE, excluded=certain)
+            raised = await self._least_fixed_point(component, _CERTAIN, excluded=possible)
             if raised == certain:
                 break
             certain = raised
         self._found.update({place: (certain[place], possible[place]) for place in component})
 
-    async def _grown(self, component: Sequence[Place], side: int, *, excluded: Mapping[Place, S]) -> dict[Place, S]:
+    async def _least_fixed_point(
+        self, component: Sequence[Place], side: int, *, excluded: Mapping[Place, S]
+    ) -> dict[Place, S]:
         """Return the least fixed point of one side of a component's sets.
 
         Args:

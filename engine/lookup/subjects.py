@@ -28,7 +28,9 @@ from ringward.storage.reads import GraphReader, IdRange, KnownEntities, KnownSub
 
 _MIN_WINDOW = 64
 _MAX_WINDOW = 1000
-_DEEP = 100_000  # the contract does not limit the depth of this lookup; engine/check/walk.py limits the nodes
+_UNLIMITED_DEPTH = (
+    100_000  # the contract does not limit the depth of this lookup; engine/check/walk.py limits the nodes
+)
 
 
 def lookup_subjects(
@@ -224,7 +226,7 @@ class _SubjectSearch:
         request = self._request
         subject = SubjectRef(request.subject_type, subject_id, request.subject_relation)
         question = Question(request.entity, request.permission, subject)
-        alone = CheckRequest(request.tenant, (question,), _DEEP, context=request.context)
+        alone = CheckRequest(request.tenant, (question,), _UNLIMITED_DEPTH, context=request.context)
         (answer,) = await check(self._reader, self._plan, self._snapshot, alone, memory=self._memory)
         return answer
 

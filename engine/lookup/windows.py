@@ -113,11 +113,11 @@ class Windows:
         open_leaves = [leaf for leaf in self._testing if leaf in short or leaf not in listed]
         listed |= await self._tested(open_leaves, candidates, beyond)
         await give_way()
-        certain, possible = self._evaluated(listed, candidates)
+        certain, possible = self._evaluate(listed, candidates)
         await give_way()
         return Window(sorted(possible), possible - certain, beyond, through)
 
-    def _evaluated(self, listed: Mapping[SetLeaf, _Listed], candidates: set[str]) -> _CandidateBounds:
+    def _evaluate(self, listed: Mapping[SetLeaf, _Listed], candidates: set[str]) -> _CandidateBounds:
         known = {leaf: _bounds(self._sources[leaf], found, candidates) for leaf, found in listed.items()}
         evaluation = _WindowEvaluation(known, candidates, is_restricted=self._is_restricted)
         return evaluation.of(self._goal)
@@ -129,8 +129,10 @@ class Windows:
 
     def _affordable(self, testing: Iterable[SetLeaf], candidates: int) -> list[SetLeaf]:
         """Return the leaves whose lists are few enough to be worth reading for this many candidates."""
-        most = _LISTS_PER_CANDIDATE * candidates + _FEW_LISTS
-        return [leaf for leaf in testing if not isinstance(leaf, WhereRule) and _lists_of(self._sources[leaf]) <= most]
+        max_lists = _LISTS_PER_CANDIDATE * candidates + _FEW_LISTS
+        return [
+            leaf for leaf in testing if not isinstance(leaf, WhereRule) and _lists_of(self._sources[leaf]) <= max_lists
+        ]
 
     async def _listed(self, lists: _Lists, beyond: str, about: int) -> dict[SetLeaf, _Listed]:
         listings = lists.parts.listings
@@ -289,10 +291,10 @@ class _WindowEvaluation:
         """Return the bounds of an expression; one that is part of several is evaluated once."""
         done = self._done.get(id(expression))
         if done is None:
-            done = self._done[id(expression)] = self._evaluated(expression)
+            done = self._done[id(expression)] = self._evaluate(expression)
         return done
 
-    def _evaluated(self, expression: Expression) -> _CandidateBounds:
+    def _evaluate(self, expression: Expression) -> _CandidateBounds:
         match expression:
             case UnionOfSets(parts):
                 found = [self.of(part) for part in parts]

@@ -58,7 +58,7 @@ def negated(condition: Condition) -> Condition:
     """Return the negation of a condition."""
     if condition.operator is Operator.NOT:
         return condition.operands[0]
-    return {TRUE: FALSE, FALSE: TRUE}.get(condition) or _over(Operator.NOT, [condition])
+    return {TRUE: FALSE, FALSE: TRUE}.get(condition) or _combine(Operator.NOT, [condition])
 
 
 def any_of(conditions: Iterable[Condition]) -> Condition:
@@ -71,7 +71,7 @@ def any_of(conditions: Iterable[Condition]) -> Condition:
         if each.operator is Operator.IN:
             sets[each.column] = sets[each.column] | each.values if each.column in sets else each.values
     others = [each for each in operands if each.operator is not Operator.IN]
-    return _over(Operator.ANY, [*(one_of(*each) for each in sets.items()), *others]) if operands else FALSE
+    return _combine(Operator.ANY, [*(one_of(*each) for each in sets.items()), *others]) if operands else FALSE
 
 
 def all_of(conditions: Iterable[Condition]) -> Condition:
@@ -79,7 +79,7 @@ def all_of(conditions: Iterable[Condition]) -> Condition:
     operands = _flattened(Operator.ALL, conditions)
     if FALSE in operands:
         return FALSE
-    return _over(Operator.ALL, operands) if operands else TRUE
+    return _combine(Operator.ALL, operands) if operands else TRUE
 
 
 def _flattened(operator: Operator, conditions: Iterable[Condition]) -> list[Condition]:
@@ -87,7 +87,7 @@ def _flattened(operator: Operator, conditions: Iterable[Condition]) -> list[Cond
     return [*dict.fromkeys(each for part in parts for each in part)]
 
 
-def _over(operator: Operator, operands: list[Condition]) -> Condition:
+def _combine(operator: Operator, operands: list[Condition]) -> Condition:
     if len(operands) == 1 and operator is not Operator.NOT:
         return operands[0]
     size = sum(each.size for each in operands)

@@ -33,9 +33,9 @@ def time_of_xid(text: str) -> datetime:
     try:
         packed = base64.b32hexdecode(text.upper() + "=" * (-len(text) % 8))
     except (binascii.Error, ValueError) as error:
-        raise _no_xid(text) from error
+        raise _invalid_xid(text) from error
     if len(packed) != 12 or text != text.lower():
-        raise _no_xid(text)
+        raise _invalid_xid(text)
     return datetime.fromtimestamp(int.from_bytes(packed[:4], "big"), UTC)
 
 
@@ -59,7 +59,7 @@ class XidSequence:
         return format_xid(time_s=int(self._clock()), origin=self._origin, counter=self._counter)
 
 
-def _no_xid(text: str) -> InvalidRequest:
+def _invalid_xid(text: str) -> InvalidRequest:
     return InvalidRequest(f"expected an id of 20 characters 0-9a-v, got {text[:200]!r}", ErrorCode.INVALID_ARGUMENT)
 
 

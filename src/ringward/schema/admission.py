@@ -30,8 +30,8 @@ def admit_tuple(schema: CompiledSchema, relation_tuple: RelationTuple) -> None:
         raise _unknown(message, _why_no_relation(definition, relation), ErrorCode.RELATION_DEFINITION_NOT_FOUND)
     subject = (subject_type, subject_relation)
     if subject not in targets and not definition.is_wildcard(relation, relation_tuple.subject):
-        taken = ", ".join(map(_spelt, definition.targets_with_wildcards(relation)))
-        message = f"relation {definition.name}#{relation} takes {taken}, not {_spelt(RelationTarget(*subject))}"
+        taken = ", ".join(map(_target_text, definition.targets_with_wildcards(relation)))
+        message = f"relation {definition.name}#{relation} takes {taken}, not {_target_text(RelationTarget(*subject))}"
         raise NotFound(message, ErrorCode.SUBJECT_TYPE_NOT_FOUND)
 
 
@@ -72,5 +72,5 @@ def _unknown(message: str, hint: str, code: ErrorCode) -> NotFound:
     return NotFound(f"{message}; {hint}" if hint else message, code)
 
 
-def _spelt(target: RelationTarget) -> str:
+def _target_text(target: RelationTarget) -> str:
     return f"@{target.type}#{target.relation}" if target.relation else f"@{target.type}"

@@ -138,7 +138,7 @@ class ComposedSchema:
             if self.is_verbatim:
                 self.files[0].claim(error)
                 raise
-            raise combined([*map(self._in_its_file, error.faults)]) from None
+            raise combined([*map(self._map_to_file, error.faults)]) from None
 
     def warnings(self, compiled: CompiledSchema) -> Iterator[SchemaWarning]:
         """Yield the warnings about the result of ``compile``."""
@@ -157,7 +157,7 @@ class ComposedSchema:
         except InvalidSchema as error:
             faults.add(*(each for each in error.faults if (each.file, each.line) not in known))
 
-    def _in_its_file(self, error: InvalidSchema) -> InvalidSchema:
+    def _map_to_file(self, error: InvalidSchema) -> InvalidSchema:
         file, offset = self._origin(error.line, error.column)
         moved = file.fault(offset, error.message, error.hint)
         moved.code = error.code

@@ -127,21 +127,23 @@ class Resolver:
             summary = f"a path cannot follow the relation `{relation.text}`"
             raise self._fault(relation, ErrorCode.NOT_SUPPORTED_RELATION_WALK, summary, hint)
         lacking = [target.type.text for target in node.targets if self._lacks(target.type.text, name.text)]
-        if lacking and not self._is_asked_beyond(relation, name):
+        if lacking and not self._userset_ends_have(relation, name):
             raise self._no_member(lacking[0], name)
         return Arrow(relation.text, name.text)
 
     def _lacks(self, entity: str, name: str) -> bool:
         """Return whether an entity type lacks a relation or permission, unless another error explains that."""
         return (
-            not self._is_asked(entity, name) and entity in self.names.members and not self.names.is_unread(entity, name)
+            not self._is_relation_or_permission(entity, name)
+            and entity in self.names.members
+            and not self.names.is_unread(entity, name)
         )
 
-    def _is_asked(self, entity: str, name: str) -> bool:
+    def _is_relation_or_permission(self, entity: str, name: str) -> bool:
         """Return whether a name is a relation or permission of an entity type."""
         return isinstance(self.names.member(entity, name), RelationNode | PermissionNode)
 
-    def _is_asked_beyond(self, relation: Name, name: Name) -> bool:
+    def _userset_ends_have(self, relation: Name, name: Name) -> bool:
         """Return whether all types at the ends of a relation's usersets have the name.
 
         This is how Permify checks an arrow, though it evaluates on the userset's own type; schemas that
@@ -152,7 +154,7 @@ class Resolver:
         if ends and not any(self._lacks(end, name.text) for end in ends):
             return True
         # A target that does not resolve hides its ends, and has an error of its own.
-        return any(target.relation and not self._is_asked(*target) for target in reach)
+        return any(target.relation and not self._is_relation_or_permission(*target) for target in reach)
 
     def _call(self, call: RuleCallNode) -> Rewrite:
         name = call.rule.text
@@ -200,7 +202,9 @@ class Resolver:
             raise self._fault(name, ErrorCode.INVALID_ARGUMENT, summary, hint)
 
     def _no_member(self, entity: str, name: Name) -> InvalidSchema:
-        known = [member for member in self.names.members.get(entity, {}) if self._is_asked(entity, member)]
+        known = [
+            member for member in self.names.members.get(entity, {}) if self._is_relation_or_permission(entity, member)
+        ]
         advice = self.names.did_you_mean(name.text, known)
         hint = f"{entity!r} has no relation or permission {name.text!r}; {advice}".rstrip("; ")
         return self._undefined(name, f"entity `{entity}` has no relation or permission `{name.text}`", hint, advice)

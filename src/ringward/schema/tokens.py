@@ -214,14 +214,14 @@ def _end_of_body(source: SchemaText, start: int) -> int:
             depth += 1 if piece.group() == "{" else -1
             if depth < 0:
                 return piece.start()
-        elif piece["string"] is not None and not _ends(piece):
+        elif piece["string"] is not None and not _is_terminated(piece):
             message = "string literal is not terminated"
             hint = "a string ends with the quote it began with"
             raise source.fault(piece.start(), message, code=ErrorCode.SCHEMA_PARSE, hint=hint)
     return len(source.text)
 
 
-def _ends(string: re.Match[str]) -> bool:
+def _is_terminated(string: re.Match[str]) -> bool:
     return any(string[f"e{i}"] not in {None, "", "\\"} for i in range(1, 9))
 
 

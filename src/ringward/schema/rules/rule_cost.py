@@ -37,7 +37,21 @@ _INPUT_WORK = 10  # units to convert one unit of input from Python
 _ADDRESS_WORK = 1500  # units to parse an address and a range in Python
 _PARAMETER_WORK = 600  # units to check and convert one unit of a parameter's value in Python
 _VALUES_PER_UNIT = CHARACTERS_PER_UNIT // 2  # in a JSON text
-_BRIEF = {"_&&_", "_||_", "!_", "_?_:_", "@not_strictly_false", "_[_]", "dyn", "type", "-_", "_-_", "_*_", "_/_", "_%_"}
+_CONSTANT_TIME = {
+    "_&&_",
+    "_||_",
+    "!_",
+    "_?_:_",
+    "@not_strictly_false",
+    "_[_]",
+    "dyn",
+    "type",
+    "-_",
+    "_-_",
+    "_*_",
+    "_/_",
+    "_%_",
+}
 _LOCKSTEP = {"_==_", "_!=_", "_<_", "_<=_", "_>_", "_>=_", "startsWith", "endsWith"}
 
 
@@ -139,9 +153,9 @@ def _estimate(node: Node, scope: Mapping[str, CostEstimate]) -> CostEstimate:
             # Reading a variable is one step: the work to compute its value is counted where it is bound.
             return scope.get(name, CostEstimate(1))._replace(work=1)
         case Select(operand, field):
-            return _selected(_estimate(operand, scope), field)
+            return _estimate_selection(_estimate(operand, scope), field)
         case FunctionCall(function, arguments):
-            return _called(function, [_estimate(argument, scope) for argument in arguments])
+            return _estimate_call(function, [_estimate(argument, scope) for argument in arguments])
         case Literal(items):
             parts = [_estimate(item, scope) for item in items]
             size = 1 + sum(part.size for part in parts)
@@ -150,17 +164,17 @@ def _estimate(node: Node, scope: Mapping[str, CostEstimate]) -> CostEstimate:
             only = parts[0] if len(parts) == 1 else None
             return CostEstimate(min(size, _CAP), min(work, _CAP), element=element, length=len(parts), only=only)
         case Comprehension():
-            return _folded(node, scope)
+            return _estimate_fold(node, scope)
 
 
-def _selected(operand: CostEstimate, field: str | None) -> CostEstimate:
+def _estimate_selection(operand: CostEstimate, field: str | None) -> CostEstimate:
     """Estimate a map's value or a list's element; if the map or the key is unknown, it may be as large as the whole."""
     whole = CostEstimate(operand.size)
     known = operand.fields.get(field, whole) if operand.fields and field is not None else whole
     return known._replace(work=operand.work + 1)
 
 
-def _called(function: str, arguments: Sequence[CostEstimate]) -> CostEstimate:
+def _estimate_call(function: str, arguments: Sequence[CostEstimate]) -> CostEstimate:
     sizes = [argument.size for argument in arguments]
     work = 1 + sum(argument.work for argument in arguments)
     if function == "parameters":
@@ -169,10 +183,10 @@ def _called(function: str, arguments: Sequence[CostEstimate]) -> CostEstimate:
     if function in ("in_cidr", "ipaddress"):
         work += _ADDRESS_WORK + _INPUT_WORK * sum(sizes)
     elif function == "matches":
-        work += _matching(arguments[0], arguments[-1])
+        work += _regex_work(arguments[0], arguments[-1])
     elif function in _LOCKSTEP:
         work += min(sizes)
-    elif function not in _BRIEF:
+    elif function not in _CONSTANT_TIME:
         work += sum(sizes)
     return _result(function, arguments)._replace(work=min(work, _CAP))
 
@@ -183,7 +197,7 @@ def _result(function: str, arguments: Sequence[CostEstimate]) -> CostEstimate:
         case "dyn":
             return arguments[0]
         case "_[_]":
-            return _selected(arguments[0], arguments[1].text)
+            return _estimate_selection(arguments[0], arguments[1].text)
         case "_?_:_":
             # Either branch may be taken, so each bound is the larger of the two.
             chosen = arguments[1:]
@@ -219,7 +233,7 @@ def _parameters(declaration: CostEstimate, stored: CostEstimate, data: CostEstim
     return CostEstimate(declaration.size + sum(1 + field.size for field in fields.values()), fields=fields)
 
 
-def _matching(text: CostEstimate, pattern: CostEstimate) -> int:
+def _regex_work(text: CostEstimate, pattern: CostEstimate) -> int:
     if pattern.text is not None:
         states = states_of(pattern.text)
     else:
@@ -227,7 +241,7 @@ def _matching(text: CostEstimate, pattern: CostEstimate) -> int:
     return states * states // 10 + 2 * states * text.size * CHARACTERS_PER_UNIT
 
 
-def _folded(node: Comprehension, scope: Mapping[str, CostEstimate]) -> CostEstimate:
+def _estimate_fold(node: Comprehension, scope: Mapping[str, CostEstimate]) -> CostEstimate:
     """Estimate a comprehension.
 
     Its step is estimated once, with an empty accumulator, or nested folds would take time exponential in their depth.

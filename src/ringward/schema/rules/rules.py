@@ -161,7 +161,7 @@ class Rule:
         return RuleFailed(f"failed to evaluate expression: rule {self.name!r}: {reason}")
 
     def _require_bounded(self, variables: Mapping[str, Any]) -> None:
-        size = sum([weigh(value) for value in variables.values()])
+        size = sum([size_of_value(value) for value in variables.values()])
         # Inputs up to this size were proved safe when the rule was compiled. Larger ones need an estimate of their own.
         if size <= self._largest_input:
             return
@@ -172,7 +172,7 @@ class Rule:
         raise RuleFailed(f"inputs too large: it could need more than {MAX_WORK} steps")
 
 
-def weigh(value: object, depth: int = 0) -> int:
+def size_of_value(value: object, depth: int = 0) -> int:
     """Return the size of a value in the units of rule_cost.py.
 
     Raises RuleFailed for what the library cannot take: values nested deeper than MAX_VALUE_DEPTH, and strings that hold
@@ -180,20 +180,20 @@ def weigh(value: object, depth: int = 0) -> int:
     """
     match value:
         case str():
-            return _weigh_text(value)
+            return _checked_text_size(value)
         case None | bool() | float() | int():
             return 1
         case dict() | list() | Mapping() if depth == MAX_VALUE_DEPTH:
             raise RuleFailed(f"values nest deeper than {MAX_VALUE_DEPTH} levels")
         case dict() | Mapping():
-            return 1 + sum([_weigh_text(key) + weigh(item, depth + 1) for key, item in value.items()])
+            return 1 + sum([_checked_text_size(key) + size_of_value(item, depth + 1) for key, item in value.items()])
         case list():
-            return 1 + sum([weigh(item, depth + 1) for item in value])
+            return 1 + sum([size_of_value(item, depth + 1) for item in value])
         case _:
             raise RuleFailed(f"expected a JSON value, got {type(value).__name__}")
 
 
-def _weigh_text(text: str) -> int:
+def _checked_text_size(text: str) -> int:
     if "\0" in text or not (text.isascii() or _is_encodable(text)):
         raise RuleFailed("a text holds a NUL or is not valid Unicode")
     return size_of_text(text)

@@ -32,7 +32,7 @@ _SPELLING = {
     "NEWLINE": "a line break",
     "PERMISSION": "'permission'",
 }
-_LIKELY_SLIPS = {
+_LIKELY_MISTAKES = {
     "ILLEGAL": "this character has no meaning here; names are made of letters A to Z, digits and underscores",
     "INTEGER": "a name begins with a letter or an underscore",
     "DOUBLE": "a name begins with a letter or an underscore",
@@ -56,9 +56,9 @@ def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: st
     kinds = set(map(_kind, accepts))
     wanted = [kind for kind in _MESSAGE_ORDER if kind in kinds]
     foreign = foreign_hint(source.text, offset, is_top_level="ENTITY" in wanted)
-    slip = _known_slip(token, wanted, got)
+    mistake = _mistake_hint(token, wanted, got)
     summary = f"expected {_expected(kinds)}, found {_found(token, got)}"
-    advice = foreign or slip
+    advice = foreign or mistake
     next_operator = None
     if got == "NEWLINE" and "AND" in kinds:
         next_operator = _OPERATOR_AFTER_BREAK.match(source.text, offset)
@@ -75,7 +75,7 @@ def unexpected(source: SchemaText, token: Token, accepts: set[str], *, after: st
     elif got == "IDENT" and not kinds.isdisjoint({"AND", "SIGN", "LSB"}):
         # The name follows a member on the same line, so don't suggest that it is a misspelt keyword.
         advice = foreign
-    hint = foreign or slip or _listed(wanted)
+    hint = foreign or mistake or _listed(wanted)
     code = ErrorCode.SCHEMA_PARSE
     return source.fault(offset, _message(wanted, got), code=code, hint=hint, summary=summary, advice=advice)
 
@@ -138,7 +138,7 @@ def _listed(wanted: list[str]) -> str:
     return f"expected here: {expected}" if expected else "nothing more may stand here"
 
 
-def _known_slip(token: Token, wanted: list[str], got: str) -> str:
+def _mistake_hint(token: Token, wanted: list[str], got: str) -> str:
     places = {"RELATION": [*_MEMBERS, "ACTION"], "ENTITY": _TOP_LEVEL}
     for first, kinds in places.items():
         if got == "IDENT" and first in wanted:
@@ -147,7 +147,7 @@ def _known_slip(token: Token, wanted: list[str], got: str) -> str:
         return "'not' stands between two operands: 'a not b' is a without b"
     if got.lower() in KEYWORDS and "IDENT" in wanted:
         return f"{token.value!r} is a keyword and cannot be a name"
-    return _LIKELY_SLIPS.get(got, "")
+    return _LIKELY_MISTAKES.get(got, "")
 
 
 def _is_operand(wanted: list[str]) -> bool:
