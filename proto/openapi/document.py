@@ -223,8 +223,8 @@ def _refusals(rpc: MethodDescriptor) -> dict[str, Schema]:
     if rpc.name not in _SWITCHED_OFF:
         left_out.add(501)
     return {
-        str(status): {"$ref": f"#/components/responses/{told.name}"}
-        for status, told in _REFUSALS.items()
+        str(status): {"$ref": f"#/components/responses/{error.name}"}
+        for status, error in _REFUSALS.items()
         if status not in left_out
     }
 
@@ -240,7 +240,7 @@ def _components(rpcs: Sequence[MethodDescriptor], comments: Mapping[str, str]) -
     )
     return {
         "schemas": {**schemas, "Error": _ERROR, **authzen.SCHEMAS},
-        "responses": {told.name: _refused(status, told) for status, told in _REFUSALS.items()} | authzen.RESPONSES,
+        "responses": {error.name: _refused(status, error) for status, error in _REFUSALS.items()} | authzen.RESPONSES,
         "securitySchemes": {
             "token": {
                 "type": "http",
@@ -251,16 +251,16 @@ def _components(rpcs: Sequence[MethodDescriptor], comments: Mapping[str, str]) -
     }
 
 
-def _refused(status: int, told: _DocumentedError) -> dict[str, Any]:
+def _refused(status: int, error: _DocumentedError) -> dict[str, Any]:
     info = {
         "@type": "type.googleapis.com/google.rpc.ErrorInfo",
-        "reason": told.message if told.message.startswith("ERROR_CODE_") else told.name,
+        "reason": error.message if error.message.startswith("ERROR_CODE_") else error.name,
         "domain": "ringward",
         "metadata": {"explanation": "what exactly, quoted from the request"},
     }
-    example = {"code": told.code, "message": told.message, "details": [] if status == 500 else [info]}
+    example = {"code": error.code, "message": error.message, "details": [] if status == 500 else [info]}
     content = {"schema": {"$ref": "#/components/schemas/Error"}, "example": example}
-    response: dict[str, Any] = {"description": told.description, "content": {_JSON: content}}
+    response: dict[str, Any] = {"description": error.description, "content": {_JSON: content}}
     if status == 429:
         about = "After how many seconds the same request may be accepted; absent if waiting changes nothing."
         response["headers"] = {"Retry-After": {"description": about, "schema": {"type": "integer"}}}

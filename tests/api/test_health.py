@@ -77,7 +77,7 @@ async def test_node_that_allows_stale_answers_is_ready_without_its_store() -> No
 
 
 async def test_hanging_store_reports_degraded_after_the_short_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ringward.api.health.DEGRADED_PATIENCE_S", 0.01)
+    monkeypatch.setattr("ringward.api.health.DEGRADED_PING_TIMEOUT_S", 0.01)
     store, health = Store(), Health(patience_s=NEVER_S)
     store.answers.clear()
     health.serve(store.ping, lambda: 1.0)

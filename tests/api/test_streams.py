@@ -13,7 +13,7 @@ import ringward.api.streams
 from ringward.api.grpc_host import SharedSerializer
 from ringward.api.headers import CallStaleness, note_state
 from ringward.api.services import Rpc, StreamEndpoint
-from ringward.api.streams import Responses, StreamOpened, StreamStalled, pour
+from ringward.api.streams import Responses, StreamOpened, StreamStalled, send_all
 from ringward.cluster.invoker.state.state import State
 from ringward.model.current_call import EXACT
 from ringward.model.errors import InvalidRequest, LimitExceeded
@@ -65,7 +65,7 @@ class Handler:
 
 async def test_the_stream_is_opened_before_the_first_message_and_once() -> None:
     client, handler = Client(), Handler()
-    await pour(handler.watch(pb.WatchRequest()), client)
+    await send_all(handler.watch(pb.WatchRequest()), client)
     assert (client.heard, handler.ended_by) == (["open", "a", "b", "c"], "itself")
 
 
@@ -73,14 +73,14 @@ async def test_default_stall_timeout_applies_if_the_handler_sets_none(monkeypatc
     monkeypatch.setattr(ringward.api.streams, "STALL_TIMEOUT_S", SOON_S)
     client, handler = Client(takes=1), Handler(stall_timeout_s=None)
     with pytest.raises(LimitExceeded, match="has taken no message"):
-        await pour(handler.watch(pb.WatchRequest()), client)
+        await send_all(handler.watch(pb.WatchRequest()), client)
     assert (client.heard, handler.ended_by) == (["a", "b"], "StreamStalled")
 
 
 async def test_stalled_client_raises_in_the_handler() -> None:
     client, handler = Client(takes=1), Handler()
     with pytest.raises(LimitExceeded, match=r"has taken no message for 0\.01 s"):
-        await pour(handler.watch(pb.WatchRequest()), client)
+        await send_all(handler.watch(pb.WatchRequest()), client)
     assert (client.heard, handler.ended_by) == (["open", "a"], "StreamStalled")
 
 
@@ -102,7 +102,7 @@ async def test_handler_may_replace_the_stall_error_but_not_suppress_it() -> None
     for handler, said in ((explains, "go on from a"), (goes_on, "taken no message")):
         async with aclosing(handler()) as responses:
             with pytest.raises(LimitExceeded, match=said):
-                await pour(responses, Client(takes=0))
+                await send_all(responses, Client(takes=0))
 
 
 @pytest.mark.parametrize("found", [0, 2])
@@ -115,7 +115,7 @@ async def test_a_stream_that_is_answered_at_an_older_head_opens_with_its_age(fou
     client = Client()
     with CallStaleness(EXACT):
         async with aclosing(answer()) as responses:
-            await pour(responses, client)
+            await send_all(responses, client)
     assert client.heard == ["open {'ringward-staleness': '1.500'}", *"ab"[:found]]
 
 
@@ -128,7 +128,7 @@ async def test_transport_timeout_is_not_treated_as_a_stall() -> None:
     handler = Handler(stall_timeout_s=60.0)
     async with aclosing(handler.watch(pb.WatchRequest())) as responses:
         with pytest.raises(TimeoutError, match="the socket's"):
-            await pour(responses, Broken())
+            await send_all(responses, Broken())
 
 
 async def test_endpoint_validates_before_streaming_and_closes_the_handler_on_cancel() -> None:

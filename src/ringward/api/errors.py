@@ -145,7 +145,7 @@ def rich_status(error: AuthzError) -> Status:
         retry.retry_delay.FromNanoseconds(round(error.retry_after_s * 1e9))
         details.append(_packed(retry))
     if isinstance(error, StorageFailed):
-        details += _where_to_look()
+        details += _request_info()
     number: int = status_of(error).grpc.value[0]
     return Status(code=number, message=message_of(error), details=details)
 
@@ -206,10 +206,10 @@ def fail_call(rpc: str, call: ServerCall, record: CallRecord, error: Exception) 
 def status_of_bug() -> Status:
     """Return the status for an unexpected exception, with the request id under which the log has the details."""
     number: int = StatusCode.INTERNAL.value[0]
-    return Status(code=number, message="internal error", details=_where_to_look())
+    return Status(code=number, message="internal error", details=_request_info())
 
 
-def _where_to_look() -> list[PackedAny]:
+def _request_info() -> list[PackedAny]:
     """Return the current request id as a RequestInfo detail, if there is one."""
     call = current_call()
     return [_packed(RequestInfo(request_id=call.request_id))] if call and call.request_id else []

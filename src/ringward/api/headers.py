@@ -114,9 +114,9 @@ def _parse(text: str) -> StalenessBound:
     return StalenessBound(seconds, seconds)
 
 
-_told: ContextVar[Reason | None] = ContextVar("told_reason", default=None)
+_noted_reason: ContextVar[Reason | None] = ContextVar("told_reason", default=None)
 
-note_reason = _told.set
+note_reason = _noted_reason.set
 """Record what decided the check of the current call; None if that is not known."""
 
 
@@ -146,7 +146,7 @@ def reason_headers(call: CallHead) -> Metadata:
 
     Its value is a JSON list of texts, in ASCII. The last texts are dropped if it would be too long.
     """
-    reason = _told.get()
+    reason = _noted_reason.get()
     if reason is None or not asks_for_reason(call):
         return ()
     facts = list(reason)

@@ -29,7 +29,7 @@ PATIENCE_S = 5.0
 """The timeout of a ping. Behind a network that drops packets a ping would hang for half a minute, and no client waits
 longer than this for a check."""
 
-DEGRADED_PATIENCE_S = 0.5
+DEGRADED_PING_TIMEOUT_S = 0.5
 """The timeout if the node can answer without its store: probes give up after a second, and count it as dead."""
 
 
@@ -126,7 +126,7 @@ class Health:
         stage = self._stage
         if stage is not NodeStatus.SERVING or self._ping is None:
             return stage
-        found = await self._flights.join("ping", partial(self._look, self._ping))
+        found = await self._flights.join("ping", partial(self._ping_store, self._ping))
         # The node may have begun to leave during the ping.
         return NodeStatus.LEAVING if self.is_leaving() else found
 
@@ -138,23 +138,23 @@ class Health:
         """Return whether the node has been asked to stop."""
         return self._stage is NodeStatus.LEAVING
 
-    async def _look(self, ping: Ping) -> NodeStatus:
+    async def _ping_store(self, ping: Ping) -> NodeStatus:
         found = NodeStatus.SERVING
         reason = ""
         asked_at_s = time.monotonic()
-        patience_s = self._patience_s if self._known_age_s() is None else min(self._patience_s, DEGRADED_PATIENCE_S)
+        patience_s = self._patience_s if self._known_age_s() is None else min(self._patience_s, DEGRADED_PING_TIMEOUT_S)
         try:
             async with asyncio.timeout(patience_s):
                 await ping()
         except (AuthzError, TimeoutError) as error:
-            found = self._standing_after(error)
+            found = self._status_after(error)
             self._is_read_only = isinstance(error, StorageReadOnly)
             reason = str(error) or f"nothing was heard for {patience_s:g} s"
         self.ping_s = time.monotonic() - asked_at_s
         self._note(found, reason)
         return found
 
-    def _standing_after(self, error: Exception) -> NodeStatus:
+    def _status_after(self, error: Exception) -> NodeStatus:
         if isinstance(error, StorageFailed):
             return NodeStatus.FAILING
         return NodeStatus.UNREACHABLE if self._known_age_s() is None else NodeStatus.DEGRADED

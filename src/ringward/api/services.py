@@ -1,7 +1,7 @@
 """Serves the contract's RPCs as endpoints: each validates a request, checks the caller's tenant, and calls a handler.
 
 Endpoints are made from the descriptors, so that what is served is what the contract says. Every transport goes through
-``UnaryEndpoint.answer`` or ``StreamEndpoint.pour``, or gives them bytes. Handlers are the methods of the classes in
+``UnaryEndpoint.answer`` or ``StreamEndpoint.send_all``, or gives them bytes. Handlers are the methods of the classes in
 ``api/rpc/``, or their attributes.
 """
 
@@ -21,7 +21,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from ringward.api.auth.roles import tenant_field_of
 from ringward.api.observation.traces import describe
-from ringward.api.streams import Responses, ResponseStream, pour
+from ringward.api.streams import Responses, ResponseStream, send_all
 from ringward.api.validation import check_fields
 from ringward.model.caller import current_caller
 from ringward.model.current_call import note_origin
@@ -31,9 +31,9 @@ from ringward.telemetry.spans import current_span
 from ringward.text.value_forms import usable_memory_bytes
 
 # Cached requests per RPC. A parsed one usually takes 1 kB, so they get a hundredth of the memory at most.
-REMEMBERED = min(10_000, usable_memory_bytes() // 100_000)
-MAX_BYTES_REMEMBERED = 512  # of a cached request; larger ones carry contexts, which rarely repeat
-MAX_BYTES_AT_ONCE = 16 * 1024  # parsed on the event loop, in five milliseconds at most
+MAX_CACHED_REQUESTS = min(10_000, usable_memory_bytes() // 100_000)
+MAX_CACHED_REQUEST_BYTES = 512  # of a cached request; larger ones carry contexts, which rarely repeat
+MAX_INLINE_PARSE_BYTES = 16 * 1024  # parsed on the event loop, in five milliseconds at most
 _VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply", "Add", "Erase")
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -114,14 +114,14 @@ class RequestReader:
         self._parse = rpc.parse
         self._tenant_field = tenant_field_of(rpc.name)
         self._form: Form | None = getattr(handler, "form", None)
-        self._known = lru_cache(REMEMBERED)(self._read)
+        self._known = lru_cache(MAX_CACHED_REQUESTS)(self._read)
 
     def of_bytes(self, raw: bytes) -> ParsedRequest:
         """Parse and validate a serialized request.
 
         Raises InvalidRequest if it is not valid.
         """
-        if self._form is None or len(raw) > MAX_BYTES_REMEMBERED:
+        if self._form is None or len(raw) > MAX_CACHED_REQUEST_BYTES:
             return self._read(raw)
         return self._known(raw)
 
@@ -140,7 +140,7 @@ class RequestReader:
 
 async def parsed_off_loop(given: T, form: Callable[[T], R], size_bytes: int) -> R:
     """Apply ``form`` to a request or a part of one, on a thread if it is large."""
-    return form(given) if size_bytes <= MAX_BYTES_AT_ONCE else await asyncio.to_thread(form, given)
+    return form(given) if size_bytes <= MAX_INLINE_PARSE_BYTES else await asyncio.to_thread(form, given)
 
 
 class UnaryEndpoint:
@@ -178,11 +178,11 @@ class StreamEndpoint:
     async def pour(self, request: Message, stream: ResponseStream) -> None:
         """Validate a request, then send all responses.
 
-        Raises as ``UnaryEndpoint.answer`` and ``streams.pour``.
+        Raises as ``UnaryEndpoint.answer`` and ``streams.send_all``.
         """
         argument = _accept(await parsed_off_loop(request, self._reader.of_message, request.ByteSize()))
         async with aclosing(self.handler(argument)) as responses:
-            await pour(responses, stream)
+            await send_all(responses, stream)
 
 
 def _accept(request: ParsedRequest) -> Any:

@@ -52,7 +52,7 @@ class ResponseStream(Protocol):
         """
 
 
-async def pour(responses: Responses, stream: ResponseStream) -> None:
+async def send_all(responses: Responses, stream: ResponseStream) -> None:
     """Send all of a handler's responses to a stream.
 
     Raises what the handler raises, LimitExceeded if the client stalls, and Unauthenticated instead of sending a

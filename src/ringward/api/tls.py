@@ -50,7 +50,7 @@ class ListenerTls:
         self._settings = settings
         self._identity = Identity.read(settings)
         self._context = _ssl_context(settings, self._identity)
-        self._complaint = ""
+        self._last_error = ""
         self._followers: list[Follower] = []
         _warn_if_expired(settings, self._identity)
 
@@ -105,11 +105,11 @@ class ListenerTls:
                 for follower in self._followers:
                     self._give(identity, follower)
         except Misconfigured as error:
-            if self._complaint != str(error):
-                self._complaint = str(error)
+            if self._last_error != str(error):
+                self._last_error = str(error)
                 log.error("the new certificate files cannot be used; the old stay", error=str(error))  # noqa: TRY400
             return
-        self._complaint = ""
+        self._last_error = ""
         if identity != self._identity:
             self._identity = identity
             self._context = context

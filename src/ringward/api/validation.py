@@ -213,12 +213,14 @@ def _minimum_violation(rules: Int32Rules | UInt32Rules) -> tuple[str, str]:
 
 
 def _count_violation(rules: RepeatedRules) -> tuple[str, str]:
-    fewest = rules.min_items
-    most = rules.max_items
+    min_items = rules.min_items
+    max_items = rules.max_items
     if not rules.HasField("max_items"):
-        return f"len(value) < {fewest}", f"value must contain at least {fewest} item(s)"
-    wanted = f"between {fewest} and {most} items, inclusive" if fewest else f"no more than {most} item(s)"
-    return f"not {fewest} <= len(value) <= {most}", f"value must contain {wanted}"
+        return f"len(value) < {min_items}", f"value must contain at least {min_items} item(s)"
+    wanted = (
+        f"between {min_items} and {max_items} items, inclusive" if min_items else f"no more than {max_items} item(s)"
+    )
+    return f"not {min_items} <= len(value) <= {max_items}", f"value must contain {wanted}"
 
 
 def _part_lines(field: FieldDescriptor, rules: FieldRules, functions: Mapping[Descriptor, str]) -> Iterator[str]:

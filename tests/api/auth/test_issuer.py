@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 from structlog.testing import capture_logs
 
-from ringward.api.auth.issuer import _may_follow, found_issuer
+from ringward.api.auth.issuer import _may_follow, opened_issuer
 from ringward.api.auth.keys import opened_authenticator
 from ringward.model.errors import Misconfigured, Unavailable
 from ringward.node.node import open_node
@@ -19,7 +19,7 @@ from tests.support.issuer import DISCOVERY, KEYS, RSA, FakeIssuer, oidc, running
 
 
 async def starting(at: FakeIssuer, **changes: Any) -> None:
-    async with found_issuer(replace(oidc(at), **changes)):
+    async with opened_issuer(replace(oidc(at), **changes)):
         pass
 
 

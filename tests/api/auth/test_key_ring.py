@@ -78,7 +78,7 @@ def test_fetch_allowance_is_restored_after_the_window_or_a_reset() -> None:
     allowance = FetchAllowance(replace(SETTINGS, unknown_key_tries=2, unknown_key_pause_s=1.0))
     assert [allowance.spend(at) for at in (0.0, 0.5, 1.0, 2.0, 11.9, 12.0)] == [True, False, True, False, False, True]
     assert [allowance.spend(at) for at in (13.0, 14.0)] == [True, False]
-    allowance.begin_anew()
+    allowance.reset()
     assert [allowance.spend(at) for at in (13.5, 14.0)] == [False, True]
 
 

@@ -66,7 +66,7 @@ class Issuer:
 
 
 @asynccontextmanager
-async def found_issuer(settings: OidcSettings) -> AsyncIterator[tuple[Issuer, IssuerKeys]]:
+async def opened_issuer(settings: OidcSettings) -> AsyncIterator[tuple[Issuer, IssuerKeys]]:
     """Discover the issuer, and yield it with its first keys; retry with backoff while it is unreachable.
 
     Raises Unavailable if the last try fails, and Misconfigured if its discovery document does not match the settings.

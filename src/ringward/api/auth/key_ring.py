@@ -60,7 +60,7 @@ class FetchAllowance:
         self._spent += 1
         return True
 
-    def begin_anew(self) -> None:
+    def reset(self) -> None:
         """Reset the count, because a fetch has found new keys."""
         self._spent = 0
 
@@ -161,7 +161,7 @@ class KeyRing:
             return
         self._is_source_silent = False
         if not keys.ids <= self.keys.ids:
-            self._allowance.begin_anew()
+            self._allowance.reset()
         # Keep the old object if nothing has changed: a new one invalidates the cache of valid tokens.
         if keys.fingerprint != self.keys.fingerprint:
             log.info("the token issuer has other keys", keys=len(keys.ids))

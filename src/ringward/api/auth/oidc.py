@@ -15,7 +15,7 @@ from jwt import PyJWS, PyJWTError
 
 from ringward.api.auth.authenticator import bearer_token, digest_of
 from ringward.api.auth.claims import ClaimRules, claims_of
-from ringward.api.auth.issuer import IssuerKeys, found_issuer
+from ringward.api.auth.issuer import IssuerKeys, opened_issuer
 from ringward.api.auth.key_ring import KeyRing
 from ringward.api.auth.token_rights import TokenRights
 from ringward.api.settings import OidcSettings
@@ -46,10 +46,10 @@ class OidcTokens:
         self._enforces_expiry = settings.enforces_expiry
         self._rules = ClaimRules(settings.issuer, settings.audience, settings.clock_skew_s, settings.client_ids)
         self._now_s = now_s
-        self._good = GoodTokens()
+        self._cache = TokenCache()
 
     def __repr__(self) -> str:
-        return f"<OidcTokens of {self._rules.issuer} {self._ring} {self._good}>"
+        return f"<OidcTokens of {self._rules.issuer} {self._ring} {self._cache}>"
 
     def known(self, authorization: str | None) -> Caller | None:
         """Return the caller of a cached token that is still valid; see ``Authenticator``."""
@@ -57,7 +57,7 @@ class OidcTokens:
             digest = digest_of(bearer_token(authorization))
         except Unauthenticated:
             return None
-        return self._good.get(digest, self._ring.keys, self._now_s())
+        return self._cache.get(digest, self._ring.keys, self._now_s())
 
     async def authenticate(self, authorization: str | None) -> Caller:
         """Return the caller if the token is the issuer's, for this audience, and valid now.
@@ -66,7 +66,7 @@ class OidcTokens:
         """
         token = bearer_token(authorization)
         digest = digest_of(token)
-        if caller := self._good.get(digest, self._ring.keys, self._now_s()):
+        if caller := self._cache.get(digest, self._ring.keys, self._now_s()):
             return caller
         key_id, method = signer_of(token, self._methods)
         if not await self._ring.find(key_id):
@@ -78,7 +78,7 @@ class OidcTokens:
             raise _invalid("the token has no claim exp, which authn.oidc.enforce_expiry requires")
         caller = self._rights.caller(claims_of(payload))
         caller.verify = partial(self._ensure_still_valid, keys, (key_id, method), expires_s)
-        self._good.remember(digest, keys, expires_s, caller)
+        self._cache.remember(digest, keys, expires_s, caller)
         return caller
 
     async def keep_current(self) -> None:
@@ -105,7 +105,7 @@ async def opened_tokens(settings: OidcSettings, *, insight_scope: str) -> AsyncI
 
     Raises Misconfigured or Unavailable if its keys cannot be fetched.
     """
-    async with found_issuer(settings) as (issuer, keys):
+    async with opened_issuer(settings) as (issuer, keys):
         yield OidcTokens(settings, KeyRing(issuer, keys, settings), insight_scope=insight_scope)
 
 
@@ -144,17 +144,17 @@ def verified_payload(token: str, keys: IssuerKeys, key_id: str, method: str) -> 
         raise _invalid("the signature of the token is not the issuer's") from error
 
 
-class GoodTokens:
+class TokenCache:
     """Caches the callers of valid tokens by digest, until the token expires or the issuer's keys change."""
 
-    def __init__(self, most: int = _MAX_REMEMBERED) -> None:
-        self._most = most
+    def __init__(self, max_weight: int = _MAX_REMEMBERED) -> None:
+        self._max_weight = max_weight
         self._entries: dict[bytes, tuple[float, Caller]] = {}
         self._keys: IssuerKeys | None = None
         self._weight = 0
 
     def __repr__(self) -> str:
-        return f"<GoodTokens {len(self._entries)} of {self._most}>"
+        return f"<GoodTokens {len(self._entries)} of {self._max_weight}>"
 
     def get(self, digest: bytes, keys: IssuerKeys, now_s: float) -> Caller | None:
         """Return the caller of a token that was valid under these keys and has not expired since, else None."""
@@ -171,7 +171,7 @@ class GoodTokens:
             self._weight -= _weight_of(known[1])
         self._entries[digest] = expires_s, caller
         self._weight += _weight_of(caller)
-        while self._weight > self._most:
+        while self._weight > self._max_weight:
             self._weight -= _weight_of(self._entries.pop(next(iter(self._entries)))[1])
 
 

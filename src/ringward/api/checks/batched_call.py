@@ -167,7 +167,7 @@ class BatchedCall(ABC):
             results = self._handler.submit(self._request, arrived, self._bound, self._terms)
             if isinstance(results, PendingResult) and results.peer is not None:
                 # Reuse the client's bytes if the owner takes the same message type: that saves serializing the request.
-                message = self._received_message() if self._handler.is_forwarded_as_it_is(self._request) else None
+                message = self._received_message() if self._handler.can_forward_unchanged(self._request) else None
                 self._sent = results.peer
                 # Wait for the peer with a callback, so that a forwarded check needs no task either.
                 self._sent.send(

@@ -214,7 +214,7 @@ class CheckBatches:
         """Run the entries of a batch for ``BATCH_S``, and move the rest into backlogs."""
         backlogs = self._backlogs
         deferred = set[BatchEntry]()
-        working = None
+        backlog_task = None
         yield_at_s = batch.read_until_s + turns.CHECK_SLICE_S
         until_s = batch.read_until_s + turns.BATCH_S
         # Look again after each pass: a group of replayed calls may add its single calls while it runs.
@@ -229,15 +229,15 @@ class CheckBatches:
                 # An entry whose flow has a backlog must not overtake the calls in it.
                 if flow and (is_out_of_time or flow in backlogs):
                     deferred.add(entry)
-                    working = self._defer(batch, entry, flow)
+                    backlog_task = self._defer(batch, entry, flow)
                 else:
                     batch.run(entry)
-        if working is None:
+        if backlog_task is None:
             return
         left_s = until_s - perf_counter()
         if left_s > 0:
             # Hold back the next batch: more head reads would only take time from the backlog.
-            await asyncio.wait([working], timeout=left_s)
+            await asyncio.wait([backlog_task], timeout=left_s)
 
     def _defer(self, batch: Batch, entry: BatchEntry, flow: FlowKey) -> asyncio.Task[None]:
         """Append an entry to the backlog of its flow, and return the task that runs the backlog."""

@@ -160,7 +160,7 @@ class CheckHandler:
             return outcome
         return PendingResult(partial(self._record_later, request, outcome, began_s))
 
-    def is_forwarded_as_it_is(self, request: CheckRequest) -> bool:
+    def can_forward_unchanged(self, request: CheckRequest) -> bool:
         """Return whether a request is forwarded to its owner as a message of this RPC.
 
         One question is forwarded as a Check, and several as a BulkCheck.

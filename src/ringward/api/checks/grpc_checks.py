@@ -24,7 +24,7 @@ from ringward.api.limits.admission import flow_of, tenant_in
 from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.observation.observation import CallRecord
-from ringward.api.services import MAX_BYTES_REMEMBERED, REMEMBERED, ParsedRequest
+from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS, ParsedRequest
 from ringward.cluster.invoker.results import CheckResults
 from ringward.model.caller import Caller
 from ringward.model.check import CheckRequest
@@ -55,7 +55,7 @@ class GrpcChecks:
         self._refused: list[native.Call] = []
         self._group_headers = (*_GROUP_HEADERS, *route.records.tell_apart)
         if route.handler.is_replayable and route.records.may_begin_together:
-            self.answers = transport.known_answers(self._group_headers, REMEMBERED)
+            self.answers = transport.known_answers(self._group_headers, MAX_CACHED_REQUESTS)
 
     def handle(self, call: native.Call, message: bytes) -> None:
         """See ``BatchHandler``."""
@@ -171,7 +171,7 @@ class _GrpcCheck(ClientCheck):
         answers = self._checks.answers
         handler = self._route.handler
         request = self._request
-        if answers is None or len(self._message) > MAX_BYTES_REMEMBERED:
+        if answers is None or len(self._message) > MAX_CACHED_REQUEST_BYTES:
             return
         if (revision := handler.pipeline.revision(request.tenant, arrived)) is not None:
             # A replay is not parsed, so keep what counting it and the decision log need.

@@ -117,9 +117,9 @@ class AdmissionControl:
         Entering it raises Unauthenticated, PermissionDenied or LimitExceeded, or Unavailable if the caller cannot be
         authenticated right now.
         """
-        return Admission(call, self, self.places_of(call.rpc))
+        return Admission(call, self, self.concurrency_limit_of(call.rpc))
 
-    def places_of(self, rpc: str) -> ConcurrencyLimit:
+    def concurrency_limit_of(self, rpc: str) -> ConcurrencyLimit:
         """Return the concurrency limit that applies to an RPC."""
         return self.streams if rpc in self._streaming else self.calls
 
@@ -229,7 +229,7 @@ class _Contenders:
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._counts: Counter[tuple[str, str]] = Counter()
-        self._most = 0
+        self._max_count = 0
         self._halved_at_s = clock()
 
     def allowance(self, rpc: str, tenant: str, limit: int) -> int:
@@ -237,11 +237,11 @@ class _Contenders:
         if seconds := int(self._clock() - self._halved_at_s):
             # Halve all counts for each second that has passed. The unary plus drops those that reach zero.
             self._counts = +Counter({key: count >> seconds for key, count in self._counts.items()})
-            self._most >>= seconds
+            self._max_count >>= seconds
             self._halved_at_s += seconds
         count = self._counts[rpc, tenant] = self._counts[rpc, tenant] + 1
-        self._most = max(self._most, count)
-        return limit // 10 if 2 * count < self._most else 0
+        self._max_count = max(self._max_count, count)
+        return limit // 10 if 2 * count < self._max_count else 0
 
 
 class TokenBucket:

@@ -105,23 +105,23 @@ class ClusterLimit:
         # Each future gets the seconds after which its call may retry, or 0 if the call is admitted.
         self._waiting: deque[asyncio.Future[float]] = deque()
         self._is_needed = asyncio.Event()
-        self._is_away = True
+        self._is_unreachable = True
         self.refused = 0
 
     def __repr__(self) -> str:
-        return f"<ClusterLimit {'away' if self._is_away else self._lease}>"
+        return f"<ClusterLimit {'away' if self._is_unreachable else self._lease}>"
 
     @property
     def is_away(self) -> bool:
         """Whether the shared bucket is unreachable, so that each node limits calls by itself."""
-        return self._is_away
+        return self._is_unreachable
 
     async def take(self, rpc: str) -> None:
         """Take a token.
 
         Raises LimitExceeded, with the time until the next token may be available, if the cluster has none.
         """
-        if self._is_away:
+        if self._is_unreachable:
             # Fail open: the call has passed this node's own limit.
             return
         now_s = self._clock()
@@ -145,19 +145,19 @@ class ClusterLimit:
         """
         with suppress(Unavailable):
             await self._tokens.lease(0, within_s=_CONNECT_S)
-            self._is_away = False
+            self._is_unreachable = False
 
     async def keep_filled(self) -> None:
         """Lease tokens as they are needed, until cancelled."""
         while True:
-            if self._is_away:
+            if self._is_unreachable:
                 await self._wait_for_bucket()
             await self._is_needed.wait()
             self._is_needed.clear()
             try:
                 await self._renew_lease()
             except Unavailable:
-                self._is_away = True
+                self._is_unreachable = True
                 self._release_waiting()
 
     async def _answer_from_bucket(self) -> float:
@@ -220,7 +220,7 @@ class ClusterLimit:
             await asyncio.sleep(self._backoff.pause_s(retries))
         if is_reported:
             log.info("the cluster's rate limit is kept again")
-        self._is_away = False
+        self._is_unreachable = False
 
 
 @asynccontextmanager

@@ -90,18 +90,18 @@ class QueueLimit:
     """Decides how many calls of a flow may be in progress, while its calls queue.
 
     Args:
-        least: The lowest limit.
+        min_calls: The lowest limit.
 
     Attributes:
-        most: The limit; infinite without overload.
+        max_calls: The limit; infinite without overload.
         since_s: When the limit began; infinite without overload.
         until_s: When this object expires, since its observations no longer describe the present.
     """
 
-    def __init__(self, now_s: float, *, least: int) -> None:
-        self.most = self.since_s = self.until_s = inf
-        self._least = least
-        self._fitting = float(least)
+    def __init__(self, now_s: float, *, min_calls: int) -> None:
+        self.max_calls = self.since_s = self.until_s = inf
+        self._min_calls = min_calls
+        self._fitting = float(min_calls)
         self._window = _LoadWindow(now_s)
         self._late_since_s = inf
         self.last_arrival_s = self._growing_since_s = self._grown_at_s = now_s
@@ -132,7 +132,7 @@ class QueueLimit:
             window.wanted_s += max(1.25 * (took_s - waited_s), self._target_s(now_s, timeout_s=took_s + left_s))
         is_overloaded = False
         # The first sign of overload: the queue keeps growing.
-        if self.most == inf and waited_s >= NOTED_WAIT_S:
+        if self.max_calls == inf and waited_s >= NOTED_WAIT_S:
             self.until_s = now_s + max(_CALM_S, 2 * took_s)
             self._note_lateness(now_s, took_s=took_s, waited_s=waited_s, left_s=left_s)
             growing_s = self._growing_s(now_s, in_progress)
@@ -146,7 +146,7 @@ class QueueLimit:
         if now_s - window.from_s >= _WINDOW_S:
             self._window = _LoadWindow(now_s)
             # Little's law: calls in progress = throughput * latency.
-            fitting = max(self._least, window.wanted_s / (now_s - window.from_s))
+            fitting = max(self._min_calls, window.wanted_s / (now_s - window.from_s))
             # Lower the estimate only if calls were too slow. Otherwise there were just fewer of them.
             if fitting > self._fitting or window.took_s > window.wanted_s:
                 self._fitting = (self._fitting + fitting) / 2
@@ -154,10 +154,10 @@ class QueueLimit:
             is_overloaded |= window.waited_s > window.calls * NOTED_WAIT_S and window.missed_s > window.waited_s / 4
             if not window.has_late_call:
                 self._late_since_s = inf
-        if self.most < inf:
-            self.most = self._fitting
+        if self.max_calls < inf:
+            self.max_calls = self._fitting
         elif is_overloaded:
-            self.most = self._fitting
+            self.max_calls = self._fitting
             self.until_s = now_s + _CALM_S
             self.since_s = now_s
 
@@ -250,7 +250,7 @@ class OverloadControl:
         """Return whether an arriving call must be refused with ``OVERLOADED``, and count it if so."""
         flow = self._flows.get(key)
         flow = self._shared if flow is None else flow.shared or flow
-        if flow.limit is None or flow.calls < flow.limit.most or not flow.limit.refuses(perf_counter()):
+        if flow.limit is None or flow.calls < flow.limit.max_calls or not flow.limit.refuses(perf_counter()):
             return False
         self.refused += 1
         return True
@@ -312,12 +312,12 @@ class OverloadControl:
             if waited_s < NOTED_WAIT_S:
                 flow.limit = None
                 return
-            flow.limit = QueueLimit(now_s, least=2 * _SHARING_CALLS if flow is self._shared else 1)
+            flow.limit = QueueLimit(now_s, min_calls=2 * _SHARING_CALLS if flow is self._shared else 1)
             self._sweep(now_s)
         self.note_busy()
-        before = flow.limit.most
+        before = flow.limit.max_calls
         flow.limit.observe(now_s, took_s=took_s, waited_s=waited_s, left_s=left_s, in_progress=flow.calls)
-        if flow.limit.most < before == inf and now_s - self._logged_at_s >= _LOG_EVERY_S:
+        if flow.limit.max_calls < before == inf and now_s - self._logged_at_s >= _LOG_EVERY_S:
             self._logged_at_s = now_s
             tenant, rpc, _ = flow.key
             log.warning("the node is overloaded and refuses calls", tenant=tenant or "*", method=rpc[1:] or "*")

@@ -20,7 +20,7 @@ from ringward.telemetry.spans import Span, error_text, set_span
 if TYPE_CHECKING:
     from ringward.telemetry.tracing import Sampling
 
-OUR_FAULT = frozenset({"UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"})
+SERVER_ERRORS = frozenset({"UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"})
 """Statuses that mark a span as failed; others are client errors. Source: OpenTelemetry conventions for gRPC."""
 
 
@@ -97,9 +97,9 @@ class RpcTraces:
 def _ended(span: Span, code: str, error: Exception | None, _taken_s: float) -> None:
     number: int = StatusCode[code].value[0]
     span.set_attribute("rpc.grpc.status_code", number)
-    if error is not None and code not in OUR_FAULT:
+    if error is not None and code not in SERVER_ERRORS:
         span.set_attribute("ringward.refusal", error_text(error))
-    if code in OUR_FAULT:
+    if code in SERVER_ERRORS:
         span.set_error(code if error is None else f"{code}: {error_text(error)}")
     set_span(None)
     span.end()

@@ -70,7 +70,7 @@ class ProfilerHost(HttpServer):
         )
         app = Starlette(
             routes=[
-                Route("/debug/pprof", _lead),
+                Route("/debug/pprof", _redirect_to_index),
                 Route("/debug/pprof/", _show_index),
                 Route("/debug/pprof/cmdline", _show_command),
                 Route("/debug/pprof/tasks", _show_tasks),
@@ -132,7 +132,7 @@ async def _left(request: Request) -> None:
         pass
 
 
-async def _lead(_request: Request) -> Response:
+async def _redirect_to_index(_request: Request) -> Response:
     return RedirectResponse("/debug/pprof/")
 
 
@@ -164,7 +164,7 @@ class TokenGuard:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Pass the request on to the application, or refuse it with 401."""
-        shown = _shown(Headers(scope=scope).get("authorization", ""))
+        shown = _token_in(Headers(scope=scope).get("authorization", ""))
         if hmac.compare_digest(shown, self._token):
             await self._app(scope, receive, send)
             return
@@ -172,7 +172,7 @@ class TokenGuard:
         await PlainTextResponse("show the token, as a bearer or as a password\n", 401, headers)(scope, receive, send)
 
 
-def _shown(authorization: str) -> bytes:
+def _token_in(authorization: str) -> bytes:
     """Return the token in an Authorization header, or empty bytes if it has none."""
     scheme, _, credentials = authorization.partition(" ")
     if scheme.lower() == "bearer":

@@ -46,7 +46,7 @@ class SampleType(NamedTuple):
     unit: str
 
 
-_APART_S = 0.002
+_SAMPLE_INTERVAL_S = 0.002
 _CPU = SampleType("cpu", "nanoseconds")
 _STACK_DEPTH = 32  # the innermost frames that are kept of a stack
 _SPACE = SampleType("inuse_space", "bytes")
@@ -56,7 +56,7 @@ _MAX_AWAITED = 100
 @contextmanager
 def sampled_stacks() -> Iterator[Profiler]:
     """Sample this thread's stack during the block, which slows the thread by a few percent."""
-    profiler = Profiler(interval=_APART_S, async_mode="disabled")
+    profiler = Profiler(interval=_SAMPLE_INTERVAL_S, async_mode="disabled")
     profiler.start()
     try:
         yield profiler
@@ -79,7 +79,7 @@ def cpu_as_pprof(session: Session) -> bytes:
         began_ns=round(session.start_time * 1e9),
         taken_ns=round(session.duration * 1e9),
         kind=_CPU,
-        period=round(_APART_S * 1e9),
+        period=round(_SAMPLE_INTERVAL_S * 1e9),
     )
     return writer.written()
 
@@ -99,9 +99,9 @@ def _source_line(frame: str) -> SourceLine:
     """Parse a frame of pyinstrument: name, file and first line separated by NULs, then attributes after SOHs."""
     identifier, *attributes = frame.split("\x01")
     name, file, first_line = identifier.split("\0")
-    told = {attribute[:1]: attribute[1:] for attribute in attributes}
-    function = f"{told['c']}.{name}" if "c" in told else name
-    return SourceLine(function, file, int(told.get("l", first_line)), int(first_line))
+    by_marker = {attribute[:1]: attribute[1:] for attribute in attributes}
+    function = f"{by_marker['c']}.{name}" if "c" in by_marker else name
+    return SourceLine(function, file, int(by_marker.get("l", first_line)), int(first_line))
 
 
 @contextmanager

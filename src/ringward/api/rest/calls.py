@@ -43,7 +43,7 @@ from ringward.transport.calls import Metadata
 
 T = TypeVar("T")
 R = TypeVar("R")
-_BY_THE_WAY_BYTES = 16 * 1024
+_MAX_INLINE_BYTES = 16 * 1024
 _PLAIN_PATH = re.compile(r"(/(\w[\w-]*|\{\w+\}))+")
 
 
@@ -91,7 +91,7 @@ class UnaryCall(HttpCall):
             want_reason(exchange.request)
             response = await self._endpoint.answer(request)
             headers = (*staleness_headers(), *reason_headers(exchange.request))
-            return await aside(to_json, response, size_bytes=response.ByteSize()), headers
+            return await converted_off_loop(to_json, response, size_bytes=response.ByteSize()), headers
 
 
 class StreamCall:
@@ -143,7 +143,7 @@ class _Lines:
         if isinstance(response, LargeResponse):
             await self._exchange.send_line(await self._long_lines.line_for(self._exchange.request, response))
         else:
-            await self._exchange.send_line(await aside(line_of, response, size_bytes=response.ByteSize()))
+            await self._exchange.send_line(await converted_off_loop(line_of, response, size_bytes=response.ByteSize()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +179,7 @@ class HttpCallContext:
             with Reservation(self.admission.memory) as reservation:
                 body = await exchange.read_body(self.max_message_bytes, reservation) if has_body else b""
                 await reservation.wait_to_parse()
-                request = await aside(parse, body, size_bytes=len(body))
+                request = await converted_off_loop(parse, body, size_bytes=len(body))
                 # Free the body now: this frame lives as long as the call, which may be a stream.
                 del body
                 warn_of_head(name, exchange.request)
@@ -223,12 +223,12 @@ def parse_request(rpc: Rpc, fields: PathFields, body: bytes, *, query: bytes = b
     return request
 
 
-async def aside(convert: Callable[[T], R], value: T, *, size_bytes: int) -> R:
+async def converted_off_loop(convert: Callable[[T], R], value: T, *, size_bytes: int) -> R:
     """Apply a function to a value, on a thread if the value is large.
 
     JSON is read at some 3 MB/s and written at 8, so it would block the event loop for 15 ms per 100 kB.
     """
-    if size_bytes <= _BY_THE_WAY_BYTES:
+    if size_bytes <= _MAX_INLINE_BYTES:
         return convert(value)
     return await asyncio.to_thread(convert, value)
 

@@ -18,7 +18,7 @@ from ringward.api.rest.calls import Binding, HttpCall, HttpCallContext, UnaryCal
 from ringward.api.rest.dropped_input import warn_of_head
 from ringward.api.rest.exchange import Exchange, PathFields
 from ringward.api.rest.json_form import to_json
-from ringward.api.services import MAX_BYTES_REMEMBERED, REMEMBERED, UnaryEndpoint
+from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS, UnaryEndpoint
 from ringward.model.check import CheckRequest
 from ringward.model.errors import InvalidRequest
 from ringward.transport.calls import Metadata
@@ -51,7 +51,7 @@ class RestChecks:
         self._in_task = in_task
         self._max_bytes = min(SMALL_REQUEST_BYTES, context.max_message_bytes)
         self._parse = parse
-        self._parse_cached = lru_cache(REMEMBERED)(parse)
+        self._parse_cached = lru_cache(MAX_CACHED_REQUESTS)(parse)
 
     @staticmethod
     def of(endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation) -> RestChecks:
@@ -101,8 +101,8 @@ class RestChecks:
         warn_of_head(self._route.rpc, exchange.request)
         body = bytes(exchange.request.body)
         fields = exchange.path_fields
-        is_small = len(body) <= MAX_BYTES_REMEMBERED // 2 or (
-            len(body) <= MAX_BYTES_REMEMBERED and body.count(b"{") + body.count(b"[") <= _MAX_NESTED
+        is_small = len(body) <= MAX_CACHED_REQUEST_BYTES // 2 or (
+            len(body) <= MAX_CACHED_REQUEST_BYTES and body.count(b"{") + body.count(b"[") <= _MAX_NESTED
         )
         return self._parse_cached(body, fields) if is_small else self._parse(body, fields)
 

@@ -154,7 +154,7 @@ class HttpConnection(asyncio.Protocol):
         """Undo ``pause_writing``."""
         self.writable.set()
         if self._answering is not None:
-            self._answering.write_on()
+            self._answering.continue_writing()
         self._loop.call_soon(self._advance)
 
     def begin_response(self, request: HttpRequest) -> None:

@@ -30,18 +30,18 @@ def description_routes() -> Sequence[BaseRoute]:
     document = _DOCUMENT.read_bytes()
     page = (_PAGE / "index.html").read_bytes()
 
-    async def tell(_request: Request) -> Response:
+    async def send_document(_request: Request) -> Response:
         return Response(document, media_type="application/json")
 
     async def show(_request: Request) -> Response:
         return Response(page, headers=_PAGE_HEADERS, media_type="text/html")
 
-    async def lead(_request: Request) -> Response:
+    async def redirect(_request: Request) -> Response:
         return RedirectResponse("docs")
 
     return (
-        Route("/", lead),
-        Route("/openapi.json", tell),
+        Route("/", redirect),
+        Route("/openapi.json", send_document),
         Route("/docs", show),
         Mount("/docs", _Guarded(StaticFiles(directory=_PAGE))),
     )

@@ -19,8 +19,8 @@ BACKLOG = 2048
 
 _ACCEPT_PAUSE_S = 0.1  # after a connection could not be accepted
 _ACCEPTS_PER_TURN = 32  # a busy loop turns slowly, and health checks wait in the backlog too
-_LOOK_AGAIN_S = 0.01
-_COMPLAIN_EVERY_S = 60.0
+_POLL_S = 0.01
+_WARN_EVERY_S = 60.0
 
 log = structlog.get_logger(__name__)
 
@@ -76,7 +76,7 @@ class HttpListener:
 
     Args:
         connections: The connections of this listener. The protocols report there when they are idle, busy and closed.
-        most: The limit on open connections.
+        max_connections: The limit on open connections.
     """
 
     def __init__(
@@ -85,16 +85,16 @@ class HttpListener:
         new_protocol: Callable[[], asyncio.Protocol],
         *,
         connections: OpenConnections,
-        most: int,
+        max_connections: int,
         ssl_context: ssl.SSLContext | None = None,
     ) -> None:
         self._socket = listener
         self._new_protocol = new_protocol
         self._connections = connections
-        self._most = most
+        self._max_connections = max_connections
         self._ssl_context = ssl_context
         self._handshakes = asyncio.Lock()
-        self._complained_at_s = -math.inf
+        self._warned_at_s = -math.inf
         self._is_closing = asyncio.Event()
         self._listening = asyncio.get_running_loop().create_task(self._listen())
 
@@ -124,7 +124,9 @@ class HttpListener:
             # Wait first: without a free file descriptor, accept fails even if no client is connecting.
             await _readable(self._socket)
             try:
-                for _ in range(_ACCEPTS_PER_TURN if len(self._connections) + _ACCEPTS_PER_TURN < self._most else 1):
+                for _ in range(
+                    _ACCEPTS_PER_TURN if len(self._connections) + _ACCEPTS_PER_TURN < self._max_connections else 1
+                ):
                     self._accept(group)
             except BlockingIOError:
                 continue
@@ -136,14 +138,14 @@ class HttpListener:
     def _accept(self, group: asyncio.TaskGroup) -> None:
         connection, _ = self._socket.accept()
         connection.setblocking(False)
-        has_room = len(self._connections) < self._most
+        has_room = len(self._connections) < self._max_connections
         if not has_room:
             has_room = self._connections.close_longest_idle()
         if has_room:
             self._open(connection, group)
         else:
             connection.close()
-            self._complain()
+            self._warn_all_busy()
 
     def _open(self, connection: socket.socket, group: asyncio.TaskGroup) -> None:
         def close_if_cancelled(opening: asyncio.Task[None]) -> None:
@@ -179,11 +181,11 @@ class HttpListener:
         connection.close()
         self._connections.remove(protocol)
 
-    def _complain(self) -> None:
+    def _warn_all_busy(self) -> None:
         now_s = asyncio.get_running_loop().time()
-        if now_s - self._complained_at_s >= _COMPLAIN_EVERY_S:
-            self._complained_at_s = now_s
-            log.warning("all HTTP connections are busy; new ones are closed", connections=self._most)
+        if now_s - self._warned_at_s >= _WARN_EVERY_S:
+            self._warned_at_s = now_s
+            log.warning("all HTTP connections are busy; new ones are closed", connections=self._max_connections)
 
 
 async def _readable(some: socket.socket) -> None:
@@ -193,7 +195,7 @@ async def _readable(some: socket.socket) -> None:
     try:
         loop.add_reader(some, has_come.set)
     except NotImplementedError:  # on Windows
-        await asyncio.sleep(_LOOK_AGAIN_S)
+        await asyncio.sleep(_POLL_S)
         return
     try:
         await has_come.wait()

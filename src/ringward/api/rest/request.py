@@ -170,9 +170,9 @@ class HttpRequest:
         if not self.is_http_1_0:
             self._write(b"%x\r\n" % len(chunk))
         self._unsent = memoryview(chunk)
-        self.write_on()
+        self.continue_writing()
 
-    def write_on(self) -> None:
+    def continue_writing(self) -> None:
         """Write more of a long chunk, until the send buffer is full."""
         while self._unsent is not None and self._connection.writable.is_set():
             self._write_piece(self._unsent, _PIECE_BYTES)

@@ -92,7 +92,7 @@ class HttpServer:
             self._socket,
             lambda: HttpConnection(self._handle, connections=self._connections, keep_alive=self._keep_alive),
             connections=self._connections,
-            most=self._max_connections,
+            max_connections=self._max_connections,
             ssl_context=self._ssl_context,
         )
 

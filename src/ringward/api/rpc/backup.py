@@ -59,8 +59,8 @@ class BackupService:
 
     async def list_schemas(self, request: pb.BackupListSchemasRequest) -> pb.BackupListSchemasResponse:
         """Return a page of versions, newest first; it is empty for a tenant without a schema."""
-        most = _MAX_READABLE_PER_PAGE if request.readable else _MAX_SCHEMAS_PER_PAGE
-        wanted = page_request(min(request.page_size or most, most), request.continuous_token)
+        max_size = _MAX_READABLE_PER_PAGE if request.readable else _MAX_SCHEMAS_PER_PAGE
+        wanted = page_request(min(request.page_size or max_size, max_size), request.continuous_token)
         response = pb.BackupListSchemasResponse()
         read = partial(self._read_versions, request)
         response.continuous_token = await fill_page(response.versions, read, wanted, copying(_version_to_proto))

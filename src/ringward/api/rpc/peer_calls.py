@@ -23,7 +23,7 @@ from ringward.api.checks.batched_call import BatchedCall
 from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.reads import ReadHandler
-from ringward.api.services import MAX_BYTES_REMEMBERED, REMEMBERED
+from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.results import OF_THE_REQUEST, CheckResults
 from ringward.cluster.invoker.state.state import State, has_reached
@@ -91,14 +91,14 @@ class PeerCalls:
         self.new_call = partial(_IncomingCall, self)
         self._me = me
         self._tracer = tracer
-        self._parse_cached = lru_cache(REMEMBERED)(self._parse)
+        self._parse_cached = lru_cache(MAX_CACHED_REQUESTS)(self._parse)
 
     def read(self, method: int, raw: bytes) -> Any:
         """Parse a request into the argument of its method's handler.
 
         Small checks are cached, as in ``RequestReader``.
         """
-        is_small_check = method == pb.METHOD_CHECK and len(raw) <= MAX_BYTES_REMEMBERED
+        is_small_check = method == pb.METHOD_CHECK and len(raw) <= MAX_CACHED_REQUEST_BYTES
         return self._parse_cached(method, raw) if is_small_check else self._parse(method, raw)
 
     def span_of(self, options: pb.AskOptions) -> Span | None:

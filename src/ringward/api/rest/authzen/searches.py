@@ -24,7 +24,7 @@ from ringward.api.rest.authzen.reader import (
     optional,
     warn_of_unknown,
 )
-from ringward.api.rest.calls import aside
+from ringward.api.rest.calls import converted_off_loop
 from ringward.api.rest.json_form import print_json
 from ringward.api.rpc.pages import MAX_ITEMS, cursor_of
 from ringward.api.rpc.permission import DEFAULT_PAGE_SIZE
@@ -137,7 +137,7 @@ class Searcher(NamedTuple):
         response["results"] = page.results
         if page.context:
             response["context"] = page.context
-        return await aside(print_json, response, size_bytes=len(page.results) * _BYTES_PER_RESULT)
+        return await converted_off_loop(print_json, response, size_bytes=len(page.results) * _BYTES_PER_RESULT)
 
     async def _subjects(self, search: SearchRequest) -> _SearchPage:
         """Return a page of subjects.
