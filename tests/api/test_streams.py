@@ -135,9 +135,9 @@ async def test_endpoint_validates_before_streaming_and_closes_the_handler_on_can
     handler = Handler(stall_timeout_s=60.0)
     endpoint = StreamEndpoint(WATCH, handler.watch)
     with pytest.raises(InvalidRequest):
-        await endpoint.pour(pb.WatchRequest(), Client())
+        await endpoint.send_all(pb.WatchRequest(), Client())
     client = Client(takes=1)
-    pouring = asyncio.create_task(endpoint.pour(pb.WatchRequest(tenant_id="t1"), client))
+    pouring = asyncio.create_task(endpoint.send_all(pb.WatchRequest(tenant_id="t1"), client))
     await client.is_full.wait()
     pouring.cancel()
     await asyncio.wait([pouring])

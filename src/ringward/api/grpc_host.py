@@ -252,7 +252,7 @@ def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:
                 await _reserve(raw, reservation)
                 request = endpoint.rpc.parse(raw)
                 del raw  # a stream may last for days
-                await endpoint.pour(request, _GrpcResponses(call, serialize))
+                await endpoint.send_all(request, _GrpcResponses(call, serialize))
 
     return handle
 

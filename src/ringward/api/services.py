@@ -175,7 +175,7 @@ class StreamEndpoint:
         self.handler = handler
         self._reader = RequestReader(rpc, handler)
 
-    async def pour(self, request: Message, stream: ResponseStream) -> None:
+    async def send_all(self, request: Message, stream: ResponseStream) -> None:
         """Validate a request, then send all responses.
 
         Raises as ``UnaryEndpoint.answer`` and ``streams.send_all``.

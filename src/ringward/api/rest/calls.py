@@ -126,7 +126,7 @@ class StreamCall:
 
     async def _answer(self, exchange: Exchange) -> None:
         async with self._context.opened(exchange, self._endpoint.rpc, self._binding) as request:
-            await self._endpoint.pour(request, _Lines(exchange, self._context.long_lines))
+            await self._endpoint.send_all(request, _Lines(exchange, self._context.long_lines))
 
 
 class _Lines:
