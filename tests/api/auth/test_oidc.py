@@ -13,7 +13,7 @@ import pytest
 from aiohttp import web
 from structlog.testing import capture_logs
 
-from ringward.api.auth.oidc import TokenCache
+from ringward.api.auth.oidc import GoodTokens
 from ringward.model.caller import ANONYMOUS, Caller, TenantScope
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
@@ -250,7 +250,7 @@ async def cut_off(request: web.Request) -> web.StreamResponse:
 
 
 def test_token_cache_keeps_fewer_tokens_if_they_list_many_tenants() -> None:
-    memory = TokenCache(max_weight=30)
+    memory = GoodTokens(max_weight=30)
     keys: Any = object()
     caller = Caller("", roles=frozenset(), tenants=TenantScope(map(str, range(100))))
     for name in (b"a", b"b", b"c", b"c"):
@@ -259,7 +259,7 @@ def test_token_cache_keeps_fewer_tokens_if_they_list_many_tenants() -> None:
 
 
 def test_token_cache_is_bounded_and_cleared_when_keys_change() -> None:
-    memory = TokenCache(max_weight=2)
+    memory = GoodTokens(max_weight=2)
     keys: Any = object()
     for name in (b"a", b"b", b"c"):
         memory.remember(name, keys, expires_s=10.0, caller=ANONYMOUS)

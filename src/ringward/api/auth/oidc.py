@@ -46,7 +46,7 @@ class OidcTokens:
         self._enforces_expiry = settings.enforces_expiry
         self._rules = ClaimRules(settings.issuer, settings.audience, settings.clock_skew_s, settings.client_ids)
         self._now_s = now_s
-        self._cache = TokenCache()
+        self._cache = GoodTokens()
 
     def __repr__(self) -> str:
         return f"<OidcTokens of {self._rules.issuer} {self._ring} {self._cache}>"
@@ -144,7 +144,7 @@ def verified_payload(token: str, keys: IssuerKeys, key_id: str, method: str) -> 
         raise _invalid("the signature of the token is not the issuer's") from error
 
 
-class TokenCache:
+class GoodTokens:
     """Caches the callers of valid tokens by digest, until the token expires or the issuer's keys change."""
 
     def __init__(self, max_weight: int = _MAX_REMEMBERED) -> None:

@@ -225,9 +225,9 @@ class Cors(CORSMiddleware):
 
     def preflight_response(self, request_headers: Headers) -> Response:
         """Return what is allowed, always with status 204: the browser itself refuses a request that does not match."""
-        told = super().preflight_response(request_headers).headers
+        given = super().preflight_response(request_headers).headers
         about_the_body = {"content-length", "content-type"}
-        return Response(status_code=204, headers={name: told[name] for name in told if name not in about_the_body})
+        return Response(status_code=204, headers={name: given[name] for name in given if name not in about_the_body})
 
 
 def _pattern(origin: str) -> str:
