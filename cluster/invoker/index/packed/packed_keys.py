@@ -100,7 +100,7 @@ class PackedKeys:
 
 @lru_cache(1024)
 def width_of(length: int) -> int:
-    """Return the width to which an id of this many bytes is padded: by up to three bytes, or an eighth if it is long."""
+    """Return the padded width of an id of this many bytes: up to three more, or an eighth more if it is long."""
     step = 4 if length < 64 else 1 << (length.bit_length() - 4)
     padding = -length % step
     return (length + padding) or 4
