@@ -145,7 +145,8 @@ def _resolver(query: DnsQuery) -> Resolver:
     """A new resolver for each query, since the system's DNS settings may change."""
     resolver = Resolver(configure=query.server is None)
     if query.server is not None:
-        resolver.nameservers, resolver.port = [query.server[0]], query.server[1]
+        resolver.nameservers = [query.server[0]]
+        resolver.port = query.server[1]
     return resolver
 
 

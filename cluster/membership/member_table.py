@@ -38,21 +38,26 @@ from ringward.model.snapshot import DatabaseId
 _NEVER_S = float("-inf")
 
 
-_SETTLE_S, _MAX_SETTLE_S = 0.3, 1.0
-"""A change is published once no other has followed for so long, at the latest so long after the first.
+# A change is published once no other has followed for _SETTLE_S, and at the latest _MAX_SETTLE_S after the first.
+# Higher values build fewer rings when many nodes start at once, but build them later.
+_SETTLE_S = 0.3
+_MAX_SETTLE_S = 1.0
 
-Higher values make fewer rings when many nodes start at once, and later ones.
-"""
-_JOINING_S, _LEAVING_S = 0.5, 2.0  # when a node in that state is probed again
-_TIMED_OUT_S, _MAX_TIMED_OUT_S = 0.5, 5.0  # when one that did not answer is, doubled each time
-_REFUSED_S = 30.0  # the same for a node of another cluster
-_OTHER_DATABASE_S = 3.0  # for a node on another database
-_UNLISTED_S = 3.0  # for a member that is not listed
-_RENEWAL_S = 60.0  # for all other members, a quarter more or less; costs that many requests for each member
+# The time until a node is probed again, by the result of its last probe.
+_JOINING_S = 0.5
+_LEAVING_S = 2.0
+_TIMED_OUT_S = 0.5  # doubled with each timeout
+_MAX_TIMED_OUT_S = 5.0
+_REFUSED_S = 30.0  # a node of another cluster
+_OTHER_DATABASE_S = 3.0
+_UNLISTED_S = 3.0  # a member that is not listed
+_RENEWAL_S = 60.0  # any other member, give or take a quarter; each node sends one probe per member in this time
+
 _TIMEOUTS = 3  # in a row, after which a listed member leaves
 _STAY_S = 60.0  # a member that leaves earlier is flapping
-_KEPT_OUT_S, _MAX_KEPT_OUT_S = 10.0, 120.0  # for how long, from the second time in a row, doubled each time
-_VANISHED_S = 3600.0  # for how long a member that is gone without leaving, and no longer listed, counts as absent
+_KEPT_OUT_S = 10.0  # for a member that flaps twice in a row; doubled each further time
+_MAX_KEPT_OUT_S = 120.0
+_VANISHED_S = 3600.0  # how long a member that is gone without leaving, and no longer listed, counts as absent
 
 
 class Absence(NamedTuple):
@@ -169,10 +174,9 @@ class MemberTable:
         differed_at_s = node.differs_since_s
         node.differs_since_s = None
         if not objection:
-            node.described, node.has_left = (
-                info.member,
-                info.state is NodeState.LEAVING or probed_at_s <= node.left_at_s,
-            )
+            node.described = info.member
+            # An answer to a probe from before the node announced its leave is out of date.
+            node.has_left = info.state is NodeState.LEAVING or probed_at_s <= node.left_at_s
             self._vanished.pop(info.member.address, None)
         if objection:
             self._refuse(node, objection, now_s)

@@ -185,7 +185,8 @@ class MemberTracker:
                 reason = type(error).__name__
             self.is_engine_connected = False
             self._table.backend_lost()
-            self._engine_losses += was_connected
+            if was_connected:
+                self._engine_losses += 1
             await asyncio.sleep(retries.failed(reason, _now_s()))
 
     async def _probe(self, address: str) -> None:
@@ -209,9 +210,8 @@ class MemberTracker:
         ring = self.ring
         if set(ring.members) != (mine or {self._me}):
             ring = await asyncio.to_thread(Ring.of, mine or {self._me}, known=ring)
-        joined, left = (
-            sorted(member.address for member in some) for some in (members - self.members, self.members - members)
-        )
+        joined = sorted(member.address for member in members - self.members)
+        left = sorted(member.address for member in self.members - members)
         log.info("the members have changed", members=len(members), joined=joined, left=left)
         self._joined += len(joined)
         self._left += len(left)

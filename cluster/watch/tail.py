@@ -233,7 +233,8 @@ class ChangeCursor(Generic[T]):
             return await self._take_read_ahead()
         async with self._readers:  # until it is made, a commit takes ten times its size on the wire
             ahead = (await self._storage.head(self._tail.tenant)).snapshot
-            if not (commits := await self._storage.feed.commits_since(self._tail.tenant, self.at, self._at_once)):
+            commits = await self._storage.feed.commits_since(self._tail.tenant, self.at, self._at_once)
+            if not commits:
                 self.at = ahead
                 return None
             totals = [*accumulate(1 + len(commit.with_times or commit.changes) for commit in commits)]

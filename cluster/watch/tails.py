@@ -102,7 +102,10 @@ class Tails(Generic[T]):
 
     async def _stop_if_lost(self, tenant: str, head: Snapshot) -> None:
         """A tail that has not yet noticed a restore keeps lost commits, which a new follower must not get."""
-        if tenant in self._tails and (tail := self._tails[tenant][0]).position != head:
+        if tenant not in self._tails:
+            return
+        tail, _ = self._tails[tenant]
+        if tail.position != head:
             try:
                 await self._storage.feed.commits_since(tenant, tail.position, 1)
             except SnapshotExpired as error:
