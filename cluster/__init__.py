@@ -1,1 +1,14 @@
-"""Lets many nodes answer as one cluster."""
+"""Routes each check to the node that owns it, so that the cluster evaluates and caches it once.
+
+If the owner fails, the called node answers. Nodes send each other no invalidations: each one proves its memory current
+by reading the database. Start at invoker/invoker.py. A single node needs only invoker/ and watch/.
+
+    invoker/     answers requests: state, routing, cache, and the tenants in memory
+    hashring/    finds the owner of a key
+    membership/  finds the other nodes; member.py describes one
+    peers/       calls the other nodes, and answers their calls
+    watch/       shares the commits of a tenant among its watchers
+
+service_url.py parses the URLs of external services, redis_server.py and redis_slot.py connect to Redis, and
+task_group.py has helpers for asyncio tasks.
+"""

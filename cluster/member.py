@@ -1,4 +1,4 @@
-"""A member of the cluster, and the texts by which membership backends carry it."""
+"""Defines a member of the cluster, and the strings in which membership backends carry it."""
 
 from __future__ import annotations
 
@@ -14,8 +14,11 @@ _WEIGHT = re.compile(r"[1-9][0-9]{0,8}", re.ASCII)
 class Member:
     """One node of the cluster.
 
-    address: ``host:port`` at which peers reach it, unique in the cluster. zone: its availability zone, empty for none.
-    weight: its share of the keys relative to the others', at least 1. release: of the software it runs.
+    Attributes:
+        address: The ``host:port`` at which peers reach it, unique in the cluster.
+        zone: Its availability zone; empty for none.
+        weight: Its share of the keys relative to the other members, at least 1.
+        release: The version of Ringward that it runs.
     """
 
     address: str
@@ -25,12 +28,15 @@ class Member:
 
 
 def member_to_texts(member: Member) -> dict[str, str]:
-    """All of a member except its address."""
+    """Return all fields of a member except its address, as strings."""
     return {"zone": member.zone, "weight": str(member.weight), "release": member.release}
 
 
 def member_from_texts(address: str, texts: Mapping[str, object]) -> Member:
-    """The member with these texts; other names are ignored. Raises ValueError, with the reason, if it can't be read."""
+    """Parse a member from the result of ``member_to_texts``, ignoring other names.
+
+    Raises ValueError with the reason if a field is invalid.
+    """
     match = _ADDRESS.fullmatch(address)
     if match is None or not 0 < int(match["port"]) < 1 << 16:
         raise ValueError(f"expected host:port as address, got {address!r}")
@@ -46,7 +52,11 @@ def member_from_texts(address: str, texts: Mapping[str, object]) -> Member:
 
 @dataclass(frozen=True, slots=True)
 class MembershipCounts:
-    """Members that joined and left since the node started, and how often the backend was lost."""
+    """Counts the members that joined and left since the node started.
+
+    Attributes:
+        engine_losses: How often the connection to the membership backend was lost.
+    """
 
     joined: int = 0
     left: int = 0

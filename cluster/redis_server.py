@@ -23,10 +23,13 @@ _CLUSTER = "ringward"
 
 @dataclass(frozen=True, slots=True)
 class RedisServer:
-    """The address and credentials of a Redis server. Its text and repr contain no secret.
+    """The address and credentials of a Redis server.
 
-    cluster: part of all keys, so that several clusters can share a database. ca: the file with the CA of an encrypted
-    server, empty for the system's CAs.
+    ``str`` and ``repr`` show no secret.
+
+    Attributes:
+        ca: The file with the CA of an encrypted server; empty for the system's CAs.
+        cluster: A part of all keys, so that several clusters can share a database.
     """
 
     shown: str
@@ -44,7 +47,10 @@ class RedisServer:
 
     @classmethod
     def of(cls, text: str) -> RedisServer:
-        """The server of a URL. Raises Misconfigured, with the URL without its secrets, if it can't be read."""
+        """Parse a Redis URL.
+
+        Raises Misconfigured if it is invalid. The message shows the URL without its secrets.
+        """
         url = ServiceUrl.parse(text)
         if url.scheme not in ("redis", "rediss"):
             raise url.refusal("expected redis:// or rediss://")
@@ -69,15 +75,18 @@ class RedisServer:
         )
 
     def key(self, name: str) -> str:
-        """The full name of a key. All are in one hash slot, so that one node of a Redis Cluster has them."""
+        """Return the full name of a key.
+
+        All keys are in one hash slot, so that one node of a Redis Cluster has them.
+        """
         return f"ringward:{{{self.cluster}}}:{name}"
 
     @asynccontextmanager
     async def connected(self, connect_s: float) -> AsyncIterator[Redis]:
-        """A client that connects when it is first used, and connects again once after a lost connection.
+        """Provide a client that connects on first use, and reconnects once after a lost connection.
 
-        Use it within ``request``, which limits the time. The driver's own limit is based on ``wait_for``, which before
-        Python 3.12 loses a cancellation that arrives together with the result.
+        Use it within ``request``, which sets the timeout. The driver's own timeout is based on ``wait_for``, which
+        before Python 3.12 loses a cancellation that arrives together with the result.
         """
         from redis.asyncio.retry import Retry
         from redis.backoff import NoBackoff
@@ -104,7 +113,7 @@ class RedisServer:
 
     @asynccontextmanager
     async def request(self, within_s: float) -> AsyncIterator[None]:
-        """Limits the time of the requests inside, and raises their errors as Unavailable with the server's name."""
+        """Set a timeout for the requests inside, and raise their errors as Unavailable with the server's name."""
         from redis.exceptions import RedisError
 
         try:

@@ -1,4 +1,4 @@
-"""A Redis client for keys of one hash slot. In a Redis Cluster it finds the node that serves them."""
+"""Provides a Redis client for keys of one hash slot, which finds their node in a Redis Cluster."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ _MAX_MOVES = 3  # for one command; nodes that disagree on the owner may redirect
 
 
 class SlotClient(Redis):
-    """Follows MOVED redirections to the owner of the slot. Subscriptions stay, since messages reach all nodes.
+    """A Redis client that follows MOVED redirections to the owner of the slot.
 
-    If the owner fails, the first node is asked again, and redirects to the new owner.
+    If the owner fails, the first node is asked again, and redirects to the new owner. Subscriptions stay on the first
+    node, since messages reach all nodes.
     """
 
     def __init__(self, **options: Any) -> None:
@@ -22,7 +23,10 @@ class SlotClient(Redis):
         self._owner: Redis | None = None  # None while the first node serves the keys
 
     async def execute_command(self, *args: Any, **options: Any) -> Any:
-        """See ``Redis``. Raises ClusterError if no node serves the keys now."""
+        """Run a command at the owner of the slot.
+
+        Raises ClusterError if no node currently serves the keys.
+        """
         for _ in range(_MAX_MOVES):
             try:
                 return await self._execute_at_owner(*args, **options)

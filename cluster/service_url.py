@@ -12,10 +12,13 @@ from ringward.model.errors import Misconfigured
 
 @dataclass(frozen=True, slots=True)
 class ServiceUrl:
-    """``scheme://user:password@authority/path?option=value&…``, in parts; all but the scheme may be empty.
+    """The parts of a URL ``scheme://user:password@authority/path?option=value&…``.
 
-    shown: the URL without user, password and options; text and repr contain nothing else. Percent-encoding has been
-    decoded; ``path`` has no leading slash. User and password end at the last ``@``.
+    All but the scheme may be empty. Percent-encoding has been decoded. User and password end at the last ``@``.
+
+    Attributes:
+        shown: The URL without user, password and options. ``str`` and ``repr`` show nothing else.
+        path: Without the leading slash.
     """
 
     shown: str
@@ -31,7 +34,10 @@ class ServiceUrl:
 
     @classmethod
     def parse(cls, text: str) -> ServiceUrl:
-        """Raises Misconfigured, with the URL without its secrets, if it can't be read."""
+        """Parse a URL.
+
+        Raises Misconfigured if it is invalid. The message shows the URL without its secrets.
+        """
         shown = shown_form(text)
         match = _URL.fullmatch(text)
         if match is None:
@@ -48,11 +54,11 @@ class ServiceUrl:
         )
 
     def refusal(self, reason: str) -> Misconfigured:
-        """The error to raise if this URL can't be used; the reason must contain no secret."""
+        """Return the error to raise if this URL can't be used; the reason must contain no secret."""
         return _refusal(self.shown, reason)
 
     def allow_only(self, *names: str) -> None:
-        """Raises Misconfigured if there is another option."""
+        """Raise Misconfigured if the URL has an option other than these."""
         for name in self.options:
             if name not in names:
                 raise self.refusal(
@@ -60,16 +66,22 @@ class ServiceUrl:
                 )
 
     def choice(self, name: str, *values: str) -> str:
-        """The value of an option, by default the first. Raises Misconfigured if it is none of the values."""
+        """Return the value of an option, by default the first of ``values``.
+
+        Raises Misconfigured if it is none of them.
+        """
         value = self.options.get(name, values[0])
         if value not in values:
             raise self.refusal(f"{name} is {value!r}; expected {' or '.join(values)}")
         return value
 
     def address(self, text: str, *, port: int | None = None) -> tuple[str, int]:
-        """Host and port of ``host:port``, a part of this URL. An IPv6 address comes without its brackets.
+        """Split ``host:port``, a part of this URL, into host and port.
 
-        port: the default. Raises Misconfigured if the text is no address.
+        An IPv6 address is returned without its brackets. Raises Misconfigured if the text is not an address.
+
+        Args:
+            port: The default port. If None, the text must have one.
         """
         match = _ADDRESS.fullmatch(text)
         if match is None or (match["port"] is None and port is None):
@@ -81,18 +93,16 @@ class ServiceUrl:
 
 
 def shown_form(text: str) -> str:
-    """A text that may be a URL, without user, password and options.
-
-    If in doubt, more is left out, since a password may contain characters that end the authority.
-    """
+    """Return a text that may be a URL, without user, password and options."""
     scheme, head, has_query, tail = _PARTS.fullmatch(text).groups()  # type: ignore[union-attr]  # any text has these
+    # A password may contain "?" or "#", so an "@" after them may end the password. If in doubt, show nothing.
     if "@" in tail:
         return f"{scheme}…"
     return f"{scheme}{head.rpartition('@')[2]}{'?…' if has_query else ''}"
 
 
 def joined_address(host: str, port: int) -> str:
-    """``host:port``, with brackets around an IPv6 address."""
+    """Return ``host:port``, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
@@ -109,7 +119,8 @@ def _options(query: str | None, shown: str) -> Mapping[str, str]:
     options: dict[str, str] = {}
     for text in query.split("&") if query else ():
         match = _OPTION.fullmatch(text)
-        if match is None:  # not quoted, as it may be part of a key
+        if match is None:
+            # The message does not quote the text, which may be part of a key.
             raise _refusal(shown, "an option is not of the form name=value; write & in a value as %26")
         if match["name"] in options:
             raise _refusal(shown, f"the option {match['name']!r} is given twice")

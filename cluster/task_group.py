@@ -12,9 +12,10 @@ T = TypeVar("T")
 
 @asynccontextmanager
 async def task_group() -> AsyncIterator[asyncio.TaskGroup]:
-    """A TaskGroup that lasts as long as the context. Errors of its tasks are raised in a group, one of the body is not.
+    """Provide a TaskGroup that does not wrap an error of the ``async with`` body in an ExceptionGroup.
 
-    Tasks that do not end by themselves must be cancelled before the context ends.
+    Errors of its tasks are still raised in a group. Tasks that do not end by themselves must be cancelled before the
+    context ends.
     """
     error_of_body: Exception | None = None
     async with asyncio.TaskGroup() as group:
@@ -28,7 +29,10 @@ async def task_group() -> AsyncIterator[asyncio.TaskGroup]:
 
 @asynccontextmanager
 async def kept_running(*loops: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
-    """While the context lasts, run the loops; a loop may end by itself, and none may fail."""
+    """Run background loops while the context lasts.
+
+    A loop may end by itself, but must not fail.
+    """
     async with task_group() as group:
         tasks = [group.create_task(_run(loop)) for loop in loops]
         try:
@@ -39,7 +43,10 @@ async def kept_running(*loops: Callable[[], Awaitable[None]]) -> AsyncIterator[N
 
 
 async def all_results(work: Iterable[Awaitable[T]]) -> Sequence[T]:
-    """Run all concurrently. Raises the first error, once all have ended."""
+    """Run awaitables concurrently, and return their results in order.
+
+    Raises the first error, once all have ended.
+    """
     results = await asyncio.gather(*work, return_exceptions=True)
     for result in results:
         if isinstance(result, BaseException):

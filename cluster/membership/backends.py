@@ -18,10 +18,16 @@ URL_FORMS = (
 
 
 def membership_of(url: str, peer_tls: PeerTls | None = None, *, peer_port: int | None = None) -> Membership:
-    """The backend of a URL (``--distributed-address``), not connected yet. Each driver is loaded when it is needed.
+    """Return the backend that a URL (``--distributed-address``) names, not connected yet.
 
-    peer_tls: given if peer ports are encrypted. peer_port: the port of members for which the URL has none.
-    Raises Misconfigured, with the URL without its secrets.
+    Each driver is imported only when it is needed.
+
+    Args:
+        peer_tls: Given if peer ports are encrypted.
+        peer_port: The port of members for which the URL has none.
+
+    Raises:
+        Misconfigured: If the URL is invalid. The message shows it without its secrets.
     """
     # ruff: noqa: PLC0415 - see above
     scheme, separator, _ = url.partition("://")

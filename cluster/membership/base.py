@@ -15,7 +15,10 @@ from ringward.cluster.member import Member
 
 
 class Membership(Protocol):
-    """The members of one cluster, as one backend lists them. Both calls may run for as long as the node does."""
+    """A membership backend, which lists the members of one cluster.
+
+    Both calls may run for as long as the node does.
+    """
 
     async def announce(self, me: Member) -> None:
         """Announce this node until cancelled; then withdraw it, within a second or so.
@@ -25,10 +28,10 @@ class Membership(Protocol):
         """
 
     def views(self) -> AsyncGenerator[frozenset[Member]]:
-        """The listed members now, and again whenever they may have changed. Close it to stop.
+        """Yield the listed members now, and again whenever they may have changed.
 
-        Includes this node if it is listed already. Never ends by itself. Raises as ``announce``. A member that can't be
-        read is left out, with a warning that names it.
+        The list includes this node once it is listed. A member that can't be parsed is left out, with a warning that
+        names it. The generator never ends by itself, so close it to stop. Raises as ``announce``.
         """
 
 
@@ -36,7 +39,8 @@ class Membership(Protocol):
 class PeerTls:
     """How peer ports are encrypted, for backends that check their health.
 
-    server_name: the name in their certificates, if it is not their address.
+    Attributes:
+        server_name: The name in their certificates, if it is not their address.
     """
 
     server_name: str = ""

@@ -46,8 +46,11 @@ class HealthCheck(Enum):
 class ConsulMembership:
     """Lists the healthy instances of one service.
 
-    peer_tls: given if peer ports are encrypted. check_s: how long a member that fails stays healthy. Consul removes
-    instances that were not healthy for a minute.
+    Consul removes instances that have been unhealthy for a minute.
+
+    Args:
+        peer_tls: Given if peer ports are encrypted.
+        check_s: How long a member that has failed still counts as healthy.
     """
 
     def __init__(
@@ -71,7 +74,10 @@ class ConsulMembership:
 
     @classmethod
     def of(cls, text: str, peer_tls: PeerTls | None = None) -> ConsulMembership:
-        """The backend of a URL. Raises Misconfigured if it can't be read."""
+        """Create the backend from a URL.
+
+        Raises Misconfigured if the URL is invalid.
+        """
         url = ServiceUrl.parse(text)
         url.allow_only("token", "scheme", "dc", "ca", "check")
         service = url.path or _SERVICE
@@ -90,7 +96,8 @@ class ConsulMembership:
                     if not await self._renewed(consul, me):
                         await self._register(consul, me)
             except asyncio.CancelledError:
-                with suppress(Unavailable):  # the check will fail
+                # If deregistering fails, the health check will soon fail too.
+                with suppress(Unavailable):
                     withdrawal = consul.agent.service.deregister(self._id_of(me))
                     await self._agent.request(withdrawal, within_s=_WITHDRAWING_S)
                 raise
@@ -122,18 +129,18 @@ class ConsulMembership:
             raise Unavailable(f"{self._agent}: does not register services")
 
     async def _renewed(self, consul: Consul, me: Member) -> bool:
-        """Renew the check. False if the agent does not know this node any more."""
+        """Renew the health check, and return whether the agent still knows this node."""
         if self._check is HealthCheck.TTL:
             passing = consul.agent.check.ttl_pass(f"service:{self._id_of(me)}")
             return bool(await self._agent.request(passing, within_s=_ANSWER_S))
-        services = consul.agent.services(f'ID == "{self._id_of(me)}"')  # the token may not allow more
+        # The agent runs a gRPC check itself. Query only our own instance, since the token may not allow more.
+        services = consul.agent.services(f'ID == "{self._id_of(me)}"')
         return bool(await self._agent.request(services, within_s=_ANSWER_S))
 
     async def _list(self, consul: Consul, index: int) -> tuple[frozenset[Member], int]:
-        """The healthy members, and the index of the answer. Waits until that is above the given index, or for a while.
+        """Return the healthy members, and the index for the next query.
 
-        The index goes backwards if Consul has lost its state. The next query then has no index, since the old one may
-        never be reached.
+        This is a blocking query: it waits until Consul's index is above the given one, or for ``_WAIT_S``.
         """
         query = consul.health.service(self._service, passing=True, index=index or None, wait=f"{_WAIT_S}s")
         within_s = _WAIT_S + _LATE_S if index else _ANSWER_S
@@ -146,6 +153,7 @@ class ConsulMembership:
                 members.add(_read(entry))
             except (KeyError, TypeError, ValueError) as error:
                 unreadable.add(name)
+                # Warn once, and not at every query.
                 if name not in self._unreadable:
                     log.warning("a member is left out", engine=str(self._agent), member=name, reason=str(error))
         self._unreadable = frozenset(unreadable)
@@ -164,7 +172,11 @@ class ConsulMembership:
 
 
 def next_index(previous: int, received: object) -> int:
-    """The index for the next query. Source: Consul, HTTP API, blocking queries, "index values"."""
+    """Return the index for the next query, or 0 for none.
+
+    The index goes backwards if Consul has lost its state, and the old one may then never be reached. Source: Consul,
+    HTTP API, blocking queries, "index values".
+    """
     index = int(str(received))
     return 0 if index < previous else max(index, 1)
 

@@ -1,4 +1,4 @@
-"""Connects to the Consul agent of a URL, by py-consul on an aiohttp session of ours."""
+"""Connects to the Consul agent of a URL, with py-consul on our own aiohttp session."""
 
 from __future__ import annotations
 
@@ -24,10 +24,13 @@ _REASON_CHARACTERS = 200
 
 @dataclass(frozen=True, slots=True)
 class ConsulAgent:
-    """The address and credentials of an agent. Its text and repr contain no secret.
+    """The address and credentials of an agent.
 
-    datacenter: where to look for members, empty for the agent's own. ca: the file with the CA of an encrypted agent,
-    empty for the system's CAs.
+    ``str`` and ``repr`` show no secret.
+
+    Attributes:
+        datacenter: Where to look for members; empty for the agent's own.
+        ca: The file with the CA of an encrypted agent; empty for the system's CAs.
     """
 
     shown: str
@@ -43,7 +46,10 @@ class ConsulAgent:
 
     @classmethod
     def of(cls, url: ServiceUrl) -> ConsulAgent:
-        """The agent of a URL. Raises Misconfigured if it can't be read."""
+        """Return the agent that a URL names.
+
+        Raises Misconfigured if the URL is invalid.
+        """
         host, port = url.address(url.authority, port=_PORT)
         is_encrypted = url.choice("scheme", "http", "https") == "https"
         if url.user or url.password:
@@ -62,13 +68,19 @@ class ConsulAgent:
 
     @asynccontextmanager
     async def connected(self) -> AsyncIterator[aio.Consul]:
-        """A client whose methods return awaitables, for ``request``. Raises Misconfigured if the CA can't be read."""
+        """Provide a client whose methods return awaitables, to be passed to ``request``.
+
+        Raises Misconfigured if the CA can't be read.
+        """
         connector = aiohttp.TCPConnector(ssl=self._tls_context() if self.is_encrypted else True)
         async with aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar()) as session:
             yield _ConsulHttpClient(self, session)
 
     async def request(self, call: Awaitable[Any], *, within_s: float) -> Any:
-        """The result of a client's method. Raises Unavailable, with the agent's name, if it fails or takes too long."""
+        """Await a call of the client, and return its result.
+
+        Raises Unavailable, with the agent's name, if it fails or times out.
+        """
         try:
             async with asyncio.timeout(within_s):
                 return await call
@@ -112,6 +124,7 @@ class _Requests(aio.HTTPClient):  # type: ignore[misc]  # the package has no typ
 
     async def _request(self, callback: Callable[[base.Response], Any], *args: Any, **options: Any) -> Any:
         def read(response: base.Response) -> Any:
+            # Consul silently leaves out what the token may not read. A partial list must not pass for a full one.
             if response.headers.get("X-Consul-Results-Filtered-By-ACLs") == "true":
                 raise ACLPermissionDenied("the token may not see all members")
             return callback(response)

@@ -49,7 +49,13 @@ class DnsMembership:
 
     @classmethod
     def of(cls, text: str, *, peer_port: int | None = None) -> DnsMembership:
-        """The backend of a URL. peer_port: the port if the URL has none. Raises Misconfigured if it can't be read."""
+        """Create the backend from a URL.
+
+        Raises Misconfigured if the URL is invalid.
+
+        Args:
+            peer_port: The port to use if the URL has none.
+        """
         return cls(_query(ServiceUrl.parse(text), peer_port))
 
     async def announce(self, me: Member) -> None:  # noqa: ARG002 - records are managed elsewhere
@@ -57,7 +63,10 @@ class DnsMembership:
         await asyncio.get_running_loop().create_future()
 
     async def views(self) -> AsyncGenerator[frozenset[Member]]:
-        """See ``Membership``. Raises Unavailable also if the name has no addresses."""
+        """See ``Membership``.
+
+        Also raises Unavailable if the name has no addresses.
+        """
         known: frozenset[Member] | None = None
         while True:
             found = await _resolve(self._query)
@@ -69,9 +78,13 @@ class DnsMembership:
 
 @dataclass(frozen=True, slots=True)
 class DnsQuery:
-    """What to resolve. names: tried in order until one exists. port: of all members; None if SRV records have it.
+    """What to resolve.
 
-    server: address and port of a DNS server; None for the servers and search domains of the system.
+    Attributes:
+        shown: The URL, for messages.
+        names: Tried in order until one exists.
+        port: The port of all members; None if SRV records have it.
+        server: The address and port of a DNS server; None for the system's servers and search domains.
     """
 
     shown: str
@@ -142,7 +155,7 @@ async def _resolve(query: DnsQuery) -> DnsAnswer:
 
 
 def _resolver(query: DnsQuery) -> Resolver:
-    """A new resolver for each query, since the system's DNS settings may change."""
+    """Create a resolver for one query, since the system's DNS settings may change."""
     resolver = Resolver(configure=query.server is None)
     if query.server is not None:
         resolver.nameservers = [query.server[0]]
@@ -156,7 +169,8 @@ async def _addresses(resolver: Resolver, name: str, port: int | None) -> DnsAnsw
         return _found(answer, [joined_address(_host(record.target), record.port) for record in answer])
     try:
         answer = await _answer(resolver, name, RdataType.A)
-    except NoAnswer:  # a node with IPv4 and IPv6 addresses is one member
+    except NoAnswer:
+        # IPv6 is only the fallback, or a node with both kinds of address would be listed twice.
         answer = await _answer(resolver, name, RdataType.AAAA)
     return _found(answer, [joined_address(record.address, port) for record in answer])
 

@@ -18,8 +18,8 @@ While the backend can't be reached, timeouts don't remove members: a node that h
 peers too, and would come back with a ring of its own and a cold cache. What nodes say about themselves still counts.
 Questions owned by a dead member are answered by the node that was asked, so this costs cache hits and never an answer.
 
-For people, the table also names the nodes that are absent: listed but no members, or gone without saying that they
-leave. Most backends stop listing a node that has crashed, so such a node is remembered for an hour.
+For operators, the table also names the *absent* nodes: those that are listed but are not members, and those that
+vanished without announcing it. Most backends stop listing a node that has crashed, so it is remembered for an hour.
 
 This module does no I/O and takes the time as an argument. ``member_tracker.py`` probes nodes and publishes the members.
 """
@@ -61,7 +61,12 @@ _VANISHED_S = 3600.0  # how long a member that is gone without leaving, and no l
 
 
 class Absence(NamedTuple):
-    """A node outside the ring. member: as it last described itself, else as listed. reason: empty if it answers."""
+    """A node that is expected in the ring, but is not in it.
+
+    Attributes:
+        member: As the node last described itself, or else as it is listed.
+        reason: Why it is unreachable; empty if it answers.
+    """
 
     member: Member
     reason: str
@@ -69,10 +74,12 @@ class Absence(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class MemberTableActions:
-    """What the caller has to do now.
+    """What the caller of ``advance`` has to do now.
 
-    probe: addresses to request node info from; the result of each must be reported. wake_at_s: when to call ``advance``
-    again if nothing happens before; None for never. members: all members, if they have changed.
+    Attributes:
+        probe: The addresses to request node info from. The result of each must be reported.
+        wake_at_s: When to call ``advance`` again if nothing happens before; None for never.
+        members: All members if they have changed, else None.
     """
 
     probe: frozenset[str]
@@ -81,9 +88,13 @@ class MemberTableActions:
 
 
 class MemberTable:
-    """The members as one node sees them. Report each event, then call ``advance``. Times never decrease.
+    """The members as one node sees them.
 
-    me: this node, with which others are compared; its state is ignored. chance: returns 0 to 1, to spread probes.
+    Report each event, and then call ``advance``. The times that are passed in must never decrease.
+
+    Args:
+        me: This node, with which others are compared. Its state is ignored.
+        chance: Returns a random number from 0 to 1, to spread the probes.
     """
 
     def __init__(self, me: NodeInfo, chance: Callable[[], float]) -> None:
@@ -115,12 +126,12 @@ class MemberTable:
 
     @property
     def is_settled(self) -> bool:
-        """True if the backend has listed its nodes, each was probed, and the resulting members are published."""
+        """Whether the backend has listed its nodes, each was probed, and the resulting members are published."""
         is_probed = all(node.was_probed for node in self._nodes.values())
         return self._has_view and is_probed and self._decided() == self._members
 
     def absent(self, now_s: float) -> Mapping[str, Absence]:
-        """The nodes that are expected in the ring and are neither in it nor refused, each once, by address."""
+        """Return by address the nodes that are expected in the ring, but are neither in it nor refused."""
         found = {
             member.address: Absence(member, f"no answer for {_duration(now_s - at_s)}; it announced no shutdown")
             for member, at_s in self._vanished.values()
@@ -130,6 +141,7 @@ class MemberTable:
             if node.listed is None or not node.was_probed:
                 continue
             member = node.described or node.listed
+            # A node that answers or is refused has not vanished. For a silent one, the earlier entry says more.
             if node.refusal or not node.timeouts:
                 found.pop(member.address, None)
             if not node.refusal:
@@ -139,7 +151,7 @@ class MemberTable:
         return found
 
     def listed(self, view: Iterable[Member], now_s: float) -> None:
-        """The backend lists these members, and can be reached again if it was lost."""
+        """Record the backend's current list, which also shows that the backend is reachable."""
         self._has_view = True
         self._is_backend_lost = False
         listed = {member.address: member for member in sorted(view)}
@@ -152,6 +164,7 @@ class MemberTable:
                 node.probe_by(now_s)
         for address in self._nodes.keys() - listed.keys():
             node = self._nodes[address]
+            # The list is only a hint, so a node that is no longer listed is probed and not removed.
             if node.listed is not None:
                 node.listed = None
                 node.timeouts = 0
@@ -159,11 +172,11 @@ class MemberTable:
                 node.probe_by(now_s)
 
     def backend_lost(self) -> None:
-        """The backend can't be reached."""
+        """Record that the backend is unreachable."""
         self._is_backend_lost = True
 
     def answered(self, address: str, info: NodeInfo, now_s: float) -> None:
-        """A probed node has sent its node info."""
+        """Record the node info with which a node has answered its probe."""
         node, probed_at_s = self._probed(address)
         if node is None:
             return
@@ -188,6 +201,7 @@ class MemberTable:
             node.probe_by(now_s + _LEAVING_S)
         elif reason := _other_database(info.database, self._me.database):
             node.differs_since_s = now_s if differed_at_s is None else differed_at_s
+            # Nodes notice a failover one after the other, so a member is removed only if the difference lasts.
             node.keep_apart(reason, now_s, is_confirmed=now_s >= node.differs_since_s + _OTHER_DATABASE_S)
         elif info.state is NodeState.JOINING:
             node.leave(now_s)
@@ -199,7 +213,7 @@ class MemberTable:
             self._enter(node, info.member, now_s)
 
     def rejected(self, address: str, reason: str, now_s: float) -> None:
-        """A probed node has refused this node, since it belongs to another cluster."""
+        """Record that a probed node has refused this node, since it belongs to another cluster."""
         node, _ = self._probed(address)
         if node is not None:
             node.timeouts = 0
@@ -207,7 +221,7 @@ class MemberTable:
             self._refuse(node, reason, now_s)
 
     def timed_out(self, address: str, now_s: float) -> None:
-        """A probed node has not answered."""
+        """Record that a probed node has not answered."""
         node, _ = self._probed(address)
         if node is None:
             return
@@ -223,10 +237,14 @@ class MemberTable:
             self._vanished[node.address] = node.member, node.first_timeout_at_s
             node.leave(now_s)
         elif node.listed is not None and not self._is_backend_lost:
+            # The timeouts count only if another node answers meanwhile. Otherwise this node may be the one cut off.
             self._probe_another(now_s)
 
     def left(self, address: str, now_s: float) -> None:
-        """A member has said that it leaves. This is published at once, and outweighs an answer to an earlier probe."""
+        """Record that a member has announced its leave.
+
+        This is published at once, and overrides the answer to any earlier probe.
+        """
         self._vanished.pop(address, None)
         for listed_as, node in self._nodes.items():
             if address in {listed_as, node.address}:
@@ -238,24 +256,24 @@ class MemberTable:
             self._remove(address)
 
     def suspect(self, address: str, now_s: float) -> None:
-        """A member did not answer a request. It is probed at once, unless that is happening already."""
+        """Probe a member that did not answer a request, unless it is being probed or has timed out already."""
         for node in self._nodes.values():
             if node.address == address and not node.timeouts and node.probed_at_s is None:
                 node.probe_by(now_s)
 
     def use_database(self, database: DatabaseId, now_s: float) -> None:
-        """Note the database and timeline of this node, and compare all others with it again."""
+        """Record this node's database and timeline, and probe all others again to compare theirs."""
         self._me = replace(self._me, database=database)
         for node in self._nodes.values():
             node.probe_by(now_s)
 
     def leave(self) -> None:
-        """Leave: from now on the members are the other nodes, if there are any."""
+        """Remove this node from its own members, unless it is the only one."""
         self._is_leaving = True
         self._remove(self._me.member.address)
 
     def advance(self, now_s: float) -> MemberTableActions:
-        """What to do now, and when to call again."""
+        """Return what to do now, and when to call again."""
         self._forget(now_s)
         due = {address: node for address, node in self._nodes.items() if node.is_due(now_s)}
         for node in due.values():
@@ -270,7 +288,10 @@ class MemberTable:
         return MemberTableActions(frozenset(due), min(waking, default=None), self._members if is_changed else None)
 
     def _probed(self, address: str) -> tuple[_NodeRecord | None, float]:
-        """The node that a result is for, and when it was probed; None if it was not, or was forgotten since."""
+        """End a node's probe, and return the node and when the probe began.
+
+        The node is None if it was not being probed, or has been forgotten since.
+        """
         node = self._nodes.get(address)
         if node is None or node.probed_at_s is None:
             return None, _NEVER_S
@@ -280,6 +301,7 @@ class MemberTable:
         return node, probed_at_s
 
     def _objection(self, info: NodeInfo) -> str:
+        """Return why a node cannot be a member of this cluster; empty if it can."""
         me = self._me
         if info.cluster != me.cluster:
             return f"it is of cluster {info.cluster}, this node of cluster {me.cluster}"
@@ -302,6 +324,7 @@ class MemberTable:
         node.probe_by(now_s + (renewal_s if node.listed else _UNLISTED_S))
 
     def _is_dead(self, node: _NodeRecord) -> bool:
+        # A node that has lost the backend has often lost its peers too, and must not shrink its ring for that.
         if self._is_backend_lost:
             return False
         if node.listed is None:
@@ -309,7 +332,7 @@ class MemberTable:
         return node.timeouts >= _TIMEOUTS and self._answered_at_s > node.first_timeout_at_s
 
     def _probe_another(self, now_s: float) -> None:
-        """Probe another member at once, the one that is due next, to find out whether this node is cut off.
+        """Probe the member that is due next at once, to find out whether this node is cut off.
 
         Members that have timed out are left out: they are probed soon anyway, and two of them would trigger each other.
         """
@@ -327,7 +350,7 @@ class MemberTable:
         self._vanished = {address: one for address, one in self._vanished.items() if now_s < one[1] + _VANISHED_S}
 
     def _settle(self, now_s: float) -> None:
-        """Take over the members decided on, once no other change has followed for long enough."""
+        """Adopt the decided members, once no other change has followed for long enough."""
         decided = self._decided()
         if decided == self._members:
             self._change = None
@@ -341,11 +364,12 @@ class MemberTable:
             self._change = None
 
     def _decided(self) -> frozenset[Member]:
-        """All that serve, each once, even if the backend lists it under several names."""
+        """Return the nodes that serve, each once, even if the backend lists it under several names."""
         serving: dict[str, Member] = {}
         for listed_as, node in sorted(self._nodes.items()):
             if node.member is not None and (listed_as == node.address or node.address not in serving):
                 serving[node.address] = node.member
+        # A ring is never empty, so a node that leaves stays in its own if it is the last.
         if not (self._is_leaving and serving):
             serving[self._me.member.address] = self._me.member
         return frozenset(serving.values())
@@ -359,10 +383,15 @@ class MemberTable:
 class _NodeRecord:
     """What is known about another address.
 
-    listed: as the backend has it; None if it is not listed. member: as its node info has it, while it is a member.
-    probe_at_s: when to probe it next, after the probe in progress if there is one. probed_at_s: when that began.
-    described: as its last node info had it. has_left: the last that it said was that it leaves. differs_since_s: since
-    when it is seen to use another database.
+    Attributes:
+        listed: The member as the backend lists it; None if it is not listed.
+        member: The member as its node info describes it; None while it is not a member.
+        described: The member as its last node info described it, even if it is not a member.
+        has_left: Whether its last statement was that it leaves.
+        probe_at_s: When to probe it next, after the probe in progress if there is one.
+        probed_at_s: When the probe in progress began; None if there is none.
+        short_stays: How many times in a row it has left within ``_STAY_S``.
+        differs_since_s: Since when it has been seen to use another database.
     """
 
     listed: Member | None = None
@@ -384,7 +413,7 @@ class _NodeRecord:
 
     @property
     def address(self) -> str:
-        """Its address as a member; empty while it is none."""
+        """Its address as a member; empty while it is not one."""
         return self.member.address if self.member else ""
 
     @property
@@ -396,7 +425,7 @@ class _NodeRecord:
 
     @property
     def is_unused(self) -> bool:
-        """True if it is neither listed nor a member nor being probed."""
+        """Whether it is neither listed nor a member nor being probed."""
         return self.listed is None and self.member is None and self.probed_at_s is None
 
     @property
@@ -407,13 +436,13 @@ class _NodeRecord:
         return self.remembered_until_s if self.is_unused else self.probe_at_s
 
     def is_due(self, now_s: float) -> bool:
-        """True if it has to be probed now."""
+        """Return whether it has to be probed now."""
         return (
             not self.is_unused and self.probed_at_s is None and self.probe_at_s is not None and now_s >= self.probe_at_s
         )
 
     def probe_by(self, at_s: float) -> None:
-        """Have it probed at this time, or earlier if that is planned."""
+        """Schedule a probe for this time, unless an earlier one is scheduled."""
         self.probe_at_s = at_s if self.probe_at_s is None else min(at_s, self.probe_at_s)
 
     def keep_apart(self, reason: str, now_s: float, *, is_confirmed: bool) -> None:
@@ -436,6 +465,7 @@ class _NodeRecord:
         self.member = None
         is_short = now_s < self.entered_at_s + _STAY_S
         self.short_stays = self.short_stays + 1 if is_short else 0
+        # Keep the record even if the node is no longer listed, so that flapping is noticed.
         self.remembered_until_s = now_s + _STAY_S
         if self.short_stays > 1:
             kept_out_s = _KEPT_OUT_S * 2 ** min(self.short_stays - 2, 10)
@@ -445,7 +475,7 @@ class _NodeRecord:
 
 @dataclass(frozen=True, slots=True)
 class _PendingMembers:
-    """Members decided on and not published yet, with the times of the first and the last decision."""
+    """Members that are decided but not published yet, with the times of the first and the last decision."""
 
     members: frozenset[Member]
     began_at_s: float
@@ -457,7 +487,7 @@ class _PendingMembers:
 
 
 def _other_database(theirs: DatabaseId | None, ours: DatabaseId | None) -> str:
-    """Why a node is kept out for its database; empty if it is the same, or one is unknown."""
+    """Return why a node is kept out for its database; empty if both are the same, or one is unknown."""
     if not theirs or not ours or theirs == ours:
         return ""
     is_copy = theirs.mark == ours.mark

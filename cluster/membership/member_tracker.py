@@ -35,15 +35,24 @@ class NodeInfoSource(Protocol):
     """Requests node info from other nodes."""
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
-        """The node info of the node at an address. Raises PeerRefused if it is of another cluster, NoAnswer if none."""
+        """Return the node info of the node at an address.
+
+        Raises PeerRefused if the node is of another cluster, and NoAnswer if it does not answer.
+        """
 
 
 class MemberTracker:
-    """The members and the ring of one node; ``run`` keeps both up to date. Before it runs, the node is the only member.
+    """Keeps the members and the ring of one node up to date, while ``run`` is running.
 
-    members: all members, in all zones. ring: of all members, or of those in this node's zone if is_zonal. Both are
-    replaced as a whole when they change, and include this node until it leaves and others are there.
-    is_engine_connected: True while the backend can be followed. Times are the event loop's.
+    Before that, the node is the only member. ``members`` and ``ring`` are replaced as a whole when they change. They
+    include this node until it leaves and there are others. Times are those of the event loop.
+
+    Args:
+        is_zonal: Whether the ring has only the members in this node's zone.
+
+    Attributes:
+        members: All members, in all zones.
+        is_engine_connected: Whether the membership backend can be followed.
     """
 
     def __init__(
@@ -91,11 +100,14 @@ class MemberTracker:
 
     @property
     def counts(self) -> MembershipCounts:
-        """The figures at this moment."""
+        """The counters since the node started."""
         return MembershipCounts(self._joined, self._left, self._engine_losses)
 
     async def run(self) -> None:
-        """Announce this node and follow the others until cancelled. A lost backend is logged and tried again."""
+        """Announce this node and follow the others until cancelled.
+
+        A lost backend is logged and retried.
+        """
         async with asyncio.TaskGroup() as group:
             group.create_task(self._announce_until_leaving())
             group.create_task(self._follow())
@@ -110,15 +122,18 @@ class MemberTracker:
                 await self._event_or(actions.wake_at_s)
 
     async def settled(self) -> None:
-        """Return when all listed nodes have been probed and the ring includes those that serve.
+        """Wait until all listed nodes have been probed, and the ring includes those that serve.
 
-        Waits for as long as the backend is away, so set a time limit.
+        This waits for as long as the backend is unreachable, so set a timeout.
         """
         while not self._table.is_settled:
             await self._advanced.wait()
 
     async def changed(self, known: Ring) -> Ring:
-        """The ring, as soon as it is another one than ``known``. Callers may miss some rings, never the latest."""
+        """Wait until the ring is another one than ``known``, and return it.
+
+        Callers may miss some rings, but never the latest.
+        """
         while self.ring is known:
             await self._advanced.wait()
         return self.ring
@@ -153,6 +168,7 @@ class MemberTracker:
     async def _announce(self) -> None:
         retries = _Retries("announcing this node", self._chance)
         while True:
+            # ``announce`` does not return while it works, so an attempt counts as a success once it has lasted.
             success = asyncio.get_running_loop().call_later(_STEADY_S, lambda: retries.succeeded(_now_s()))
             try:
                 await self._backend.announce(self._me)
@@ -180,7 +196,7 @@ class MemberTracker:
                 reason = "the backend ended it"
             except AuthzError as error:
                 reason = str(error)
-            except Exception as error:  # as above
+            except Exception as error:  # a bug in an adapter must not end the node
                 log.exception("following the members of the cluster failed", exc_info=error)
                 reason = type(error).__name__
             self.is_engine_connected = False
@@ -208,6 +224,7 @@ class MemberTracker:
             return
         mine = {member for member in members if member.zone == self._me.zone} if self._is_zonal else members
         ring = self.ring
+        # A ring needs a member, so a node that leaves keeps its own if it was the last of its zone.
         if set(ring.members) != (mine or {self._me}):
             ring = await asyncio.to_thread(Ring.of, mine or {self._me}, known=ring)
         joined = sorted(member.address for member in members - self.members)
@@ -230,6 +247,7 @@ class MemberTracker:
         self._advanced = asyncio.Event()
 
     async def _event_or(self, wake_at_s: float | None) -> None:
+        """Wait for the next event, but at most until ``wake_at_s``."""
         try:
             async with asyncio.timeout_at(wake_at_s):
                 await self._has_event.wait()
@@ -238,7 +256,7 @@ class MemberTracker:
 
 
 class _Retries:
-    """Pauses between attempts at one thing, longer after each failure. Logs the first failure and the next success."""
+    """Computes the backoff between attempts at one task, and logs the first failure and the next success."""
 
     def __init__(self, what: str, chance: Callable[[], float]) -> None:
         self._what = what
@@ -252,6 +270,7 @@ class _Retries:
         if self._failing_since_s is None:
             log.warning(f"{self._what} fails; tried again until it works", reason=reason)
             self._failing_since_s = now_s
+            # Reset the backoff only after a steady period, so that a flapping backend is not retried rapidly.
             if now_s >= self._succeeded_at_s + _STEADY_S:
                 self._failures = 0
         pause_s = _BACKOFF.pause_s(self._failures, self._chance)

@@ -41,7 +41,7 @@ redis.call('SADD', KEYS[1], ARGV[1])
 redis.call('PEXPIRE', KEYS[1], ARGV[3])
 if before ~= ARGV[2] then redis.call('PUBLISH', ARGV[4], ARGV[1]) end
 """
-# The same. The lease is kept if another process has taken over this address.
+# KEYS and ARGV as above. The lease is kept if another process has taken over this address.
 _REMOVE = """
 if redis.call('GET', KEYS[2]) ~= ARGV[2] then return end
 redis.call('DEL', KEYS[2])
@@ -67,8 +67,9 @@ return found
 class RedisMembership:
     """Lists the members that have a lease.
 
-    lease_s: how long a lease lasts without renewal. Shorter leases remove dead members sooner, and also slow ones.
-    poll_s: how often to look for changes without a message.
+    Args:
+        lease_s: How long a lease lasts without renewal. Shorter leases remove dead members sooner, but also slow ones.
+        poll_s: How often to look for changes without a message.
     """
 
     def __init__(self, server: RedisServer, *, lease_s: float = _LEASE_S, poll_s: float = _POLL_S) -> None:
@@ -82,11 +83,15 @@ class RedisMembership:
 
     @classmethod
     def of(cls, text: str) -> RedisMembership:
-        """The backend of a URL. Raises Misconfigured if it can't be read."""
+        """Create the backend from a URL.
+
+        Raises Misconfigured if the URL is invalid.
+        """
         return cls(RedisServer.of(text))
 
     async def announce(self, me: Member) -> None:
         """See ``Membership``."""
+        # The random part lets _REMOVE tell this process from a successor at the same address.
         description = json.dumps({**member_to_texts(me), "process": secrets.token_hex(8)})
         async with self._server.connected(_ANSWER_S) as redis:
             try:
@@ -128,17 +133,19 @@ class RedisMembership:
                 members.add(_read(address, description))
             except ValueError as error:
                 unreadable.add(address)
+                # Warn once, and not at every poll.
                 if address not in self._unreadable:
                     log.warning("a member is left out", engine=str(self._server), member=address, reason=str(error))
         self._unreadable = frozenset(unreadable)
         return frozenset(members)
 
     async def _wait_for_change(self, changes: PubSub) -> None:
-        """Return after a message, or when it is time to poll."""
+        """Wait for a message, or until it is time to poll."""
         async with self._server.request(self._poll_s + _ANSWER_S):
             if await changes.get_message(ignore_subscribe_messages=True, timeout=self._poll_s) is None:
                 return
             await asyncio.sleep(_GATHER_S)
+            # Discard the messages that have arrived meanwhile: one listing covers them all.
             while await changes.get_message(timeout=0):
                 pass
 
@@ -147,7 +154,7 @@ class RedisMembership:
 
 
 def _read(address: str, description: str) -> Member:
-    """Raises ValueError, with the reason, if it can't be read."""
+    """Parse a member's description, or raise ValueError with the reason."""
     fields = json.loads(description)
     if not isinstance(fields, dict):
         raise ValueError(f"expected an object, got {description[:80]!r}")  # noqa: TRY004 - it is input, not a bug
@@ -155,7 +162,8 @@ def _read(address: str, description: str) -> Member:
 
 
 async def _evaluate(redis: Redis, script: str, keys: Sequence[str], arguments: Sequence[str]) -> Any:
-    """Run a script. The library loads a missing one once, but the server may restart between loading and running it."""
+    """Run a script, and return its result."""
+    # The library loads a missing script once, but the server may restart between loading and running it.
     with suppress(NoScriptError):
         return await redis.register_script(script)(keys, arguments)
     return await redis.register_script(script)(keys, arguments)

@@ -51,12 +51,17 @@ OUR_TAGS = (CLUSTER_TAG, _ADDRESS_TAG, *(f"{_PREFIX}{name}" for name in member_t
 
 @dataclass(frozen=True, slots=True)
 class SerfSettings:
-    """What a serf URL says.
+    """The settings of a serf URL.
 
-    shown: the URL without its secrets. host, port: of the agent's RPC. agent: how to start an agent; None if it is
-    running already. join: where other agents gossip, as host:port; only for an agent that the node starts. reply_s: how
-    long the agent may take to answer. poll_s: how often to ask for the members without an event, since an agent may
-    drop events for slow clients. absence_s: how long an address to join may be unreachable without a warning.
+    Attributes:
+        shown: The URL without its secrets.
+        host: The host of the agent's RPC.
+        port: The port of the agent's RPC.
+        agent: How to start an agent; None if one is running already.
+        join: The ``host:port`` at which other agents gossip. Only for an agent that the node starts.
+        reply_s: How long the agent may take to answer.
+        poll_s: How often to list the members without an event, since an agent may drop events for slow clients.
+        absence_s: How long an address to join may be unreachable without a warning.
     """
 
     shown: str
@@ -89,26 +94,33 @@ class SerfMembership:
 
     @classmethod
     def of(cls, text: str) -> SerfMembership:
-        """The backend of a URL. Raises Misconfigured if it can't be read."""
+        """Create the backend from a URL.
+
+        Raises Misconfigured if the URL is invalid.
+        """
         return cls(serf_settings(ServiceUrl.parse(text)))
 
     async def announce(self, me: Member) -> None:
-        """Set the node's tags on its agent until cancelled. Starts the agent first, and stops it, if that is wanted.
+        """Keep the node's tags on its agent until cancelled.
 
-        An agent that the node has started is started again when it ends, with growing pauses. Raises Unavailable if it
-        does not come up, and Misconfigured if there is no serf program.
+        With ``agent=start``, this also starts the agent, restarts it with backoff whenever it ends, and stops it.
+        Raises Unavailable if the agent does not come up, and Misconfigured if there is no serf program.
         """
         with self._named_in_errors():
             if self._settings.agent is not None:
                 try:
                     await self._keep_agent_running(self._settings.agent, me)
                 finally:
+                    # If the agent failed to start, ``views`` must not keep waiting for it.
                     self._start_is_over.set()
             async with self._connected() as rpc:
                 await self._stay_announced(rpc, me)
 
     async def views(self) -> AsyncGenerator[frozenset[Member]]:
-        """See ``Membership``. Waits for the node's own agent to start and join, so that the warm-up finds peers."""
+        """See ``Membership``.
+
+        It first waits for the node's own agent to start and join, so that the warm-up finds peers.
+        """
         if self._settings.agent is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_STARTING_S):
@@ -128,7 +140,7 @@ class SerfMembership:
                     await asyncio.sleep(_GATHER_S)
 
     def _readable(self, agents: Sequence[SerfMember], warnings: dict[str, str]) -> Iterator[Member]:
-        """The members in the agents' tags. Warns of those that can't be read, once for each reason."""
+        """Yield the members that the agents' tags describe, and warn of invalid ones once for each reason."""
         for agent in agents:
             try:
                 yield member_from_tags(agent.tags)
@@ -161,7 +173,7 @@ class SerfMembership:
             self._start_is_over.set()
 
     async def _join_one(self, address: str) -> None:
-        """Join over a connection of its own, since an agent handles nothing else on it meanwhile."""
+        """Join over a separate connection, since an agent handles nothing else on it meanwhile."""
         try:
             async with self._connected() as rpc:
                 await rpc.join(address, within_s=_JOINING_S)
@@ -173,11 +185,12 @@ class SerfMembership:
                 log.info("joined a serf agent", address=address)
 
     def _log_failed_join(self, address: str, reason: str) -> None:
-        """Warn once. Hosts start in any order, so one that accepts no connection is given time."""
+        """Log a failed join, with at most one warning for an address."""
         reason = reason.rpartition("occurred: * ")[2]
         if address not in self._failing_since_s:
             self._failing_since_s[address] = _now_s()
             log.info("waiting for a serf agent", address=address, reason=reason)
+        # Hosts start in any order, so one that accepts no connection is given time. One that rejects us is not.
         is_rejected = reason.startswith("Failed to join") and "dial tcp" not in reason
         is_overdue = _now_s() - self._failing_since_s[address] >= self._settings.absence_s
         if (is_rejected or is_overdue) and address not in self._warned_of:
@@ -195,6 +208,7 @@ class SerfMembership:
                 except Unavailable:
                     if rpc.is_open:  # the agent is running, and refuses a request
                         raise
+            # An agent that ran for a while resets the backoff.
             if _now_s() - started_at_s > _BACKOFF.longest_s:
                 restarts = 0
             pause_s = _BACKOFF.pause_s(restarts)
@@ -231,7 +245,10 @@ class SerfMembership:
 
 
 def serf_settings(url: ServiceUrl) -> SerfSettings:
-    """The settings in a URL. Raises Misconfigured if they can't be read or need an agent that the node starts."""
+    """Return the settings in a URL.
+
+    Raises Misconfigured if they are invalid, or if an option needs ``agent=start``.
+    """
     if url.path or url.user or url.password:
         raise url.refusal("expected serf://host:port; a key is given as auth=")
     starts_agent = url.choice("agent", "running", "start") == "start"
@@ -252,13 +269,13 @@ def serf_settings(url: ServiceUrl) -> SerfSettings:
 
 
 def tags_of(member: Member, cluster: str) -> Mapping[str, str]:
-    """The tags of a member's agent."""
+    """Return the tags of a member's agent."""
     texts = {f"{_PREFIX}{name}": text for name, text in member_to_texts(member).items()}
     return {CLUSTER_TAG: cluster, _ADDRESS_TAG: member.address, **texts}
 
 
 def member_from_tags(tags: Mapping[str, str]) -> Member:
-    """The member that an agent's tags describe. Raises ValueError, with the reason, if they can't be read."""
+    """Return the member that an agent's tags describe, or raise ValueError with the reason."""
     ours = {name.removeprefix(_PREFIX): text for name, text in tags.items() if name.startswith(_PREFIX)}
     return member_from_texts(ours.pop("address", ""), ours)
 

@@ -39,10 +39,15 @@ _LEVELS: Mapping[str, int] = {"WARN": logging.WARNING, "ERR": logging.ERROR}  # 
 class AgentSettings:
     """How an agent is started.
 
-    binary: the program. bind: host:port for gossip; advertise: where other agents reach that, empty for the same. rpc:
-    host:port of its RPC, protected by the key auth if that is not empty. encrypt: the key of the gossip, the same for
-    all agents, of 16, 24 or 32 bytes in base64; empty for none. snapshot: a file in which it remembers the other
-    agents, empty for none. profile: the timing of the gossip: lan, wan or local.
+    Attributes:
+        binary: The serf program.
+        bind: The ``host:port`` for gossip.
+        rpc: The ``host:port`` of its RPC.
+        advertise: Where other agents reach ``bind``; empty for the same address.
+        auth: The key that protects the RPC; empty for none.
+        encrypt: The gossip key of all agents: 16, 24 or 32 bytes in base64; empty for none.
+        snapshot: A file in which it remembers the other agents; empty for none.
+        profile: The timing of the gossip: lan, wan or local.
     """
 
     binary: str
@@ -56,7 +61,7 @@ class AgentSettings:
 
 
 class SerfAgent(asyncio.SubprocessProtocol):
-    """The process of an agent. Its log lines are passed on to ours."""
+    """The process of an agent, whose log lines are forwarded to our log."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -70,7 +75,7 @@ class SerfAgent(asyncio.SubprocessProtocol):
 
     @property
     def has_ended(self) -> bool:
-        """True once it has ended and its whole log has been read."""
+        """Whether it has ended and its whole log has been read."""
         return self._ended.is_set()
 
     @property
@@ -79,7 +84,7 @@ class SerfAgent(asyncio.SubprocessProtocol):
         return " | ".join(self._last_lines)
 
     async def wait_ended(self, within_s: float) -> None:
-        """Return when it has ended, or after so long."""
+        """Wait until it has ended, for at most ``within_s``."""
         with suppress(TimeoutError):
             async with asyncio.timeout(within_s):
                 await self._ended.wait()
@@ -114,9 +119,9 @@ class SerfAgent(asyncio.SubprocessProtocol):
 
 @asynccontextmanager
 async def running_agent(settings: AgentSettings, name: str) -> AsyncIterator[SerfAgent]:
-    """An agent with this name, running while the context lasts. It may not accept connections yet.
+    """Run an agent with this name while the context lasts.
 
-    Raises Misconfigured if there is no such program.
+    It may not accept connections yet when the context is entered. Raises Misconfigured if there is no serf program.
     """
     program = shutil.which(settings.binary)
     if program is None:
@@ -152,7 +157,7 @@ def _configuration(settings: AgentSettings, name: str) -> Mapping[str, object]:
 
 @contextmanager
 def _piped(content: bytes) -> Iterator[int]:
-    """The read end of a pipe with this content, which must be smaller than a pipe's buffer (64 kB)."""
+    """Provide the read end of a pipe with this content, which must be smaller than a pipe's buffer (64 kB)."""
     read_end, write_end = os.pipe()
     try:
         os.write(write_end, content)
@@ -163,7 +168,10 @@ def _piped(content: bytes) -> Iterator[int]:
 
 
 async def _stop(transport: asyncio.SubprocessTransport, agent: SerfAgent) -> None:
-    """Ask the agent to leave the cluster and end. If this is cancelled, the agent is killed at once."""
+    """Ask the agent to leave the cluster and end, and kill it if it doesn't.
+
+    If this is cancelled, the agent is killed at once.
+    """
     try:
         with suppress(ProcessLookupError):
             transport.send_signal(signal.SIGINT)

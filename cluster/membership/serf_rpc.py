@@ -1,4 +1,4 @@
-"""A client for the RPC protocol of serf agents.
+"""Implements a client for the RPC protocol of serf agents.
 
 Requests and replies are msgpack values on one TCP stream: a header, ``{Command, Seq}`` or ``{Seq, Error}``, and where
 the command has one, a body. Events arrive in between, with the number of the request that subscribed to them. A value
@@ -30,7 +30,11 @@ Value: TypeAlias = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class SerfMember:
-    """An agent in the list of another. name: unique among all."""
+    """An agent as another agent lists it.
+
+    Attributes:
+        name: Unique among all agents.
+    """
 
     name: str
     tags: Mapping[str, str]
@@ -38,9 +42,13 @@ class SerfMember:
 
 @asynccontextmanager
 async def connected(host: str, port: int, *, auth: str, reply_s: float) -> AsyncIterator[SerfRpc]:
-    """A connection, open while the context lasts. auth: the key of the agent, empty for none.
+    """Provide a connection to an agent while the context lasts.
 
-    reply_s: how long the agent may take to answer. Raises Unavailable, also for a wrong key.
+    Raises Unavailable, also for a wrong key.
+
+    Args:
+        auth: The agent's RPC key; empty for none.
+        reply_s: How long the agent may take to answer.
     """
     try:
         async with asyncio.timeout(reply_s):
@@ -57,7 +65,10 @@ async def connected(host: str, port: int, *, auth: str, reply_s: float) -> Async
 
 
 class SerfRpc(asyncio.Protocol):
-    """Calls raise Unavailable if the connection is lost, or if the agent refuses or does not answer in time."""
+    """A connection to an agent.
+
+    Calls raise Unavailable if the connection is lost, or if the agent refuses or does not answer in time.
+    """
 
     def __init__(self, reply_s: float) -> None:
         self._reply_s = reply_s
@@ -80,7 +91,7 @@ class SerfRpc(asyncio.Protocol):
         return self._loss is None
 
     async def members(self, *, tag: tuple[str, str] | None = None, name: str | None = None) -> Sequence[SerfMember]:
-        """The agents that are alive, only those with this tag (name and value) or this name if given."""
+        """Return the agents that are alive, optionally only those with a tag (name and value) or a name."""
         filters: dict[str, Any] = {"Status": "alive"}
         if tag is not None:
             filters["Tags"] = {tag[0]: _pattern_of(tag[1])}
@@ -91,7 +102,7 @@ class SerfRpc(asyncio.Protocol):
             return [SerfMember(str(member["Name"]), dict(member["Tags"])) for member in body["Members"]]
 
     async def own_name(self) -> str:
-        """The name of the agent."""
+        """Return the name of the agent."""
         body = await self.ask("stats")
         with _checked_reply():
             return str(body["agent"]["name"])
@@ -101,7 +112,7 @@ class SerfRpc(asyncio.Protocol):
         await self.ask("tags", {"Tags": dict(tags), "DeleteTags": []})
 
     async def untag(self, names: Sequence[str]) -> None:
-        """Delete tags of the agent, as far as it has them."""
+        """Delete tags of the agent, if it has them."""
         await self.ask("tags", {"Tags": {}, "DeleteTags": list(names)})
 
     async def join(self, address: str, *, within_s: float) -> None:
@@ -110,22 +121,27 @@ class SerfRpc(asyncio.Protocol):
 
     async def subscribe(self) -> None:
         """Subscribe to events of agents that join, leave, fail or change; see ``wait_for_event``."""
+        # Events carry the number of the request below, and may arrive before ``ask`` returns.
         self._subscription = self._sequence + 1
         await self.ask("stream", {"Type": _EVENTS})
 
     async def wait_for_event(self, within_s: float) -> None:
-        """Return when there was an event since the last call, or after so long."""
+        """Wait for at most ``within_s`` until there has been an event since the last call."""
         if await _is_set(self._has_event, within_s):
             self._has_event.clear()
         self._ensure_open()
 
     async def stay(self, for_s: float) -> None:
-        """Wait for so long. Raises Unavailable if the connection is lost meanwhile."""
+        """Sleep for ``for_s``, but raise Unavailable as soon as the connection is lost."""
         await _is_set(self._is_lost, for_s)
         self._ensure_open()
 
     async def ask(self, command: str, body: Value | None = None, *, within_s: float | None = None) -> Value:
-        """Send a command and return the body of the reply, empty if it has none. within_s: by default ``reply_s``."""
+        """Send a command, and return the body of the reply; empty if it has none.
+
+        Args:
+            within_s: The timeout, by default ``reply_s``.
+        """
         transport = self._ensure_open()
         self._sequence += 1
         number = self._sequence
@@ -143,7 +159,7 @@ class SerfRpc(asyncio.Protocol):
             self._waiting.pop(number, None)
 
     def lose(self, reason: str) -> None:
-        """Close the connection. Calls in progress raise Unavailable with this reason."""
+        """Close the connection, and fail the calls in progress with Unavailable and this reason."""
         if self._loss is not None:
             return
         self._loss = reason
@@ -222,5 +238,5 @@ async def _is_set(event: asyncio.Event, within_s: float) -> bool:
 
 
 def _pattern_of(text: str) -> str:
-    """A regular expression in Go's syntax that matches just this text."""
+    """Return a regular expression in Go's syntax that matches exactly this text."""
     return "".join(char if char.isascii() and char.isalnum() else f"\\x{{{ord(char):x}}}" for char in text)

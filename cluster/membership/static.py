@@ -1,4 +1,4 @@
-"""A fixed list of members: ``static://a:5000,b:5000,c:5000``."""
+"""Lists a fixed set of members: ``static://a:5000,b:5000,c:5000``."""
 
 from __future__ import annotations
 
@@ -20,7 +20,13 @@ class StaticMembership:
 
     @classmethod
     def of(cls, text: str, *, peer_port: int | None = None) -> StaticMembership:
-        """The backend of a URL. peer_port: for addresses without one. Raises Misconfigured if it can't be read."""
+        """Create the backend from a URL.
+
+        Raises Misconfigured if the URL is invalid.
+
+        Args:
+            peer_port: The port for addresses without one.
+        """
         url = ServiceUrl.parse(text)
         url.allow_only()
         if url.path or url.user or url.password:

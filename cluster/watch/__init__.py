@@ -1,1 +1,8 @@
-"""Watches changes: each commit is read once and shared by all followers of its tenant."""
+"""Serves Watch: reads each new commit of a tenant once, and shares it among all followers on this node.
+
+Followers get commits in order, and miss none. They pull at their own pace, so a slow one delays no other: once it falls
+behind the kept commits, it reads the store itself. Start at tails.py.
+
+    tails.py  starts and stops one tail for each watched tenant, and divides the memory among them
+    tail.py   keeps a tenant's recent commits, and has the cursor of a follower
+"""

@@ -1,7 +1,7 @@
-"""Keeps the most recent commits of a tenant, read once each, for all who watch it.
+"""Keeps the most recent commits of a tenant, each read once, for all its followers.
 
-A tail starts at the head of its time and reads on from there. It keeps commits in order of arrival, numbered, up to a
-bound; then it drops the oldest. Followers are cursors that pull, so the memory of a tail does not depend on how many
+A tail starts at the current head and reads on from there. It keeps commits in order of arrival, numbered, up to a
+limit; then it drops the oldest. Followers are cursors that pull, so the memory of a tail does not depend on how many
 follow it, or how slowly.
 
     base                                   position
@@ -29,13 +29,20 @@ _COMMITS_AT_ONCE = 10
 _CHANGES_READ_AHEAD = 200  # about so many, by each cursor that is behind the tail
 _NOT_IN_TAIL = -1  # the number of a cursor that reads from the store
 _WOKEN_PER_TURN = 25
-"""Each sends its message right away, which takes some 90 µs. Were 1000 woken at once, another call right after a write
-would wait 110 ms; so it waits 40."""
+"""The number of followers that are woken in one turn of the event loop.
+
+Each sends its message right away, which takes about 90 µs. If 1000 were woken at once, another call right after a write
+would wait 110 ms instead of 40.
+"""
 _CHANGE_BYTES = 400  # the messages of a change, without their strings
 
 
 class TailEntry(NamedTuple, Generic[T]):
-    """A commit as followers get it. snapshot: the first that includes it."""
+    """A commit in the form that followers get.
+
+    Attributes:
+        snapshot: The first snapshot that includes the commit.
+    """
 
     snapshot: Snapshot
     item: T
@@ -43,9 +50,13 @@ class TailEntry(NamedTuple, Generic[T]):
 
 
 class Tail(Generic[T]):
-    """The recent commits of one tenant. ``run`` reads them until it is cancelled or fails.
+    """The recent commits of one tenant, which ``run`` reads until it is cancelled or fails.
 
-    behind_since_s: since when, in the loop's time, there have been commits it has not read; None if there are none.
+    See ``Tails`` for the arguments.
+
+    Attributes:
+        first: The number of the oldest entry that is kept.
+        behind_since_s: Since when, in the event loop's time, there have been unread commits; None if there are none.
     """
 
     def __init__(
@@ -85,7 +96,7 @@ class Tail(Generic[T]):
         return self.first + len(self._entries)
 
     def entry(self, number: int) -> TailEntry[T]:
-        """The entry with a number, which must still be kept."""
+        """Return the entry with a number, which must still be kept."""
         return self._entries[number - self.first]
 
     def ensure_running(self) -> None:
@@ -94,7 +105,7 @@ class Tail(Generic[T]):
             raise self._failure.with_traceback(None)  # many tasks raise it, and each would add its frames
 
     async def news(self) -> None:
-        """Return when there is another entry. Raises the error that ended the tail."""
+        """Wait for the next entry, or raise the error that ended the tail."""
         waiter = asyncio.get_running_loop().create_future()
         self._waiting.add(waiter)
         try:
@@ -104,13 +115,17 @@ class Tail(Generic[T]):
         self.ensure_running()
 
     def fail(self, failure: Exception) -> None:
-        """End the tail. All its followers get this error."""
+        """End the tail with an error, which all its followers get."""
         self._failure = failure
         self._wake()
 
     async def run(self) -> None:
-        """Read commits until cancelled. Raises as ``Storage.feed.commits_since``."""
-        ahead = self.position  # the tenant has no commit between the position and this snapshot
+        """Read commits until cancelled.
+
+        Raises as ``Storage.feed.commits_since``.
+        """
+        # A snapshot from before the next read. If that read finds no commit, the position can move up to it.
+        ahead = self.position
         while True:
             commits = await self._storage.feed.commits_since(self.tenant, self.position, _COMMITS_AT_ONCE)
             if commits:
@@ -130,7 +145,7 @@ class Tail(Generic[T]):
                 ahead = (await self._storage.head(self.tenant)).snapshot
 
     def limit(self, max_bytes: int) -> None:
-        """Keep commits of this size at most, but always the newest."""
+        """Set the memory limit, and drop the oldest commits beyond the limits; the newest is always kept."""
         self._max_bytes = max_bytes
         while len(self._entries) > 1 and (len(self._entries) > self._kept_commits or self._size_bytes > max_bytes):
             gone = self._entries.popleft()
@@ -156,7 +171,11 @@ class ChangeCursor(Generic[T]):
     have been returned, and are skipped. Nothing is lost under any order of snapshots, and nothing is repeated if they
     are totally ordered, as those of a feed are.
 
-    at: the snapshot up to which all commits have been returned. readers: limits the cursors that read from the store.
+    Args:
+        readers: Limits the number of cursors that read from the store at once.
+
+    Attributes:
+        at: The snapshot up to which all commits have been returned.
     """
 
     def __init__(
@@ -181,9 +200,9 @@ class ChangeCursor(Generic[T]):
         return f"<ChangeCursor at {self.at} of {self._tail}>"
 
     async def next(self, patience_s: float) -> T | None:
-        """The next commit; None if there was none within the time, though ``at`` may have moved.
+        """Return the next commit; None if there was none within ``patience_s``, though ``at`` may have moved.
 
-        If cancelled, it returns the same commit next time. Raises the error that ended the tail, and as
+        If it is cancelled, the next call returns the same commit. Raises the error that ended the tail, and as
         ``Storage.feed.commits_since``.
         """
         while True:
@@ -198,6 +217,7 @@ class ChangeCursor(Generic[T]):
                 return item
 
     def _is_in_tail(self) -> bool:
+        """Return whether the tail has all commits that are still to come, and enter it if so."""
         if self._number < self._tail.first:
             self._number = self._tail.first if self.at.covers(self._tail.base) else _NOT_IN_TAIL
         return self._number != _NOT_IN_TAIL
@@ -212,26 +232,31 @@ class ChangeCursor(Generic[T]):
         return None
 
     async def _has_news(self, patience_s: float) -> bool:
+        """Wait for a new entry, and return whether there is one."""
         try:
             async with asyncio.timeout(patience_s):
                 await self._tail.news()
         except TimeoutError:
-            if self._number < self._tail.end:  # it came in the same turn of the loop, and the position is past it
+            # An entry arrived in the same turn of the loop as the timeout. Moving to the position would skip it.
+            if self._number < self._tail.end:
                 return True
+            # Follow an idle tail, so that the cursor's snapshot does not fall behind the horizon either.
             if self._tail.position.covers(self.at):
                 self.at = self._tail.position
             return False
         return True
 
     async def _read_from_store(self) -> T | None:
-        """Return the next commit; at the head there is none.
+        """Return the next commit from the store; None at the head.
 
-        A read takes several round trips, so one commit at a time would never catch up with steady writes. The number
-        doubles while commits are small, and slow readers still hold little.
+        A read takes several round trips, so one commit at a time would never catch up with steady writes. The number of
+        commits in a read doubles while they are small, so slow followers still hold little memory.
         """
         if self._read_ahead:
             return await self._take_read_ahead()
-        async with self._readers:  # until it is made, a commit takes ten times its size on the wire
+        # Until it is converted, a commit takes ten times its size on the wire.
+        async with self._readers:
+            # Read the head first: if no commit follows, there was none up to this snapshot.
             ahead = (await self._storage.head(self._tail.tenant)).snapshot
             commits = await self._storage.feed.commits_since(self._tail.tenant, self.at, self._at_once)
             if not commits:
@@ -244,13 +269,14 @@ class ChangeCursor(Generic[T]):
             return await self._take_read_ahead()
 
     async def _take_read_ahead(self) -> T:
+        # Remove the commit only after the await, so that a cancellation does not lose it.
         item = await self._make(self._read_ahead[0])
         self.at = self._read_ahead.popleft().snapshot
         return item
 
 
 def _wake_in_turns(waiting: Sequence[asyncio.Future[None]], start: int) -> None:
-    """Wake some now and the others in later turns of the event loop, so that other calls get their turn."""
+    """Wake some waiters now and the others in later turns of the event loop, so that other calls can run."""
     for waiter in waiting[start : start + _WOKEN_PER_TURN]:
         if not waiter.done():
             waiter.set_result(None)

@@ -20,11 +20,18 @@ _MAX_READERS = 8  # cursors that read from the store at once, each up to some me
 
 
 class Tails(Generic[T]):
-    """Starts a tail for its first follower and stops it after its last. ``running`` owns their tasks.
+    """Starts a tail for its first follower, and stops it after its last.
 
-    make: turns a commit into what followers get, once for all of them. kept_commits: how many recent commits a tail
-    keeps; a follower further behind reads from the store. refresh_s: how often an idle tail moves up to the head.
-    size_of: the serialized size of what followers get. commits: how many all tails have read so far.
+    The ``running`` context owns their tasks.
+
+    Args:
+        make: Converts a commit into what followers get. A tail calls it once for all of them.
+        kept_commits: How many recent commits a tail keeps. A follower further behind reads from the store.
+        refresh_s: How often an idle tail moves up to the head.
+        size_of: Returns the serialized size of what followers get.
+
+    Attributes:
+        commits: The number of commits that all tails have read so far.
     """
 
     max_bytes = 20 * 2**20
@@ -68,7 +75,7 @@ class Tails(Generic[T]):
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Allow followers while the context lasts. At its end they get Unavailable."""
+        """Allow followers while the context lasts, and fail them with Unavailable at its end."""
         async with task_group() as group:
             self._group = group
             try:
@@ -81,9 +88,9 @@ class Tails(Generic[T]):
 
     @asynccontextmanager
     async def following(self, tenant: str, since: Snapshot | None) -> AsyncIterator[ChangeCursor[T]]:
-        """A cursor after a snapshot, by default the present head.
+        """Provide a cursor for the commits after a snapshot, by default after the current head.
 
-        Raises InvalidRequest or SnapshotExpired if commits after the snapshot can't be read, Unavailable if the node is
+        Raises InvalidRequest or SnapshotExpired if those commits can't be read, and Unavailable if the node is
         stopping.
         """
         head = (await self._storage.head(tenant)).snapshot
@@ -101,7 +108,10 @@ class Tails(Generic[T]):
                 self._divide_memory()
 
     async def _stop_if_lost(self, tenant: str, head: Snapshot) -> None:
-        """A tail that has not yet noticed a restore keeps lost commits, which a new follower must not get."""
+        """Stop a tenant's tail if a restore has lost its position.
+
+        A tail that has not noticed the restore yet still keeps lost commits, which a new follower must not get.
+        """
         if tenant not in self._tails:
             return
         tail, _ = self._tails[tenant]
@@ -152,7 +162,7 @@ class Tails(Generic[T]):
             task.cancel()
 
     def _forget(self, tail: Tail[T]) -> asyncio.Task[None] | None:
-        """The task of the tail; None if another tail has taken its place, or none has."""
+        """Unregister a tail and return its task; None if it is not registered, or has been replaced."""
         current, task = self._tails.get(tail.tenant, (None, None))
         if current is not tail:
             return None
