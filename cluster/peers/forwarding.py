@@ -168,7 +168,10 @@ class _OutgoingCall(Ask, Generic[T]):
             self._span.end()
 
     def result(self) -> T | None:
-        result, self.on_end, self._refusal = None, _nothing, None  # both refer to this call
+        result = None
+        # Both refer back to this call. Break the cycles, so that it is freed without the garbage collector.
+        self.on_end = _nothing
+        self._refusal = None
         if (call := current_call()) is not None:
             call.wait_for(None)
         if self.details is not None and self.details.is_loading:
@@ -201,7 +204,7 @@ class _OutgoingCall(Ask, Generic[T]):
 
 
 def _check_results(call: _OutgoingCall[CheckResults], state: State) -> CheckResults:
-    answers = (_single_answer if call.questions == 1 else _bulk_answers)(call.response)
+    answers = _single_answer(call.response) if call.questions == 1 else _bulk_answers(call.response)
     if len(answers) != call.questions:
         raise LookupError(f"{len(answers)} answers to {call.questions} questions")
     if call.details is None:

@@ -34,7 +34,10 @@ _PROOF = "ringward-proof"
 _NAMES_ITS_CALL = 2  # the first protocol whose nonces do
 _NOT_A_NODE = "it does not open a call as a node of Ringward does"
 _MAX_PROOFS = 65_536  # some 10 MB; 100 nodes bring about as many in ten hours
-_ROUNDS, _BLOCKS, _LANES = 2**12, 8, 1  # some 10 ms, once; an attacker pays it for each guess at a short key
+# The cost of scrypt: about 10 ms, once for a node, but for each guess of an attacker at a short key.
+_ROUNDS = 2**12
+_BLOCKS = 8
+_LANES = 1
 
 
 class ClusterKey:

@@ -131,7 +131,8 @@ class PeerStream:
             raise NoAnswer(f"a request of {size_bytes} bytes is too large to travel")
         if in_flight >= settings.max_asks or self._waiting_bytes + size_bytes > settings.max_waiting_bytes:
             raise NoAnswer(f"{in_flight} calls are in flight already")
-        ask.stream, ask.began_s = self, self._clock()
+        ask.stream = self
+        ask.began_s = self._clock()
         ask.until_s = ask.began_s + ask.timeout_s
         if not in_flight:
             self._owed_since_s = ask.began_s
@@ -243,7 +244,9 @@ class PeerStream:
         terms_bytes = 0
         settings = self._settings
         for ask in self._waiting:
-            terms_bytes += 0 if ask.terms in terms else len(ask.terms)
+            # Calls with equal terms share one copy of them.
+            if ask.terms not in terms:
+                terms_bytes += len(ask.terms)
             if asks and (
                 len(asks) == settings.max_asks_per_frame
                 or size_bytes + terms_bytes + len(ask.request) > settings.max_frame_bytes
@@ -254,7 +257,8 @@ class PeerStream:
             size_bytes += len(ask.request)
         for ask in asks:
             del self._waiting[ask]
-            ask.id, self._sent[self._next_id] = self._next_id, ask
+            ask.id = self._next_id
+            self._sent[self._next_id] = ask
             self._next_id += 1
             frame.requests.append(ask.request)
             if ask.options is not None:

@@ -29,7 +29,9 @@ class FairLimit:
         """Count a stream of a connection while the context lasts. Raises LimitExceeded."""
         own = self._by_connection[connection]
         connections = len(self._by_connection) + (own == 0)
-        if own * connections >= self._most <= self._open:
+        is_full = self._open >= self._most
+        has_its_share = own * connections >= self._most
+        if is_full and has_its_share:
             text = f"there are {self._open} {self._what}, and this connection has its share, please retry later"
             raise LimitExceeded(text, retry_after_s=1)
         self._open += 1

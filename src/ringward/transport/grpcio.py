@@ -272,8 +272,11 @@ class GrpcioClientCall:
             received = _texts(await self._call.initial_metadata())
         except grpc.aio.AioRpcError as error:
             raise _status_error(error) from error
-        if not received and (code := await self._call.code()) is not grpc.StatusCode.OK:
-            raise StatusError(code, await self._call.details() or "")  # it has failed before it was opened
+        if not received:
+            # A call that failed before it was opened has no metadata either.
+            code = await self._call.code()
+            if code is not grpc.StatusCode.OK:
+                raise StatusError(code, await self._call.details() or "")
         return received
 
     async def next(self) -> bytes | None:

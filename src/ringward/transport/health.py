@@ -102,8 +102,10 @@ class PolledValue(Generic[V]):
                 self._start()
             last = None
             while True:
-                if (value := self._value) is None or value == last:
-                    await asyncio.shield(self._change)  # which all followers wait for
+                value = self._value
+                if value is None or value == last:
+                    # Shielded, since all followers wait for the same future.
+                    await asyncio.shield(self._change)
                 else:
                     yield value
                     last = value
@@ -114,8 +116,10 @@ class PolledValue(Generic[V]):
 
     def _start(self) -> None:
         loop = asyncio.get_running_loop()
-        self._value, self._change = None, loop.create_future()
-        self._polling = loop.create_task(self._poll(), context=Context())  # it serves more than the first follower
+        self._value = None
+        self._change = loop.create_future()
+        # An empty context, since the task serves all followers and not only the first.
+        self._polling = loop.create_task(self._poll(), context=Context())
 
     async def _poll(self) -> None:
         try:

@@ -271,8 +271,10 @@ class NativeClientCall:
     async def next(self) -> bytes | None:
         """See ``ClientCall``."""
         message = await self.received.next()
-        if message is None and (failure := self.failure()):
-            raise failure
+        if message is None:
+            failure = self.failure()
+            if failure:
+                raise failure
         return message
 
     def stream(self) -> NativeStream:
