@@ -1,4 +1,4 @@
-"""Cluster administration over the peer port: what ``ringward cluster`` asks of a node, and how the node answers.
+"""Implements cluster administration over the peer port: the calls of ``ringward cluster``, and a node's answers.
 
 ``ClusterAdmin`` is the port. ``RemoteClusterAdmin`` calls another node, which answers with ``admin_methods``.
 """
@@ -26,7 +26,7 @@ from ringward.model.errors import AuthzError
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
 from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad
 
-_ANSWERING_S = 10.0  # a node that calls others waits no longer for each of them than for node information
+_ANSWERING_S = 10.0  # the extra timeout for a request that the node may have to pass on to others
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,12 @@ class MemberShare:
 
 @dataclass(frozen=True, slots=True)
 class NodeCounts:
-    """Counts since the node started. answered_for_peers: checks answered for other nodes."""
+    """The counters of a node since it started.
+
+    Attributes:
+        roll: The changes of membership.
+        answered_for_peers: The checks answered for other nodes.
+    """
 
     cache: CacheCounts
     routing: RoutingCounts
@@ -49,11 +54,14 @@ class NodeCounts:
 
 @dataclass(frozen=True, slots=True)
 class NodeReport:
-    """The state of a node, reported by itself.
+    """The state of a node, as it reports it.
 
-    is_zonal: each zone shares all keys among its own nodes. places: the members it sees, in order of address. refused:
-    nodes that are kept out of the ring, and why. peers: the nodes it sends checks to. load: None from a release
-    without it.
+    Attributes:
+        is_zonal: Whether each zone divides all keys among its own nodes.
+        places: The members that it sees, sorted by address.
+        refused: The nodes that it keeps out of the ring, with the reasons.
+        peers: The nodes that it sends checks to.
+        load: None if its release does not report one.
     """
 
     info: NodeInfo
@@ -72,7 +80,11 @@ class NodeReport:
 
 @dataclass(frozen=True, slots=True)
 class UnreachableNode:
-    """A node that has given no report, and why. zone: as it was last known."""
+    """A node that gave no report, with the reason.
+
+    Attributes:
+        zone: Its last known zone.
+    """
 
     address: str
     reason: str
@@ -88,7 +100,10 @@ class KeyOwners:
 
 
 def rings_of(members: Iterable[Member], *, is_zonal: bool) -> tuple[Ring, ...]:
-    """The ring of these members, or one ring for each zone, in order of their names. As slow as ``Ring.of``."""
+    """Return the ring of these members, or one ring for each zone, sorted by zone.
+
+    This is as slow as ``Ring.of``.
+    """
     by_zone: dict[str, list[Member]] = {}
     for member in members:
         by_zone.setdefault(member.zone if is_zonal else "", []).append(member)
@@ -96,7 +111,10 @@ def rings_of(members: Iterable[Member], *, is_zonal: bool) -> tuple[Ring, ...]:
 
 
 def places_of(members: Iterable[Member], *, is_zonal: bool) -> tuple[MemberShare, ...]:
-    """Each member with its share of its ring, in order of address. Half again as slow as ``Ring.of``."""
+    """Return each member with its share of its ring, sorted by address.
+
+    This takes 1.5 times as long as ``Ring.of``.
+    """
     rings = rings_of(members, is_zonal=is_zonal)
     shares = {address: share for ring in rings for address, share in ring.shares().items()}
     return tuple(
@@ -105,25 +123,37 @@ def places_of(members: Iterable[Member], *, is_zonal: bool) -> tuple[MemberShare
 
 
 class ClusterAdmin(Protocol):
-    """What people may ask of a node, and have it do."""
+    """The operations of a node for operators."""
 
     async def describe(
         self, *, with_others: bool, tenants: Sequence[str] = (), search: str = ""
     ) -> Sequence[NodeReport | UnreachableNode]:
-        """Reports of this node and, if wanted, of the other members and the absent nodes, in order of address.
+        """Return the report of this node, followed by the others sorted by address.
 
-        tenants: ids and prefixes of those that the reports may name. search: a text that their ids must contain.
+        Args:
+            with_others: Whether to include the other members and the absent nodes.
+            tenants: Ids and prefixes of the tenants that the reports may name.
+            search: Report only tenants whose id contains this text.
         """
 
     async def owners(self, tenant: str, schema_version: str, question: Question) -> KeyOwners:
-        """The owners of a question; without a version, under the latest. Raises as ``SnapshotResolver.resolve``."""
+        """Return the owners of a question under a schema version, by default the latest.
+
+        Raises as ``SnapshotResolver.resolve``.
+        """
 
     async def drain(self, address: str) -> None:
-        """Make a node leave the cluster and stop; an empty address means this node. Raises NotFound, Unavailable."""
+        """Make a node leave the cluster and stop; an empty address means this node.
+
+        Raises NotFound or Unavailable.
+        """
 
 
 class RemoteClusterAdmin:
-    """Fulfils ``ClusterAdmin`` by calls to the node at an address. All methods may also raise NoAnswer."""
+    """Implements ``ClusterAdmin`` by calling the node at an address.
+
+    All methods may also raise NoAnswer.
+    """
 
     def __init__(self, client: PeerClient, address: str) -> None:
         self._client = client
@@ -169,7 +199,10 @@ class RemoteClusterAdmin:
 
 
 def admin_methods(admin: ClusterAdmin) -> Mapping[str, Callable[[bytes], Awaitable[bytes]]]:
-    """What answers each method, by its name, from bytes to bytes; callers have passed the handshake."""
+    """Return the handler of each admin method, by its name.
+
+    Handlers take and return serialized messages. Their callers must have passed the handshake.
+    """
 
     async def describe(raw: bytes) -> bytes:
         request = pb.DescribeRequest.FromString(raw)
@@ -201,7 +234,7 @@ def admin_methods(admin: ClusterAdmin) -> Mapping[str, Callable[[bytes], Awaitab
 
 
 def reports_to_proto(found: Iterable[NodeReport | UnreachableNode]) -> pb.DescribeResponse:
-    """The message with all reports, and with the nodes that gave none."""
+    """Convert reports and unreachable nodes to a message."""
     response = pb.DescribeResponse()
     for one in found:
         if isinstance(one, UnreachableNode):
@@ -212,7 +245,10 @@ def reports_to_proto(found: Iterable[NodeReport | UnreachableNode]) -> pb.Descri
 
 
 def reports_from_proto(response: pb.DescribeResponse) -> Sequence[NodeReport | UnreachableNode]:
-    """The reports, first of the node that was called, the others in order of address. Raises ValueError for none."""
+    """Return the reports in a message: first that of the called node, then the others sorted by address.
+
+    Raises ValueError if there is none.
+    """
     first, *others = map(_report_from_proto, response.descriptions)
     silences = [UnreachableNode(silence.address, silence.reason, silence.zone) for silence in response.silences]
     found: list[NodeReport | UnreachableNode] = [*others, *silences]
@@ -220,13 +256,13 @@ def reports_from_proto(response: pb.DescribeResponse) -> Sequence[NodeReport | U
 
 
 def owners_to_proto(found: KeyOwners) -> pb.OwnerResponse:
-    """The message with the owners of a question."""
+    """Convert the owners of a question to a message."""
     owners = [_place_to_proto(MemberShare(member)) for member in found.owners]
     return pb.OwnerResponse(schema_version=found.schema_version, owners=owners)
 
 
 def owners_from_proto(response: pb.OwnerResponse) -> KeyOwners:
-    """The owners of a question."""
+    """Convert a message to the owners of a question."""
     return KeyOwners(response.schema_version, tuple(map(_member_from_proto, response.owners)))
 
 

@@ -1,19 +1,18 @@
-"""When a peer is asked and when it is left alone: rules without clock or connection.
+"""Implements the circuit breaker of a peer, without clock or I/O.
 
-    CLOSED ── broke, failed ──▸ OPEN ── the stream stands again ──▸ HALF_OPEN ── an answer in time ──▸ CLOSED
-                                 ▴                                      │
-                                 └───────────── broke, failed ──────────┘
+    CLOSED ── broke, failed ──▸ OPEN ── the stream is open again ──▸ HALF_OPEN ── an answer in time ──▸ CLOSED
+                                 ▴                                       │
+                                 └───────────── broke, failed ───────────┘
 
-While OPEN nobody asks, so nobody waits: whoever holds the stream tries to open it anew, after pauses that double.
-HALF_OPEN lets one ask through at a time.
+While it is OPEN no calls are sent, so none waits, and ``Peer`` reopens the stream with exponential backoff. HALF_OPEN
+lets one call through at a time.
 
-An ask may fail for two reasons, and the first must be found out at once. The peer is silent: nothing has been heard of
-it since it was asked, for longer than a busy node would make anyone wait. Or it answers others, in time or with what
-keeps it from answering: then this may have been a hard question, and it takes several, weighed against the answers in
-time, until the peer counts as failing.
+A failed call opens the breaker at once if the peer is *silent*: nothing has been received from it for longer than a
+busy node would take. If the peer still responds, the call may just have been a hard question. Then each failure is a
+*strike*, answers in time cancel strikes out, and it takes several to open the breaker.
 
-A peer that answers, but stands still again and again or is overloaded, keeps its stream. ``Avoidance`` decides for how
-long it gets no calls.
+A peer that answers, but stalls repeatedly or is overloaded, keeps its stream. ``Avoidance`` decides for how long it
+gets no calls.
 """
 
 from __future__ import annotations
@@ -31,12 +30,15 @@ _REMEMBERED_S = 3.0
 
 @dataclass(frozen=True, slots=True)
 class BreakerSettings:
-    """When a breaker opens, and how long it stays so.
+    """When a breaker opens, and for how long.
 
-    silence_s: after how long without a sign of life an ask that fails opens it; shorter finds dead peers sooner, and
-    takes a node that pauses for dead. strikes: how many failed asks open it if the peer does answer others;
-    answers_per_strike: so many in time make up for one of these. first_pause_s and max_pause_s: between attempts to
-    open the stream; each pause is twice the one before, until an ask was answered in time.
+    Attributes:
+        silence_s: A failed call opens the breaker if the peer has been silent for this long. A shorter time finds dead
+            peers sooner, but mistakes a node that pauses for dead.
+        strikes: The number of failed calls that open the breaker if the peer is not silent.
+        answers_per_strike: The number of answers in time that cancel one strike.
+        first_pause_s: The first pause between attempts to open the stream. It doubles until a call is answered in time.
+        max_pause_s: The longest such pause.
     """
 
     silence_s: float = 0.1
@@ -47,7 +49,7 @@ class BreakerSettings:
 
 
 class BreakerState(Enum):
-    """Whether a peer is asked: yes, no, or one ask at a time to see."""
+    """Whether calls are sent to a peer: all, none, or one trial call at a time."""
 
     CLOSED = "closed"
     OPEN = "open"
@@ -55,7 +57,10 @@ class BreakerState(Enum):
 
 
 class Breaker:
-    """Of one peer. Whoever was let in by ``admit`` tells what came of it: ``answered``, ``failed``, ``left``."""
+    """The circuit breaker of one peer.
+
+    Report the outcome of each call that ``admit`` lets through, with ``answered``, ``failed`` or ``left``.
+    """
 
     def __init__(self, settings: BreakerSettings) -> None:
         self._settings = settings
@@ -69,26 +74,27 @@ class Breaker:
 
     @property
     def pause_s(self) -> float:
-        """How long to wait, while OPEN, before the stream is opened anew."""
+        """How long to wait, while OPEN, before reopening the stream."""
         return Backoff(self._settings.first_pause_s, self._settings.max_pause_s).pause_s(self._attempts - 1)
 
     def admit(self) -> bool:
-        """True if the peer may be asked now."""
+        """Return whether a call may be sent now; while HALF_OPEN, that call becomes the trial."""
         if self.state is BreakerState.HALF_OPEN and not self._is_tried:
             self._is_tried = True
             return True
         return self.state is BreakerState.CLOSED
 
     def answered(self) -> None:
-        """An ask was answered in time."""
+        """Record a call that was answered in time."""
         self.state = BreakerState.CLOSED
         self._attempts = 0
         self._strikes = max(0.0, self._strikes - 1 / self._settings.answers_per_strike)
 
     def failed(self, *, silent_s: float) -> bool:
-        """An ask was not answered, or too late; True if that opens the breaker.
+        """Record a call that failed or timed out, and return whether that opens the breaker.
 
-        silent_s: how long the peer has owed a sign of life.
+        Args:
+            silent_s: How long the peer has been silent while calls were in flight.
         """
         if self.state is BreakerState.OPEN:
             return False
@@ -100,27 +106,27 @@ class Breaker:
         return opens
 
     def left(self) -> None:
-        """An ask ended without telling anything of the peer: whoever asked does not want to know any more."""
+        """Record a call whose end says nothing about the peer's health, such as a cancelled one."""
         self._is_tried = False
 
     def broke(self) -> None:
-        """The stream broke, could not be opened, or is given up."""
+        """Open the breaker, because the stream broke, could not be opened, or was abandoned."""
         self.state = BreakerState.OPEN
         self._attempts += 1
         self._strikes = 0.0
         self._is_tried = False
 
     def reopened(self) -> None:
-        """The stream stands; one ask may try whether the peer answers, unless that was never in doubt."""
+        """Record that the stream is open, which moves an OPEN breaker to HALF_OPEN."""
         if self.state is BreakerState.OPEN:
             self.state = BreakerState.HALF_OPEN
 
 
 class Avoidance:
-    """Keeps calls away from a peer that was slow twice in a row; one pause says little.
+    """Keeps calls away from a peer that was slow twice in a row, since a single stall says little.
 
-    First it gets no call until ``pause_until_s``, and then one at a time until ``trial_until_s``. If it is slow again,
-    the next pause is twice as long.
+    First the peer gets no call until ``pause_until_s``, and then one at a time until ``trial_until_s``. If it is slow
+    again, the next pause is twice as long.
     """
 
     def __init__(self) -> None:
@@ -128,11 +134,12 @@ class Avoidance:
         self._pauses = 0
 
     def avoids(self, now_s: float, in_flight: int) -> bool:
-        """Whether a call should be answered without the peer."""
+        """Return whether a call should be answered without the peer."""
         return now_s < (self.trial_until_s if in_flight else self.pause_until_s)
 
     def was_slow(self, now_s: float) -> bool:
-        """Record that the peer was slow; True if that begins the first of its pauses."""
+        """Record that the peer was slow, and return whether that begins its first pause."""
+        # No calls are sent during a pause, so this is about one from before it, and must not lengthen it.
         if now_s < self.pause_until_s:
             return False
         before_s = max(self._slow_at_s, self.trial_until_s)

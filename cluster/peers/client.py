@@ -1,4 +1,4 @@
-"""Calls to peers. Each takes a connection of its own and begins with the handshake."""
+"""Calls peers, each time over a new connection and with the handshake."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _WARM_S = 5.0  # for a peer to choose and send its hottest questions
 class PeerClient:
     """Calls peers on behalf of one node, while ``client`` is running.
 
-    All calls raise PeerRefused for a node that is none of our cluster, and NoAnswer, saying why, if there is no answer.
+    All calls raise PeerRefused for a node of another cluster, and NoAnswer with the reason if there is no answer.
     """
 
     def __init__(self, handshake: Handshake, settings: PeerSettings, client: TransportClient) -> None:
@@ -40,12 +40,15 @@ class PeerClient:
 
     @asynccontextmanager
     async def open_stream(self, address: str) -> AsyncIterator[tuple[BidiStream, HandshakeResult]]:
-        """A stream of calls to a peer, for as long as the context lasts."""
+        """Open a stream for forwarded calls to a peer, for as long as the context lasts."""
         async with self._call(address, FORWARD) as (call, peer):
             yield call.stream(), peer
 
     async def fetch_node_info(self, address: str) -> NodeInfo:
-        """The information of the node at an address, over a new connection: so it shows, too, that there can be one."""
+        """Return the info of the node at an address.
+
+        It uses a new connection, so success also proves that the node accepts connections.
+        """
         async with self._in_time(address), self._call(address, CARD, b"") as (call, peer):
             response = await _only_message(call, address)
         try:
@@ -57,12 +60,16 @@ class PeerClient:
         return info
 
     async def request(self, address: str, method: str, message: bytes, *, extra_s: float = 0.0) -> bytes:
-        """The response of a unary method. extra_s: how much longer than the handshake it may take."""
+        """Call a unary method, and return its response.
+
+        Args:
+            extra_s: Added to the timeout of the handshake.
+        """
         async with self._in_time(address, extra_s), self._call(address, method, message) as (call, _):
             return await _only_message(call, address)
 
     async def fetch_hot_entries(self, address: str, me: Member, most: int) -> HotEntries:
-        """The busy tenants and the hottest questions of a peer that this node will own."""
+        """Return a peer's busy tenants and hottest questions that this node will own."""
         wanted = pb.WarmRequest(address=me.address, zone=me.zone, weight=me.weight, most=most)
         found = HotEntries([], [])
         async with self._in_time(address, _WARM_S), self._call(address, WARM, wanted.SerializeToString()) as (call, _):
@@ -76,7 +83,7 @@ class PeerClient:
         return found
 
     async def fetch_holdings(self, address: str, tenants: Collection[str]) -> Holdings:
-        """Which of these tenants a peer holds or is loading."""
+        """Return which of these tenants a peer holds or is loading."""
         raw = await self.request(address, HOLDINGS, pb.HoldingsRequest(tenants=tenants).SerializeToString())
         try:
             response = pb.HoldingsResponse.FromString(raw)
@@ -117,7 +124,7 @@ async def _only_message(call: ClientCall, address: str) -> bytes:
     message = await call.next()
     if message is None:
         raise NoAnswer(f"{address} has ended the call without a response")
-    await call.next()  # until the status is there
+    await call.next()  # waits for the status, and raises unless it is OK
     return message
 
 

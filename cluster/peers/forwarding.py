@@ -1,8 +1,8 @@
 """Forwards checks and reads to other nodes as the public messages, and reads their answers.
 
-Each call carries this node's terms (``state.offer_for``). Only successes come back. If a peer gives no answer, for
-whatever reason, this node answers itself, and so finds the error of a bad request too. ``api/rpc/peer_calls.py`` is the
-other end.
+Each call carries this node's terms (``offer_for`` in ``../invoker/state/state.py``). Only successes come back. If a
+peer gives no answer, for whatever reason, this node answers itself, and so also finds the error of a bad request.
+``api/rpc/peer_calls.py`` is the other end.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ from ringward.telemetry.spans import SpanKind, current_span
 PATIENCE_S = 1.0
 """How long an owner may take before this node answers itself; half of the caller's time if that is less.
 
-Longer spares work when owners are slow under load, shorter spares callers waiting for an owner that hangs. A read may
-take longer, as long as its node is heard.
+A longer time avoids duplicate work when owners are slow under load, and a shorter one helps callers when an owner
+hangs. A lookup or an expansion may take longer, as long as its node keeps sending frames.
 """
 
 T = TypeVar("T")
@@ -46,10 +46,13 @@ _LookupOrExpansion = FilterRequest | ExpandRequest | EntitiesRequest | SubjectsR
 
 
 class Forwarder:
-    """Makes the calls for peers. Fulfils ``PeerChecks``.
+    """Creates the calls to peers; implements ``PeerChecks``.
 
-    on_loading: called with the tenant of an answer whose sender is still loading it. reads: how many lookups and
-    expansions were forwarded.
+    Args:
+        on_loading: Called with the tenant of an answer whose sender is still loading that tenant.
+
+    Attributes:
+        reads: The number of forwarded lookups and expansions.
     """
 
     def __init__(self, peers: Peers, *, on_loading: Callable[[str], None]) -> None:
@@ -73,7 +76,11 @@ class Forwarder:
         message: Callable[[], Message],
         response_type: type[M],
     ) -> PeerCall[tuple[M, State]]:
-        """The call for a lookup or an expansion. message: makes the request's message, or raises ValueError."""
+        """Create the call for a lookup or an expansion, without sending it.
+
+        Args:
+            message: Builds the request's message, or raises ValueError.
+        """
         self.reads += 1
         return _OutgoingCall(
             self,
@@ -87,7 +94,10 @@ class Forwarder:
 
 
 def common_fields(request: CheckRequest | _LookupOrExpansion) -> dict[str, Any]:
-    """The fields that the messages of all requests have. Raises ValueError for a context that fits into none."""
+    """Return the fields that the messages of all requests have.
+
+    Raises ValueError for a context that cannot be converted to a message.
+    """
     metadata = {"snap_token": request.snap_token, "schema_version": request.schema_version}
     fields: dict[str, Any] = {"tenant_id": request.tenant, "metadata": metadata}
     if request.context is not NO_CONTEXT:
@@ -96,12 +106,12 @@ def common_fields(request: CheckRequest | _LookupOrExpansion) -> dict[str, Any]:
 
 
 def fields_of(reference: EntityRef | SubjectRef) -> dict[str, str]:
-    """The fields of an entity's or a subject's message."""
+    """Return the fields of an entity's or a subject's message."""
     return dict(zip(("type", "id", "relation"), reference, strict=False))
 
 
 class _OutgoingCall(Ask, Generic[T]):
-    """A call with its span. Fulfils ``PeerCall``."""
+    """A forwarded call with its span; implements ``PeerCall``."""
 
     __slots__ = (
         *("_forwarder", "_address", "_offer", "_method", "_asked", "_message_of", "_parse"),
@@ -139,6 +149,7 @@ class _OutgoingCall(Ask, Generic[T]):
             request_id = call.given_id
             call.peer = self._address
             call.wait_for("peer")
+        # A plain check needs no options: its method is the default, 0.
         if self._method or request_id or span or wants_reasons():
             self.options = pb.AskOptions(method=self._method, request_id=request_id, wants_reasons=wants_reasons())
             if span is not None:
@@ -153,8 +164,11 @@ class _OutgoingCall(Ask, Generic[T]):
             self.request = message or self._message_of(self._asked).SerializeToString()
             self._peer = self._forwarder.peers.at(self._address)
             self._peer.ask(self)
-        except (NoAnswer, ValueError, RecursionError, DecodeError) as error:  # not every context fits into a message
+        except (NoAnswer, ValueError, RecursionError, DecodeError) as error:
+            # The last three: not every context fits into a message.
             self.failure = str(error)
+            # ``PeerCall`` promises that on_end runs in a later turn of the event loop, even for a call that was not
+            # sent.
             self._refusal = asyncio.get_running_loop().call_soon(on_end)
 
     def cancel(self) -> None:
@@ -189,7 +203,10 @@ class _OutgoingCall(Ask, Generic[T]):
         return result
 
     def _answered_at(self) -> State:
-        """Raises NoAnswer if the owner has chosen an older state than the terms accept."""
+        """Return the state of the answer.
+
+        Raises NoAnswer if the owner has chosen an older state than the offer accepts.
+        """
         offer = self._offer
         details = self.details
         reported = None
@@ -214,7 +231,7 @@ def _check_results(call: _OutgoingCall[CheckResults], state: State) -> CheckResu
 
 
 def _nothing() -> None:
-    """Replaces the callback of a call that has ended."""
+    """Do nothing, in place of the callback of a call that has ended."""
 
 
 def _patience_s(left_s: float | None) -> float:
@@ -223,6 +240,7 @@ def _patience_s(left_s: float | None) -> float:
 
 @lru_cache(1_000)
 def _single_answer(raw: bytes) -> Sequence[CheckAnswer]:
+    """Parse the response to a single check, with a cache, since few distinct ones occur."""
     return (_answer_of(public.PermissionCheckResponse.FromString(raw)),)
 
 
@@ -235,7 +253,10 @@ def _answer_of(response: public.PermissionCheckResponse) -> CheckAnswer:
 
 
 def _check_message(request: CheckRequest) -> Message:
-    """The public message of a request that came in another form, or was changed. Raises ValueError."""
+    """Build the public message for a request that did not arrive as one, or was changed.
+
+    Raises ValueError as ``common_fields``.
+    """
     fields = common_fields(request)
     fields["metadata"]["depth"] = request.depth
     fields["arguments"] = [{"computed_attribute": {"name": name}} for name in request.questions[0].arguments]

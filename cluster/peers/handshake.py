@@ -1,14 +1,14 @@
-"""The handshake of every call between nodes: metadata by which each end proves that it knows the cluster key.
+"""Authenticates each call between nodes, with metadata by which both ends prove that they know the cluster key.
 
     caller    its address, cluster and protocols, a nonce, and an HMAC of the nonce
     callee    its address, cluster and protocols, and an HMAC of the same nonce and its address
 
-The key itself is never sent, and either end refuses one that does not know it. Since protocol 2 the nonce names the
-caller, the callee and the method. So an opening is of no use to a node that receives it and passes it on: others see
-that it was not meant for them. A callee accepts each opening once (``UsedProofs``).
+The key itself is never sent, and each end refuses a node that does not know it. Since protocol 2 the nonce names the
+caller, the callee and the method. So a node cannot relay a handshake that it has received: others see that it was not
+meant for them. To prevent replays, a callee accepts each handshake only once (``UsedProofs``).
 
-A node of protocol 1 takes such a nonce for random text, and sends one that is only that. A node that speaks both
-accepts it; but nobody can make a nonce of protocol 2 look like one of protocol 1, since the HMAC covers all of it.
+A node of protocol 1 treats such a nonce as random text, and sends nonces that are only random. A node that speaks both
+accepts those. An attacker still cannot downgrade a nonce of protocol 2, since the HMAC covers all of it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _PROTOCOLS = "ringward-protocols"
 _NONCE = "ringward-nonce"
 _PROOF = "ringward-proof"
 
-_NAMES_ITS_CALL = 2  # the first protocol whose nonces do
+_NAMES_ITS_CALL = 2  # the first protocol whose nonces name caller, callee and method
 _NOT_A_NODE = "it does not open a call as a node of Ringward does"
 _MAX_PROOFS = 65_536  # some 10 MB; 100 nodes bring about as many in ten hours
 # The cost of scrypt: about 10 ms, once for a node, but for each guess of an attacker at a short key.
@@ -41,9 +41,12 @@ _LANES = 1
 
 
 class ClusterKey:
-    """The name and the secret of a cluster. Without a secret, any node that can connect passes the handshake.
+    """The name and the secret of a cluster.
 
-    digest: identifies name and secret and reveals neither, so it may be sent and logged.
+    Without a secret, any node that can connect passes the handshake.
+
+    Attributes:
+        digest: Identifies name and secret and reveals neither, so it may be sent and logged.
     """
 
     def __init__(self, secret: str = "", name: str = "") -> None:
@@ -55,11 +58,11 @@ class ClusterKey:
         return f"<ClusterKey {self.digest}>"
 
     def caller_proof(self, nonce: str) -> str:
-        """The proof of the caller for a nonce."""
+        """Return the caller's proof for a nonce."""
         return self._of("asker", nonce)
 
     def callee_proof(self, nonce: str) -> str:
-        """The proof of the callee for the same nonce; it can't repeat the caller's."""
+        """Return the callee's proof for a nonce, which differs from the caller's so that it cannot be an echo."""
         return self._of("answerer", nonce)
 
     def _of(self, purpose: str, text: str) -> str:
@@ -77,14 +80,21 @@ class WrongKey(PeerRefused):
 
 @dataclass(frozen=True, slots=True)
 class HandshakeResult:
-    """The other node, which has passed. protocol: the version to speak with it."""
+    """The other node, after it has passed the handshake.
+
+    Attributes:
+        protocol: The protocol version to speak with it.
+    """
 
     address: str
     protocol: int
 
 
 class _Nonce(NamedTuple):
-    """A nonce of protocol 2. callee: comes last, as it may be any text that somebody has announced as an address."""
+    """A nonce of protocol 2.
+
+    ``callee`` comes last because it may contain the separator: it is whatever was announced as an address.
+    """
 
     random: str
     method: str
@@ -102,35 +112,49 @@ class _Nonce(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Handshake:
-    """One node's end of the handshake. address: where its own peers reach it."""
+    """One node's end of the handshake.
+
+    Attributes:
+        address: Where the node's peers reach it.
+    """
 
     address: str
     key: ClusterKey
     protocols: Protocols
 
     def nonce(self, random: str, *, method: str, callee: str) -> str:
-        """The nonce of one call. random: never used before. callee: the address that is called."""
+        """Return the nonce for one call.
+
+        Args:
+            random: A text that was never used before.
+            callee: The address that is called.
+        """
         return str(_Nonce(random, method, self.address, callee)) if _names_calls(self.protocols) else random
 
     def request_metadata(self, nonce: str) -> Metadata:
-        """The metadata of a request."""
+        """Return the metadata of a request."""
         return (*self._about(), (_NONCE, nonce), (_PROOF, self.key.caller_proof(nonce)))
 
     def response_metadata(self, received: Mapping[str, str]) -> Metadata:
-        """The metadata of the response to a request that has passed ``verify_caller``."""
+        """Return the metadata of the response to a request that has passed ``verify_caller``."""
         nonce = received.get(_NONCE, "")
         covered = _with_address(nonce, self.address) if _names_calls(self.protocols) and _Nonce.parse(nonce) else nonce
         return (*self._about(), (_PROOF, self.key.callee_proof(covered)))
 
     def verify_caller(self, received: Mapping[str, str], method: str, *, by_any_name: bool = False) -> HandshakeResult:
-        """The caller. Raises PeerRefused, saying what differs; WrongKey if it is the key.
+        """Verify the metadata of a request, and return the caller.
 
-        by_any_name: the caller may know this node by another address than its own.
+        Args:
+            by_any_name: Whether the caller may know this node by another address than its own.
+
+        Raises:
+            PeerRefused: With what differs; the subclass WrongKey if that is the key.
         """
         nonce = received.get(_NONCE, "")
         peer = self._verified(received, self.key.caller_proof(nonce))
         named = _Nonce.parse(nonce)
         if named is None:
+            # A nonce that names nothing is accepted only from a node of protocol 1.
             if peer.protocol >= _NAMES_ITS_CALL:
                 raise PeerRefused(_NOT_A_NODE)
         elif (named.method, named.caller) != (method, peer.address):
@@ -140,7 +164,10 @@ class Handshake:
         return peer
 
     def verify_callee(self, received: Mapping[str, str], nonce: str) -> HandshakeResult:
-        """The callee. Raises as ``verify_caller``."""
+        """Verify the metadata of a response, and return the callee.
+
+        Raises as ``verify_caller``.
+        """
         address = received.get(_ADDRESS, "")
         theirs = _read_protocols(received.get(_PROTOCOLS, ""))
         covered = _with_address(nonce, address) if theirs and _names_calls(theirs) and _Nonce.parse(nonce) else nonce
@@ -167,7 +194,10 @@ class Handshake:
 
 
 class UsedProofs:
-    """The newest proofs that callers have shown. Only those that passed ``Handshake.verify_caller`` belong here."""
+    """Remembers the most recent proofs of callers, to detect replays.
+
+    Give it only proofs that have passed ``Handshake.verify_caller``.
+    """
 
     def __init__(self, most: int = _MAX_PROOFS) -> None:
         self._most = most
@@ -175,7 +205,7 @@ class UsedProofs:
         self._oldest_first: deque[str] = deque()
 
     def use(self, received: Mapping[str, str]) -> None:
-        """Remember the proof of a request. Raises PeerRefused if it was used before."""
+        """Remember the proof of a request, or raise PeerRefused if it was used before."""
         proof = received.get(_PROOF, "")
         if proof in self._known:
             raise PeerRefused(f"{received.get(_ADDRESS, '')} opens a call with a nonce that was used before")

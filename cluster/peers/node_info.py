@@ -1,4 +1,4 @@
-"""A node's info as a value and as a message, and the method names of the peer service."""
+"""Defines a node's info, its conversion to a message, and the method names of the peer service."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Protocols:
     highest: int
 
     def common_with(self, other: Protocols) -> int | None:
-        """The highest version that both speak; None if there is none."""
+        """Return the highest version that both speak; None if there is none."""
         highest = min(self.highest, other.highest)
         return highest if highest >= max(self.lowest, other.lowest) else None
 
@@ -28,7 +28,10 @@ class Protocols:
 
 
 PROTOCOLS = Protocols(1, 2)
-"""The versions of this release. It must speak the highest of the one before, so that clusters can be upgraded."""
+"""The versions that this release speaks.
+
+They must include the highest of the previous release, so that clusters can be upgraded node by node.
+"""
 
 
 class NodeState(Enum):
@@ -41,7 +44,12 @@ class NodeState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class NodeInfo:
-    """The node at an address. cluster: the digest of its cluster's name and key. database: None if unknown."""
+    """What a node reports about itself when it is probed.
+
+    Attributes:
+        cluster: The digest of its cluster's name and key.
+        database: None if unknown.
+    """
 
     cluster: str
     protocols: Protocols
@@ -51,9 +59,9 @@ class NodeInfo:
 
 
 class PeerRefused(NoAnswer):
-    """The other node is of another cluster or speaks no common protocol; the text says why.
+    """The other node is of another cluster or speaks no common protocol; the message says why.
 
-    Trying again is of no use until the configuration of one of the two has changed.
+    Retrying is useless until the configuration of one of the two has changed.
     """
 
 
@@ -76,7 +84,7 @@ _FROM_PROTO = {message: state for state, message in _TO_PROTO.items()}
 
 
 def node_info_to_proto(info: NodeInfo) -> pb.CardResponse:
-    """The message of node information."""
+    """Convert node info to a message."""
     return pb.CardResponse(
         cluster=info.cluster,
         lowest_protocol=info.protocols.lowest,
@@ -91,7 +99,10 @@ def node_info_to_proto(info: NodeInfo) -> pb.CardResponse:
 
 
 def node_info_from_proto(info: pb.CardResponse) -> NodeInfo:
-    """The node information. Raises ValueError for a state that only newer nodes know."""
+    """Convert a message to node info.
+
+    Raises ValueError for a state that only newer nodes know.
+    """
     if info.state not in _FROM_PROTO:
         raise ValueError(f"no state of a node: {info.state}")
     return NodeInfo(

@@ -33,15 +33,19 @@ from ringward.telemetry.histogram import Histogram
 
 log = structlog.get_logger(__name__)
 
-_MIN_TIMEOUT_S = 0.01  # a healthy peer may miss a shorter one, as of a call that has spent its deadline in a queue here
+# A healthy peer may miss a shorter timeout, such as that of a call that has spent its deadline in a queue here.
+_MIN_TIMEOUT_S = 0.01
 
 
 @dataclass(frozen=True, slots=True)
 class PeerState:
-    """The state of a peer. protocol: the version spoken on the stream, 0 without one.
+    """The state of a peer, and the counts of calls to it.
 
-    asked, answered, failed, given_up: counts of calls; those given up were cancelled by their callers. trouble:
-    why the stream has failed, empty while it is open.
+    Attributes:
+        asked: The calls that were accepted for sending.
+        protocol: The version spoken on the stream; 0 without a stream.
+        trouble: Why the stream has failed; empty while it is open.
+        given_up: The calls that their callers cancelled.
     """
 
     address: str
@@ -59,7 +63,10 @@ class PeerState:
 class Peer:
     """Sends calls to the peer at one address while ``run`` is running.
 
-    durations_s: how long calls have waited for their answers, or until they were given up.
+    See ``Peers`` for the callbacks.
+
+    Attributes:
+        durations_s: How long calls waited for their answers, or until they were cancelled.
     """
 
     def __init__(
@@ -110,7 +117,7 @@ class Peer:
 
     @property
     def is_avoided(self) -> bool:
-        """Whether this node had better answer a call itself, since the peer is slow."""
+        """Whether the peer is so slow that this node should answer calls itself."""
         now_s = self._clock()
         avoidance = self._avoidance
         return now_s < avoidance.trial_until_s and avoidance.avoids(
@@ -118,7 +125,10 @@ class Peer:
         )
 
     def ask(self, ask: Ask) -> None:
-        """Send a call. Raises NoAnswer while the breaker is open, or if the call has no room."""
+        """Send a call.
+
+        Raises NoAnswer while the breaker is open, if the call is too large, or if too many are in flight.
+        """
         if not self._breaker.admit():
             raise NoAnswer(f"{self._address} is not asked now: {self._trouble}")
         if self._stream is None:
@@ -127,12 +137,13 @@ class Peer:
         try:
             self._stream.ask(ask)
         except NoAnswer:
+            # The call may have been the half-open breaker's trial, whose place must be freed.
             self._breaker.left()
             raise
         self._asked += 1
 
     def give_up(self, ask: Ask) -> None:
-        """Tell the peer that nobody waits for a call any more, unless it has ended."""
+        """Cancel a call, unless it has ended."""
         if (stream := ask.stream) is not None:
             stream.give_up(ask)
             self._given_up += 1
@@ -146,7 +157,7 @@ class Peer:
             self._stream.announce_leave()
 
     def end(self) -> None:
-        """End calls that wait; ``run`` must have been cancelled."""
+        """End all waiting calls without an answer; ``run`` must have been cancelled."""
         self._release(f"{self._address} is asked no longer")
 
     async def run(self) -> None:
@@ -156,17 +167,18 @@ class Peer:
                 await self._is_wanted.wait()
                 attempt = self._attempt = group.create_task(self._run_stream())
                 if await self._is_to_be_replaced(attempt):
+                    # New calls go to a new stream, while the old one stays until its calls have ended.
                     old = self._stream
                     self._stream = None
                     assert old, "a stream is open, so there is one"
                     group.create_task(_end_once_settled(old, attempt))
                 elif self._breaker.state is BreakerState.OPEN:
-                    await asyncio.sleep(self._pause_s() * random.uniform(0.75, 1.25))  # noqa: S311 - so that not all come at once
+                    await asyncio.sleep(self._pause_s() * random.uniform(0.75, 1.25))  # noqa: S311 - jitter
 
     async def _is_to_be_replaced(self, attempt: asyncio.Task[None]) -> bool:
-        """Wait until a stream has ended (False), or is old while its peer works (True)."""
+        """Wait until a stream ends or gets old, and return whether it is old and its peer healthy."""
         while not attempt.done():
-            age_s = self._settings.stream_age_s * random.uniform(0.9, 1.1)  # noqa: S311 - so that not all come at once
+            age_s = self._settings.stream_age_s * random.uniform(0.9, 1.1)  # noqa: S311 - jitter
             await asyncio.wait((attempt,), timeout=age_s)
             if not attempt.done() and self._protocol and self._breaker.state is BreakerState.CLOSED:
                 return True
@@ -187,6 +199,7 @@ class Peer:
 
     def _call_ended(self, stream: PeerStream, ask: Ask) -> None:
         self.durations_s.observe(self._clock() - ask.began_s)
+        # A peer that refuses a bad request has worked correctly.
         if ask.failure and ask.cause != pb.AnswerDetails.CAUSE_REQUEST:
             self._call_failed(stream, ask)
         else:
@@ -199,13 +212,15 @@ class Peer:
             log.exception("a forwarded call failed")
 
     def _call_failed(self, stream: PeerStream, ask: Ask) -> None:
-        """A peer that is busy or about to leave still answers at once, so that does not count against it."""
+        """Report a call without an answer to the breaker, and abandon the stream if that opens it."""
         self._failed += 1
+        # A peer that is busy or about to leave still refuses at once, so that does not count against it.
         has_failed = ask.cause == pb.AnswerDetails.CAUSE_FAILURE and not stream.is_leaving
         if not self._counts(stream):
             return
         if ask.cause == pb.AnswerDetails.CAUSE_OVERLOAD:
             self._was_slow(ask.failure)
+        # A very short timeout counts only if the peer is silent too; see _MIN_TIMEOUT_S.
         had_time = ask.timeout_s >= _MIN_TIMEOUT_S or stream.silent_s >= self._settings.breaker.silence_s
         if not (has_failed or (ask.is_late and had_time)):
             self._breaker.left()
@@ -213,15 +228,15 @@ class Peer:
             self._break_off(f"{self._address} fails: {ask.failure}")
 
     def _counts(self, stream: PeerStream) -> bool:
-        """Whether the outcome of a call on this stream counts for the breaker: only while it is the present stream.
+        """Return whether a stream is the current one, whose calls count for the breaker.
 
-        Many calls time out at one moment. The first gives up the stream, and the others must not count as failures of
+        Many calls time out at one moment. The first abandons the stream, and the others must not count as failures of
         the next one.
         """
         return stream is self._stream
 
     def _break_off(self, reason: str) -> None:
-        """Give up the stream. Calls that wait are answered otherwise, and the peer stops working on them."""
+        """Abandon the stream: its calls end without an answer, and the peer stops working on them."""
         self._release(reason)
         if self._attempt is not None:
             self._attempt.cancel()
@@ -229,13 +244,14 @@ class Peer:
         self._on_suspect(self._address)
 
     def _broke(self, stream: PeerStream, reason: str, *, is_refused: bool = False) -> None:
-        """The stream has broken or could not be opened."""
+        """Record that a stream broke or could not be opened."""
         if not self._counts(stream):
             return
         self._is_refused = is_refused
         was_doubted = self._breaker.state is BreakerState.OPEN
         self._breaker.broke()
         self._note(reason)
+        # Report the peer once, and not after every failed reconnect.
         if not was_doubted:
             self._on_suspect(self._address)
 
@@ -258,7 +274,7 @@ class Peer:
             self._broke(stream, str(failure), is_refused=isinstance(failure, PeerRefused))
         except DecodeError:
             self._broke(stream, f"{self._address} has sent what is no frame")
-        except Exception as error:  # the supervisor: the next attempt may go better
+        except Exception as error:  # a bug must not end ``run``: the next attempt may succeed
             log.exception("a stream to a peer failed", peer=self._address, exc_info=error)
             self._broke(stream, f"the stream to {self._address} failed")
         finally:
@@ -276,7 +292,10 @@ class Peer:
         self._breaker.reopened()
 
     def _ended(self, stream: PeerStream) -> None:
-        """The peer has ended the stream with status OK. If it has announced its leave, no new stream is opened."""
+        """Handle a stream that the peer has ended with status OK.
+
+        If the peer has announced its leave, no new stream is opened until the next call.
+        """
         if stream.is_leaving and self._counts(stream):
             self._is_wanted.clear()
         else:
@@ -298,6 +317,6 @@ class Peer:
 
 async def _end_once_settled(stream: PeerStream, attempt: asyncio.Task[None]) -> None:
     """End a replaced stream once all of its calls have ended."""
-    while stream.in_flight:  # noqa: ASYNC110 - an event would cost every call something
+    while stream.in_flight:  # noqa: ASYNC110 - an event would add a cost to every call
         await asyncio.sleep(KEEP_ALIVE_S)
     attempt.cancel()

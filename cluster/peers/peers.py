@@ -18,10 +18,11 @@ from ringward.telemetry.histogram import Histogram
 
 
 class Peers:
-    """The peers that calls are sent to, while ``running``.
+    """The peers that this node sends calls to, while ``running``.
 
-    on_leave: called with the address of a peer that announces its leave. on_suspect: called with the address of a peer
-    whose breaker has opened.
+    Args:
+        on_leave: Called with the address of a peer that announces its leave.
+        on_suspect: Called with the address of a peer whose breaker has opened.
     """
 
     def __init__(
@@ -46,7 +47,7 @@ class Peers:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Calls can be sent while the context lasts. At its end, all that wait for an answer end without one."""
+        """Allow calls while the context lasts, and end all waiting calls without an answer at its end."""
         async with task_group() as group:
             self._group = group
             try:
@@ -56,7 +57,10 @@ class Peers:
                 self.keep_only(())
 
     def at(self, address: str) -> Peer:
-        """The peer at an address. Raises NoAnswer unless ``running``."""
+        """Return the peer at an address, creating it on first use.
+
+        Raises NoAnswer outside ``running``.
+        """
         known = self._peers.get(address)
         return known[0] if known else self._add(address)
 
@@ -70,14 +74,14 @@ class Peers:
         return await self._client.fetch_node_info(address)
 
     def keep_only(self, addresses: Collection[str]) -> None:
-        """Close the streams to all other peers. Calls that wait for these end without an answer."""
+        """Close the streams to all other peers, and end their waiting calls without an answer."""
         for address in self._peers.keys() - set(addresses):
             peer, running = self._peers.pop(address)
             running.cancel()
             peer.end()
 
     def announce_leave(self) -> None:
-        """Tell all peers that this node sends calls to that it leaves."""
+        """Announce this node's leave to all peers that it sends calls to."""
         for peer, _ in self._peers.values():
             peer.announce_leave()
 

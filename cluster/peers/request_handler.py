@@ -1,8 +1,8 @@
 """Takes the calls that a peer forwards on one stream, and sends their answers back in frames.
 
-A frame carries all answers that are ready when it is written, so a slow call holds up no other. The peer cancels what
-it waits for no longer, so calls have no timers here. While a peer does not read its answers, no more of its calls are
-read.
+A frame carries all answers that are ready when it is written, so a slow call delays no other. The peer cancels the
+calls that it no longer waits for, so calls have no timers here. While a peer does not read its answers, no more of its
+calls are read.
 """
 
 from __future__ import annotations
@@ -30,7 +30,12 @@ class ForwardedCall(Protocol):
     """A call that this node answers itself for a peer; see ``api/rpc/peer_calls.py``."""
 
     def begin(self, request: bytes, options: pb.AskOptions | None, terms: bytes, *, must_wait: bool) -> None:
-        """Answer now or later. terms: a ``Terms`` message. must_wait: in a batch, even if no head is needed."""
+        """Start answering the call, which may finish at once or later.
+
+        Args:
+            terms: A serialized ``Terms`` message.
+            must_wait: Whether the call must join a batch even if it needs no head read.
+        """
 
     def cancel(self) -> None:
         """End without an answer."""
@@ -40,9 +45,14 @@ NewCall = Callable[[int, Reply], ForwardedCall]
 
 
 class PeerRequestHandler:
-    """Answers one peer. frames: of its stream. on_leave: called when the peer announces its leave.
+    """Answers the calls of one peer.
 
-    answered: how many calls were answered or refused while the peer still waited.
+    Args:
+        frames: The peer's stream.
+        on_leave: Called when the peer announces its leave.
+
+    Attributes:
+        answered: The number of calls that were answered or refused while the peer still waited.
     """
 
     def __init__(
@@ -56,11 +66,11 @@ class PeerRequestHandler:
         self._running: dict[int, ForwardedCall] = {}
         self._ready: deque[tuple[int, bytes, pb.AnswerDetails | None, int]] = deque()  # with their size
         self._keep_alive: asyncio.TimerHandle | None = None
-        self._owes_frame = False
-        self._owes_leave = False
+        self._owes_frame = False  # a frame must be sent even without answers
+        self._owes_leave = False  # the next frame announces that this node leaves
         self._is_leaving = False
         self._has_room = True
-        self._is_held = False
+        self._is_held = False  # reading is paused, since too many answers are unsent
         self._is_writing_soon = False
         self._is_over = asyncio.Event()
         self.answered = 0
@@ -69,7 +79,10 @@ class PeerRequestHandler:
         return f"<PeerRequestHandler {len(self._running)} running, {len(self._ready)} answers ready>"
 
     async def run(self) -> None:
-        """Answer until the peer ends the stream, or until this node has left. Raises DecodeError."""
+        """Answer until the peer ends the stream, or until this node has left.
+
+        Raises DecodeError for an invalid frame.
+        """
         try:
             async with asyncio.TaskGroup() as group:
                 receiving = group.create_task(self._frames.run(self._receive, self._has_room_again))
@@ -84,7 +97,7 @@ class PeerRequestHandler:
                 self._running.popitem()[1].cancel()
 
     def announce_leave(self) -> None:
-        """Tell the peer that this node leaves. Its calls are still answered."""
+        """Tell the peer that this node leaves, but go on answering its calls."""
         self._owes_frame = self._owes_leave = True
         self._write_soon()
 
@@ -102,6 +115,7 @@ class PeerRequestHandler:
         for ask_id in frame.cancellations[:]:
             if (call := running.pop(ask_id, None)) is not None:  # else it was answered meanwhile
                 call.cancel()
+                # A node that is leaving ends the stream in ``_write``, and this may have been its last call.
                 self._write_soon()
         options = {each.id: each for each in frame.options[:]}
         terms = frame.terms[:]
@@ -110,14 +124,17 @@ class PeerRequestHandler:
         if len(places) != len(frame.requests) or max(places, default=-1) >= len(terms):
             raise DecodeError("a request of the frame has no terms")
         for ask_id, (request, place) in enumerate(zip(frame.requests[:], places, strict=True), frame.first_id):
+            # Unsent answers count too, so that a peer that does not read cannot make this node hold more.
             if self._is_leaving or len(running) + len(self._ready) >= self._settings.max_asks:
                 refusal = "it is leaving the cluster" if self._is_leaving else "it has too many calls in flight"
                 self._reply(ask_id, b"", pb.AnswerDetails(refusal=refusal))
             else:
                 call = running[ask_id] = self._new_call(ask_id, self._reply)
+                # After _SLICE_S, the frame's other calls join a batch, so that a large frame does not block the loop.
                 call.begin(request, options.get(ask_id), terms[place], must_wait=perf_counter() >= until_s)
         if frame.farewell:
             self._on_leave()
+        # Without frames, the peer could not tell a slow call from a stalled node.
         if running and self._keep_alive is None:
             self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._show_life)
 
@@ -131,6 +148,7 @@ class PeerRequestHandler:
         self._running.pop(ask_id, None)
         self.answered += 1
         self._ready.append((ask_id, response, details, size_bytes))
+        # Backpressure: read no further calls until the peer has taken some answers.
         if len(self._ready) >= self._settings.max_asks:
             self._is_held = True
             self._frames.pause()
@@ -138,6 +156,7 @@ class PeerRequestHandler:
             self._write_soon()
 
     def _show_life(self) -> None:
+        """Send a keep-alive frame, and repeat that while calls are running."""
         self._keep_alive = None
         if self._running:
             self._owes_frame = True
@@ -175,6 +194,7 @@ class PeerRequestHandler:
         for number in range(min(len(ready), self._settings.max_asks_per_frame)):
             ask_id, response, details, size_bytes = ready[0]
             room_bytes -= size_bytes
+            # The first answer is always taken, even if it alone exceeds the size of a frame.
             if room_bytes < 0 and number:
                 break
             ready.popleft()

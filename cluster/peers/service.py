@@ -1,7 +1,7 @@
-"""The methods of the peer port: checks, node information and administration for nodes of our cluster, health for all.
+"""Serves the peer port: checks, node info and administration for nodes of this cluster, and health for anyone.
 
-Every call but those for health passes the handshake before anything of it is read. A caller that fails is told why, and
-so is the log, once in a while for each reason: a node that is refused may come again and again.
+Every call except those for health passes the handshake before any of its messages is read. A refused caller gets the
+reason. The reason is also logged, at most once a minute, since a refused node may retry again and again.
 """
 
 from __future__ import annotations
@@ -42,10 +42,11 @@ from ringward.transport.health import CHECK_HEALTH, WATCH_HEALTH, HealthService
 
 log = structlog.get_logger(__name__)
 
-_BY_OWN_ADDRESS = frozenset({FORWARD, WARM, HOLDINGS, LEAVE})  # by the others nodes and people learn the address
+# These must be called by the node's own address. The others may use an alias, since callers learn the address by them.
+_BY_OWN_ADDRESS = frozenset({FORWARD, WARM, HOLDINGS, LEAVE})
 _QUESTIONS_PER_MESSAGE = 100  # to a node that joins; some 10 kB
 _REMEMBERED_S = 60.0
-_MAX_REFUSED = 64  # callers with ever new addresses fill no log
+_MAX_REFUSED = 64  # distinct reasons logged in that time, so that callers with changing addresses cannot flood the log
 _MAX_WATCHERS = 10_000
 _CODES: dict[type[AuthzError], StatusCode] = {  # of the health service's errors
     InvalidRequest: StatusCode.INVALID_ARGUMENT,
@@ -57,9 +58,12 @@ _CODES: dict[type[AuthzError], StatusCode] = {  # of the health service's errors
 class PeerService:
     """Answers the peers of a node.
 
-    info: what the node says of itself now. on_leave: called with the address of a peer that is about to leave.
-    hot_entries: for a node that joins, up to a number of questions. admin: for ``ringward cluster``, if it is served.
-    holdings: see ``Handover.holdings``.
+    Args:
+        info: Returns the node's current info.
+        on_leave: Called with the address of a peer that is about to leave.
+        hot_entries: Returns what a joining member should warm up, with at most the given number of questions.
+        holdings: See ``Handover.holdings``.
+        admin: Serves ``ringward cluster``; None to leave those methods out.
     """
 
     def __init__(  # noqa: PLR0913 - one callback for each method
@@ -93,7 +97,10 @@ class PeerService:
         return f"<PeerService {len(self._open)} streams>"
 
     def methods(self) -> Sequence[Method]:
-        """All methods. Those with one response stream it too: it follows the metadata of the handshake."""
+        """Return all methods of the peer port.
+
+        Methods with a single response stream it too, so that the metadata of the handshake can be sent before it.
+        """
         # A node without its database keeps its place in the ring, so health says only whether it leaves.
         self._health = HealthService(self._is_serving, (SERVICE,), ends_streams=True)
         unary = admin_methods(self._admin) if self._admin else {}
@@ -114,7 +121,7 @@ class PeerService:
         return self._answered_on_closed + sum(handler.answered for handler in self._open)
 
     def announce_leave(self) -> None:
-        """Tell all peers that ask this node that it leaves; their checks are still answered."""
+        """Announce this node's leave to all peers that call it, but go on answering their checks."""
         for handler in self._open:
             handler.announce_leave()
 
@@ -175,7 +182,10 @@ class PeerService:
         return not self._is_leaving and self._info().state is not NodeState.LEAVING
 
     async def _verify(self, call: ServerCall, method: str) -> HandshakeResult:
-        """The calling node, after the handshake. Raises StatusError if it does not pass."""
+        """Run the handshake, and return the calling node.
+
+        Raises StatusError if the caller does not pass.
+        """
         received = call.metadata()
         try:
             peer = self._handshake.verify_caller(received, method, by_any_name=method not in _BY_OWN_ADDRESS)
@@ -200,7 +210,7 @@ class PeerService:
 def _method(
     name: str, handle: Handle, kind: MethodKind = MethodKind.SERVER_STREAMING, *, max_message_bytes: int | None = None
 ) -> Method:
-    """A method whose errors become statuses."""
+    """Return a method whose errors become gRPC statuses."""
 
     async def handle_guarded(call: ServerCall) -> None:
         try:

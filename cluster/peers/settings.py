@@ -1,4 +1,4 @@
-"""Settings of calls between peers."""
+"""Defines the limits and timeouts of calls between peers."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from ringward.cluster.peers.breaker import BreakerSettings
 from ringward.transport.calls import TransportLimits
 
 KEEP_ALIVE_S = 0.05
-"""How often a node that owes answers sends a frame, so that a slow call is told from a node that stands still."""
+"""How often a node with unanswered calls sends a frame, so that its peer can tell a slow call from a stall."""
 
 PING_S = 10.0
-"""Finds a connection that is gone without a word, though nobody asks: a peer gives back what it asked this soon."""
+"""How often connections are pinged, to detect a dead one even while no call is sent on it."""
 
 PONG_S = 5.0
 
@@ -22,15 +22,20 @@ _CONNECTIONS = 10_000
 
 @dataclass(frozen=True, slots=True)
 class PeerSettings:
-    """How a node asks its peers and answers them.
+    """The limits and timeouts of calls between peers.
 
-    max_asks: of one peer at once, waiting or asked; whoever comes then answers itself. It bounds what a peer that does
-    not read costs, with max_waiting_bytes, of asks not yet sent. max_asks_per_frame and max_frame_bytes: what goes
-    into one frame, unless a single ask or answer is larger. Larger frames cost less per ask, and make those behind them
-    wait. max_message_bytes: of one ask or one answer; larger ones do not travel. connecting_s: how long opening a
-    stream, or reading a node's info, may take. refused_pause_s: between attempts to reach a peer of another cluster.
-    stream_age_s: after about this time a stream to a peer is replaced, so that its name is resolved and certificates
-    are shown again.
+    Attributes:
+        max_asks: The calls to one peer that may be in flight, sent or not. The called node answers further ones itself.
+            With ``max_waiting_bytes``, it bounds the cost of a peer that does not read.
+        max_waiting_bytes: The total size of the calls to one peer that are not sent yet.
+        max_asks_per_frame: The calls or answers in one frame.
+        max_frame_bytes: The size of a frame, unless a single call or answer is larger. Larger frames cost less for each
+            call, but delay the calls behind them.
+        max_message_bytes: The size of one call or answer. Larger ones are not sent.
+        connecting_s: The timeout for opening a stream, or for fetching a node's info.
+        refused_pause_s: The pause between attempts to reach a peer of another cluster.
+        stream_age_s: After about this time a stream is replaced, so that the peer's name is resolved and the
+            certificates are checked again.
     """
 
     max_asks: int = 4_096
@@ -45,12 +50,12 @@ class PeerSettings:
 
     @property
     def max_received_bytes(self) -> int:
-        """Of one frame: a full one, or one with a single message, and some room for what else it says."""
+        """The largest frame that is accepted: a full one or one with a single message, plus room for its other fields."""
         return self.max_frame_bytes + self.max_message_bytes + 64 * 1024
 
     @property
     def bounds(self) -> TransportLimits:
-        """How connections among nodes are held."""
+        """The transport's limits for connections between nodes."""
         return TransportLimits(
             message_bytes=self.max_received_bytes,
             metadata_bytes=_METADATA_BYTES,

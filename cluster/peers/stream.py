@@ -2,12 +2,12 @@
 
     ask ─▸ waiting ── the next frame ──▸ sent ── its answer ──▸ on_end
 
-A frame takes along all calls that wait when it is written, which is after the present turn of the event loop. So a
-batch sends one frame to each owner. Calls that are not sent yet are kept and counted here, so a peer that does not read
+A frame is written after the current turn of the event loop, and takes all calls that are waiting then. So a batch
+sends one frame to each owner. Calls that are not sent yet are kept and counted here, so a peer that does not read
 costs no more memory than ``PeerSettings`` allows.
 
-A call has no task, future or timer: the stream has a timer for the call that is due first. Only ``run`` waits. Calls
-are added and given up synchronously, also before the stream is open.
+A call has no task, future or timer: the stream has one timer, for the earliest deadline. Only ``run`` waits. Calls
+are added and cancelled synchronously, even before the stream is open.
 """
 
 from __future__ import annotations
@@ -29,10 +29,19 @@ _SILENT_TICKS = 4  # of KEEP_ALIVE_S. Ticks, not time: a pause of this node must
 
 
 class Ask:
-    """A call for a peer. request: a public message. terms: a ``Terms`` message.
+    """One call to a peer, and its outcome.
 
-    on_end: called once, unless the call is given up. Then ``failure`` says why there is no answer, or else ``response``
-    and ``details`` are the answer. is_patient: the timeout counts only while nothing is heard of the peer.
+    Args:
+        request: A serialized public message.
+        on_end: Called once when the call has ended, unless it is cancelled.
+        terms: A serialized ``Terms`` message.
+        is_patient: Whether the timeout restarts with each frame from the peer.
+
+    Attributes:
+        failure: Why there is no answer. If it is empty, ``response`` and ``details`` are the answer.
+        is_late: Whether the failure is a timeout.
+        id: Its number on the stream; 0 until it is sent.
+        stream: The stream that has the call; None unless the call is in flight.
     """
 
     __slots__ = (
@@ -68,14 +77,17 @@ class Ask:
 
     @property
     def cause(self) -> int:
-        """Of the peer's refusal, if it has told one."""
+        """The cause of the peer's refusal, if the peer gave one."""
         return pb.AnswerDetails.CAUSE_UNSPECIFIED if self.details is None else self.details.cause
 
 
 class PeerStream:
-    """A stream of calls to one peer. on_end: called with each call that has ended, also if it is late.
+    """A stream of calls to one peer.
 
-    on_leave: called when the peer announces its leave. on_stall: called when it owes answers and stands still.
+    Args:
+        on_end: Called with each call that has ended, also by a timeout.
+        on_leave: Called when the peer announces its leave.
+        on_stall: Called when the peer has been silent for ``_SILENT_TICKS`` while calls are in flight.
     """
 
     def __init__(
@@ -123,7 +135,10 @@ class PeerStream:
         return self._clock() - self._owed_since_s
 
     def ask(self, ask: Ask) -> None:
-        """Add a call to the next frame. Raises NoAnswer if it is too large, or if too many are in flight."""
+        """Add a call to the next frame.
+
+        Raises NoAnswer if it is too large, or if too many are in flight.
+        """
         size_bytes = len(ask.request)
         in_flight = len(self._waiting) + len(self._sent)
         settings = self._settings
@@ -134,6 +149,7 @@ class PeerStream:
         ask.stream = self
         ask.began_s = self._clock()
         ask.until_s = ask.began_s + ask.timeout_s
+        # An idle peer has no reason to send frames, so its silence counts only from now.
         if not in_flight:
             self._owed_since_s = ask.began_s
         self._waiting[ask] = None
@@ -146,7 +162,7 @@ class PeerStream:
             self._write_soon()
 
     def give_up(self, ask: Ask) -> None:
-        """Remove a call that is in flight. The peer is told if it was sent."""
+        """Remove a call that is in flight, and send a cancellation if it has been sent."""
         ask.stream = None
         if ask.id:
             del self._sent[ask.id]
@@ -168,7 +184,10 @@ class PeerStream:
             self._fail(ask, reason)
 
     async def run(self, frames: BidiStream) -> None:
-        """Send and receive frames until the peer ends the stream. Raises StatusError if it breaks, DecodeError."""
+        """Send and receive frames until the peer ends the stream.
+
+        Raises StatusError if the stream breaks, and DecodeError for an invalid frame.
+        """
         self._frames = frames
         self._write_soon()
         try:
@@ -177,14 +196,16 @@ class PeerStream:
             self._frames = None
 
     def _fail(self, ask: Ask, reason: str, *, is_late: bool = False) -> None:
-        if ask.stream is self:  # the end of another call may have ended it
+        # The callback of another call may have ended this one already.
+        if ask.stream is self:
             self.give_up(ask)
             ask.failure = reason
             ask.is_late = is_late
             self._on_end(self, ask)
 
     def _tick(self, ticks: int, owed_since_s: float) -> None:
-        """Count the ticks without a frame of the peer, while calls are in flight."""
+        """Count the ticks without a frame from the peer, while calls are in flight."""
+        # Start over if a frame has arrived since the last tick, or if the stream is not open yet.
         if owed_since_s != self._owed_since_s or self._frames is None:
             ticks = 0
         self._is_ticking = self.in_flight > 0
@@ -213,6 +234,7 @@ class PeerStream:
                 self._fail(ask, f"no answer within {ask.timeout_s:.3g} s", is_late=True)
             else:
                 next_s = min(next_s, ask.until_s)
+        # The callbacks above may have added calls, and set an earlier timer.
         if self.in_flight and next_s < self._timer_at_s:
             self._set_timer(next_s)
 
@@ -231,7 +253,7 @@ class PeerStream:
         self._write()
 
     def _next_frame(self) -> pb.Asks:
-        """A frame with the first calls that wait, as far as they fit."""
+        """Build a frame with the pending cancellations, and as many of the oldest waiting calls as fit."""
         frame = pb.Asks(first_id=self._next_id)
         if self._cancellations or self._owes_leave:
             frame.cancellations.extend(self._cancellations)
@@ -247,6 +269,7 @@ class PeerStream:
             # Calls with equal terms share one copy of them.
             if ask.terms not in terms:
                 terms_bytes += len(ask.terms)
+            # The first call is always taken, even if it alone exceeds the size of a frame.
             if asks and (
                 len(asks) == settings.max_asks_per_frame
                 or size_bytes + terms_bytes + len(ask.request) > settings.max_frame_bytes

@@ -28,12 +28,12 @@ _KINDS: dict[str, type[AuthzError]] = {
 }
 _CODES = {code.value: code for code in ErrorCode}
 _CACHED_TERMS = 1_000  # the calls of one tenant at one head share theirs
-_DENIED = b"\x08\x02"  # an outcome of earlier releases
+_DENIED = b"\x08\x02"  # earlier releases require an outcome with a hot question, but never use it
 
 
 @lru_cache(_CACHED_TERMS)
 def encode_terms(terms: PeerTerms) -> bytes:
-    """The serialized message of terms."""
+    """Serialize terms."""
     return pb.Terms(
         database=terms.database._asdict(),
         head=terms.head._asdict() if terms.head else None,
@@ -46,7 +46,7 @@ def encode_terms(terms: PeerTerms) -> bytes:
 
 @lru_cache(_CACHED_TERMS)
 def decode_terms(raw: bytes) -> PeerTerms:
-    """The terms. Raises DecodeError."""
+    """Parse serialized terms, or raise DecodeError."""
     terms = pb.Terms.FromString(raw)
     return PeerTerms(
         DatabaseId(terms.database.mark, terms.database.timeline),
@@ -58,7 +58,7 @@ def decode_terms(raw: bytes) -> PeerTerms:
 
 
 def snapshot_from_proto(snapshot: pb.Snapshot) -> Snapshot:
-    """The snapshot."""
+    """Convert a message to a snapshot."""
     return Snapshot(
         snapshot.xmin,
         snapshot.xmax,
@@ -70,7 +70,7 @@ def snapshot_from_proto(snapshot: pb.Snapshot) -> Snapshot:
 
 
 def question_to_proto(question: Question) -> pb.Question:
-    """The message of a question."""
+    """Convert a question to a message."""
     entity = question.entity
     subject = question.subject
     return pb.Question(
@@ -85,7 +85,7 @@ def question_to_proto(question: Question) -> pb.Question:
 
 
 def question_from_proto(question: pb.Question) -> Question:
-    """The question."""
+    """Convert a message to a question."""
     return Question(
         EntityRef(question.entity_type, question.entity_id),
         question.permission,
@@ -95,18 +95,18 @@ def question_from_proto(question: pb.Question) -> Question:
 
 
 def error_to_proto(error: AuthzError) -> pb.Error:
-    """The message of an error. Characters that are not valid Unicode are replaced."""
+    """Convert an error to a message, replacing characters that are not valid Unicode."""
     kind = next((name for name, known in _KINDS.items() if isinstance(error, known)), "Unavailable")
     return pb.Error(kind=kind, message=str(error).encode(errors="replace").decode(), code=error.code or 0)
 
 
 def error_from_proto(message: pb.Error) -> AuthzError:
-    """The error. An unknown kind becomes Unavailable."""
+    """Convert a message to an error; an unknown kind becomes Unavailable."""
     return _KINDS.get(message.kind, Unavailable)(message.message, _CODES.get(message.code))
 
 
 def hot_question_to_proto(request: CheckRequest) -> pb.KeptAnswer:
-    """The message of a hot question."""
+    """Convert a request with one hot question to a message."""
     (question,) = request.questions
     scope = (request.tenant, request.schema_version, "")
     key = (*scope, *question.entity, question.permission, *question.subject, *question.arguments)
@@ -114,7 +114,10 @@ def hot_question_to_proto(request: CheckRequest) -> pb.KeptAnswer:
 
 
 def hot_question_from_proto(message: pb.KeptAnswer) -> CheckRequest | None:
-    """The request for a hot question; None if it had a context. Raises ValueError for a key with too few parts."""
+    """Convert a message to the request for a hot question; None if it had a context.
+
+    Raises ValueError for a key with too few parts.
+    """
     tenant, version, digest, entity_type, entity_id, permission, kind, subject_id, relation, *arguments = message.key
     subject = SubjectRef(kind, subject_id, relation)
     question = Question(EntityRef(entity_type, entity_id), permission, subject, tuple(arguments))

@@ -1,1 +1,13 @@
-"""The gRPC transports for clients and peers: the asyncio side of the native one, and grpc.aio's servers."""
+"""Carries gRPC for clients and peers, on our own HTTP/2 thread or on grpcio.
+
+Both transports implement one port, whose messages are bytes. The native one is faster. grpcio is the fallback where the
+Rust crate in native/ was not built (docs/adr/0012-the-native-transport.md). Start at calls.py.
+
+    calls.py         the port: methods, calls, streams, listeners and clients
+    native.py        the native transport, which dispatches its thread's events on the event loop
+    native_calls.py  its calls and streams
+    grpcio.py        the transport on grpc.aio
+    health.py        the gRPC health service
+    fair_limit.py    limits open streams fairly among connections
+    open_files.py    the process's limit of open files
+"""

@@ -1,7 +1,7 @@
-"""The port between gRPC and what it carries: calls, methods, listeners and clients, whichever library is behind them.
+"""Defines the port to gRPC: calls, methods, listeners and clients, independent of the library behind them.
 
-A ``Transport`` listens for calls and makes them. ``transport/native.py`` does it on our own HTTP/2 thread and
-``transport/grpcio.py`` on grpc.aio; clients' API and peers are served and called through this port alone.
+A ``Transport`` listens for calls and makes them. ``transport/native.py`` does so on our own HTTP/2 thread, and
+``transport/grpcio.py`` on grpc.aio. The gRPC API and the calls between peers use only this port.
 """
 
 from __future__ import annotations
@@ -28,11 +28,15 @@ SMALL_MESSAGE_BYTES = 4 * 1024
 class TransportLimits:
     """Limits for connections and calls.
 
-    connections: never more than three of four files this process may open, or stores and peers would find none left.
-    ping_s, pong_s: how often a connection is pinged, and how long the answer may take. age_s: after about this time a
-    connection takes no new calls, and its client opens another one. age_grace_s: how long the calls in progress may
-    then go on before the connection is closed. buffer_bytes: of the requests in progress of all connections, and as
-    many of answers not sent yet; only the native transport keeps this limit.
+    Attributes:
+        connections: The number of connections. The native transport caps it at three quarters of the files that the
+            process may open, so that stores and peers still get some.
+        ping_s: How often a connection is pinged.
+        pong_s: How long the answer to a ping may take.
+        age_s: After about this time a connection takes no new calls, and its client opens another one.
+        age_grace_s: How long the calls in progress may then go on before the connection is closed.
+        buffer_bytes: The memory for the requests in progress on all connections, and as much again for unsent
+            responses. Only the native transport enforces it.
     """
 
     message_bytes: int
@@ -56,25 +60,30 @@ class StatusError(Exception):
 
 
 class BidiStream(Protocol):
-    """The messages of one call, each way, without a task that waits for them: a callback gets each as it arrives.
+    """The messages of one call in both directions, delivered to a callback as they arrive.
 
-    Waking a task for each message costs 10 µs at either end.
+    No task waits for them, since waking a task for each message costs 10 µs at either end.
     """
 
     def put(self, message: bytes) -> bool:
-        """Send a message; False if the next should wait until there is room. Dropped once the call has ended."""
+        """Send a message, and return whether there is room for more.
+
+        After False, wait for ``has_room``. Messages are dropped once the call has ended.
+        """
 
     def pause(self) -> None:
-        """Deliver nothing for now, messages that have arrived already included; so the other end is held back."""
+        """Stop delivering messages, even those that have arrived, so that flow control holds back the other end."""
 
     def resume(self) -> None:
         """Deliver messages again."""
 
     async def run(self, receive: Callable[[bytes], None], has_room: Callable[[], None]) -> None:
-        """Deliver messages until the other end finishes. Once for a call.
+        """Deliver messages to ``receive`` until the other end finishes.
 
-        has_room: called when messages may be sent again after ``put`` was False. Raises what ``receive`` raises, and
-        StatusError for a call of ours that fails.
+        Call it once for a call. Raises what ``receive`` raises, and StatusError if an outgoing call fails.
+
+        Args:
+            has_room: Called when messages may be sent again after ``put`` returned False.
         """
 
 
@@ -86,25 +95,29 @@ class ServerCall(Protocol):
         """The address of the client's connection."""
 
     def header(self, name: str) -> str | None:
-        """The first value of the call's metadata by that name, in small letters."""
+        """Return the first value of the call's metadata with this lowercase name."""
 
     def metadata(self) -> Mapping[str, str]:
-        """The text values of the call's metadata, by name."""
+        """Return the text values of the call's metadata, by name."""
 
     def time_left_s(self) -> float | None:
-        """Seconds until the client's deadline, at least 0; None if it has none."""
+        """Return the seconds until the client's deadline, at least 0; None if it has none."""
 
     def waited_s(self) -> float:
-        """Seconds since the request has arrived in the transport; 0 if that is not known."""
+        """Return the seconds since the request arrived in the transport; 0 if that is unknown."""
 
     def take_message(self) -> bytes | None:
-        """The first message, once; the call keeps nothing of it, since a stream may last for days.
+        """Return the first message, only once.
 
-        None if a streaming request has none, and for methods that begin before there is any.
+        The call keeps no reference to it, since a stream may last for days. Returns None if a streaming request has no
+        message, and for methods that begin before there is any.
         """
 
     async def next(self) -> bytes | None:
-        """The next message of a streaming request; None after the last. Raises LimitExceeded for one too large."""
+        """Return the next message of a streaming request; None after the last.
+
+        Raises LimitExceeded for a message that is too large.
+        """
 
     def reply(self, message: bytes, metadata: Metadata = ()) -> None:
         """End a unary call with its response."""
@@ -113,29 +126,37 @@ class ServerCall(Protocol):
         """Send the metadata of a streaming response, before there is a message."""
 
     async def send(self, message: bytes) -> None:
-        """Send a message of a streaming response; waits while the client does not read.
+        """Send a message of a streaming response, waiting while the client does not read.
 
-        One that is given up by cancellation is delivered all the same.
+        The message is delivered even if this is cancelled.
         """
 
     def stream(self) -> BidiStream:
-        """The messages of a method that streams both ways, in place of ``next`` and ``send``."""
+        """Return the stream of a bidirectional method, to use in place of ``next`` and ``send``."""
 
     def fail(self, code: StatusCode, text: str, details: bytes = b"", pushback_ms: int | None = None) -> None:
-        """End the call with a status. details: a serialized google.rpc.Status, or nothing.
+        """End the call with an error status.
 
-        pushback_ms: how long the retry policy of a gRPC client waits before its next attempt.
+        Args:
+            details: A serialized google.rpc.Status, or empty.
+            pushback_ms: How long the retry policy of a gRPC client should wait before its next attempt.
         """
 
 
 Handle = Callable[[ServerCall], Awaitable[None]]
-"""Handles a call. A streaming response ends when it returns. It must not raise anything but cancellation."""
+"""The handler of a call.
+
+A streaming response ends when it returns. It must not raise anything but cancellation.
+"""
 
 
 class BatchHandler(Protocol):
-    """Handles the calls of a unary method without a task for each. It must not raise.
+    """Handles the calls of a unary method without a task for each.
 
-    answers: to requests that may come again; None if nothing is remembered.
+    It must not raise.
+
+    Attributes:
+        answers: The remembered responses to requests that may be repeated; None if nothing is remembered.
     """
 
     @property
@@ -145,7 +166,7 @@ class BatchHandler(Protocol):
         """Begin a call."""
 
     def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
-        """Begin all calls of one turn of the event loop that ``answers`` has an answer to."""
+        """Begin all calls of one turn of the event loop for which ``answers`` has a response."""
 
 
 class MethodKind(Enum):
@@ -159,11 +180,12 @@ class MethodKind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Method:
-    """A method of a listener, by its full name, ``/package.Service/Method``.
+    """A method that a listener serves.
 
-    max_message_bytes: the largest message it takes, if that is less than the listener's bound.
-
-    batched: given the ``NativeTransport``, makes the handler that it calls in place of ``handle``.
+    Attributes:
+        name: Its full name, ``/package.Service/Method``.
+        max_message_bytes: The largest message that it takes, if that is less than the listener's limit.
+        batched: Given the ``NativeTransport``, creates the handler that this transport calls in place of ``handle``.
     """
 
     name: str
@@ -185,13 +207,16 @@ class GrpcListener(Protocol):
         """How many connections and calls were refused before any handler, by reason; empty if that is not known."""
 
     def use_certificates(self, cert: bytes, key: bytes, client_ca: bytes | None) -> None:
-        """Encrypt new connections with this certificate; call it first before ``listen``. All in PEM.
+        """Encrypt new connections with this certificate.
 
-        client_ca: clients must show a certificate that it has signed. Raises ValueError for what cannot be used.
+        The first call must come before ``listen``. All arguments are in PEM. Raises ValueError if they cannot be used.
+
+        Args:
+            client_ca: If given, clients must present a certificate that it has signed.
         """
 
     async def listen(self, address: str) -> int:
-        """Listen on ``host:port`` until ``close``; the port, which for 0 is a free one.
+        """Listen on ``host:port`` until ``close``, and return the port, which for 0 is a free one.
 
         Raises Unavailable, naming the address, if that is not possible; there is nothing to close then.
         """
@@ -201,45 +226,54 @@ class GrpcListener(Protocol):
 
 
 class ClientCall(Protocol):
-    """A call to a server. All of it raises StatusError once the call has failed."""
+    """A call to a server.
+
+    All methods raise StatusError once the call has failed.
+    """
 
     async def opened(self) -> Mapping[str, str]:
-        """The text values of the response's metadata, by name."""
+        """Wait for the response's metadata, and return its text values by name."""
 
     async def next(self) -> bytes | None:
-        """The next message of the response; None at its end."""
+        """Return the next message of the response; None at its end."""
 
     def stream(self) -> BidiStream:
-        """The messages of a method that streams both ways, in place of ``next``."""
+        """Return the stream of a bidirectional method, to use in place of ``next``."""
 
 
 class TransportClient(Protocol):
     """Makes calls while ``running``."""
 
     def use_certificates(self, cert: bytes, key: bytes, ca: bytes | None) -> None:
-        """Encrypt connections from the next call on: show this certificate, accept those the CA has signed. In PEM.
+        """Encrypt connections from the next call on: present this certificate, and accept those signed by the CA.
 
-        Raises ValueError for what cannot be used.
+        All arguments are in PEM. Raises ValueError if they cannot be used.
         """
 
     def running(self) -> AbstractAsyncContextManager[None]:
-        """Calls can be made while the context lasts."""
+        """Return a context within which calls can be made."""
 
     def call(
         self, address: str, method: str, metadata: Metadata = (), message: bytes | None = None
     ) -> AbstractAsyncContextManager[ClientCall]:
-        """Call ``host:port`` over a connection of its own. Leaving the context ends the call.
+        """Call ``host:port`` over a new connection; leaving the context ends the call.
 
-        message: the only one of the request; without it the request is a stream. Raises StatusError if the call cannot
-        be made.
+        Raises StatusError if the call cannot be made.
+
+        Args:
+            message: The only message of the request. If None, the request is a stream.
         """
 
 
 class Transport(Protocol):
-    """Carries gRPC."""
+    """Creates gRPC listeners and clients."""
 
     def listener(self, methods: Sequence[Method], bounds: TransportLimits) -> GrpcListener:
-        """A listener for these methods, which does not listen yet."""
+        """Create a listener for these methods, which does not listen yet."""
 
     def client(self, bounds: TransportLimits, server_name: str = "") -> TransportClient:
-        """A client. server_name: the name in servers' certificates, if it is not the address that is called."""
+        """Create a client.
+
+        Args:
+            server_name: The name in the servers' certificates, if it is not the address that is called.
+        """

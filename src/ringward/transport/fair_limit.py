@@ -1,4 +1,4 @@
-"""Limits what all connections have open together, without letting one of them shut out the others."""
+"""Limits the open streams of all connections together, without letting one connection shut out the others."""
 
 from __future__ import annotations
 
@@ -10,9 +10,13 @@ from ringward.model.errors import LimitExceeded
 
 
 class FairLimit:
-    """Room for ``most`` streams. When it is used up, only connections with less than an equal share may open another.
+    """A limit of ``most`` open streams, shared among connections.
 
-    So there are never more than twice as many. what: names them in errors.
+    Once it is reached, only connections with less than an equal share may open another. So there are never more than
+    twice as many.
+
+    Args:
+        what: The name of the streams in error messages.
     """
 
     def __init__(self, most: int, what: str) -> None:
@@ -26,7 +30,7 @@ class FairLimit:
 
     @contextmanager
     def place(self, connection: str) -> Iterator[None]:
-        """Count a stream of a connection while the context lasts. Raises LimitExceeded."""
+        """Count a stream of a connection while the context lasts, or raise LimitExceeded."""
         own = self._by_connection[connection]
         connections = len(self._by_connection) + (own == 0)
         is_full = self._open >= self._most

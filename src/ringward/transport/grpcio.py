@@ -1,4 +1,4 @@
-"""The transport on grpc.aio, for where the native one was not built."""
+"""Implements the transport on grpc.aio, for installations where the native one was not built."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class GrpcioTransport:
 
 
 class GrpcioListener:
-    """Fulfils ``Listener``; the library has no bound for connections."""
+    """Implements ``GrpcListener``, but without a limit of connections, which the library lacks."""
 
     connections = None
     refused: Mapping[str, int] = {}
@@ -66,7 +66,8 @@ class GrpcioListener:
         if (served := self._certificates) is None:
             return self._server.add_insecure_port(address)
 
-        def newer() -> grpc.ServerCertificateConfiguration | None:  # called by gRPC's threads; None: nothing new
+        # gRPC's threads call this for the certificates. None means that they are unchanged.
+        def newer() -> grpc.ServerCertificateConfiguration | None:
             nonlocal served
             if self._certificates is served:
                 return None
@@ -104,7 +105,8 @@ def _handler(method: Method) -> Any:
             task = asyncio.current_task()
             if task is None or task.cancelling():
                 raise
-            # It has waited for something that another task has cancelled. The library would send no status.
+            # The call itself was not cancelled, but something that the handler awaited. The library would send no
+            # status for that.
             call.fail(grpc.StatusCode.UNAVAILABLE, "the call was broken off by the node")
         return await call.finish()
 
@@ -118,7 +120,11 @@ def _handler(method: Method) -> Any:
 
 
 class GrpcioCall:
-    """Fulfils ``Call``. requests: the messages of a streaming request, after the first if that is given."""
+    """Implements ``ServerCall``.
+
+    Args:
+        requests: The messages of a streaming request, without the first if ``message`` has it.
+    """
 
     def __init__(
         self,
@@ -175,13 +181,18 @@ class GrpcioCall:
         self._reply = message, metadata
 
     async def open(self, metadata: Metadata = ()) -> None:
-        """See ``Call``. If the library were cancelled here, it would forget the headers, and never send a status."""
+        """See ``ServerCall``."""
+        # In a shielded task: if the library were cancelled here, it would forget the headers and never send a status.
         self._opening = asyncio.ensure_future(self._context.send_initial_metadata(tuple(metadata)))
-        self._opening.add_done_callback(lambda done: done.cancelled() or done.exception())  # the client may have left
+        # Retrieve any exception, so that asyncio does not log it: the client may have left.
+        self._opening.add_done_callback(lambda done: done.cancelled() or done.exception())
         await asyncio.shield(self._opening)
 
     async def send(self, message: bytes) -> None:
-        """See ``Call``. Returns once the message has passed HTTP/2's flow control, or nearly so."""
+        """See ``ServerCall``.
+
+        It returns once the message has passed HTTP/2's flow control, or nearly so.
+        """
         if self._opening is None:
             await self.open()
         await self._context.write(message)
@@ -202,7 +213,10 @@ class GrpcioCall:
         self._failure = code, text, tuple(trailers)
 
     def size_error(self, message: bytes | None) -> str:
-        """Why a message is too large for the method, else nothing: the library has one limit for all methods."""
+        """Return why a message is too large for the method; empty if it is not.
+
+        The library itself has only one limit for all methods.
+        """
         if message is None or self._max_message_bytes is None or len(message) <= self._max_message_bytes:
             return ""
         return f"Received message larger than max ({len(message)} vs. {self._max_message_bytes})"
@@ -301,7 +315,11 @@ class GrpcioClientCall:
 
 
 class AwaitedStream:
-    """Fulfils ``BidiStream`` by awaited reads and writes. read: gives None at the end of the stream."""
+    """Implements ``BidiStream`` on awaited reads and writes.
+
+    Args:
+        read: Returns the next message, or None at the end of the stream.
+    """
 
     def __init__(self, read: Callable[[], Awaitable[bytes | None]], write: Callable[[bytes], Awaitable[None]]) -> None:
         self._read = read
@@ -359,10 +377,16 @@ def _texts(metadata: Iterable[tuple[str, str | bytes]] | None) -> dict[str, str]
 _UNLIMITED_MS = 2**31 - 1  # Source: gRPC, grpc/impl/channel_arg_names.h
 
 _MIN_PING_PAUSE_S = 5.0
-"""Clients that ping more often are cut off. Peers ping each ten seconds, and would be cut off by the default."""
+"""Clients that ping more often are disconnected.
+
+The library's default would disconnect peers, which ping every ten seconds.
+"""
 
 _MAX_PENDING_CALLS = 6_000
-"""Not yet taken by Python. By default gRPC cancels some at random above 1 000, fewer than a connection may send."""
+"""The limit of calls that Python has not taken yet.
+
+By default, gRPC cancels some at random above 1 000, which is fewer than one connection may send.
+"""
 
 
 def _server_options(bounds: TransportLimits) -> list[tuple[str, int]]:

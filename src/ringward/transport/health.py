@@ -1,6 +1,7 @@
-"""Serves grpc.health.v1.Health to clients and peers. Balancers and probes ask without a token, for a service by name.
+"""Serves grpc.health.v1.Health to clients and peers.
 
-All services of a port work or fail together. Source: gRPC Health Checking Protocol.
+Load balancers and probes call it without a token, and name a service. All services of a port work or fail together.
+Source: gRPC Health Checking Protocol.
 """
 
 from __future__ import annotations
@@ -30,8 +31,9 @@ V = TypeVar("V")
 class HealthService:
     """Handles the calls of the health service.
 
-    services: the full names of those that are served; the empty name stands for the node as a whole. ends_streams: end
-    watches once the node is not serving, which it will not do again.
+    Args:
+        services: The full names of the services that are served. The empty name always stands for the whole node.
+        ends_streams: Whether to end watches once the node is not serving, because it will never serve again.
     """
 
     def __init__(
@@ -43,7 +45,10 @@ class HealthService:
         self._polled = PolledValue(is_serving, interval_s=_WATCH_INTERVAL_S)
 
     async def check(self, call: ServerCall) -> None:
-        """Reply with the status now. Raises NotFound for a service that is not served here, InvalidRequest."""
+        """Reply with the current status.
+
+        Raises NotFound for a service that is not served here, and InvalidRequest for a malformed request.
+        """
         service = _requested_service(call)
         if service not in self._services:
             raise NotFound(f"no service {service[:_MAX_QUOTED]!r} is served here")
@@ -78,7 +83,7 @@ def _response(*, is_serving: bool) -> bytes:
 
 
 class PolledValue(Generic[V]):
-    """A value that is read at intervals while it has followers. A thousand followers cost no more reads than one."""
+    """A value that is polled while it has followers, once for all of them."""
 
     def __init__(self, read: Callable[[], Awaitable[V]], *, interval_s: float) -> None:
         self._read = read
@@ -92,9 +97,9 @@ class PolledValue(Generic[V]):
         return f"<PolledValue {self._value} for {self._followers}>"
 
     async def follow(self) -> AsyncGenerator[V]:
-        """The value now and after each change, without end; close the iterator to stop (``aclosing``).
+        """Yield the value now and after each change.
 
-        Raises what reading the value raises.
+        It never ends, so close the iterator to stop (``aclosing``). Raises what reading the value raises.
         """
         self._followers += 1
         try:

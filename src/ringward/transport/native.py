@@ -1,10 +1,12 @@
-"""The transport on our own HTTP/2 thread (``native/``): connects its events with the event loop.
+"""Implements the transport on our own HTTP/2 thread (``native/``), and dispatches its events on the event loop.
 
-Events lie in a queue whose descriptor becomes readable, and the loop empties it whole. All listeners and clients of a
-node share one transport, so that its thread and this loop are woken less often, each time for more.
+The thread queues events and makes a descriptor readable, and the loop then drains the whole queue. All listeners and
+clients of a node share one transport, so that its thread and the loop wake up less often, for more events each time.
 
-Checks are begun for a few milliseconds in each turn of the loop, and the rest wait by tenant. So health checks,
-writes, the frames of peers and other tenants overtake a flood of them.
+In each turn of the loop, checks are begun for only a few milliseconds. The rest wait in one queue for each tenant. So
+health checks, writes, the frames of peers and the checks of other tenants overtake a flood of checks.
+
+A *known* call repeats a request whose response is remembered (``BatchHandler.answers``). Such calls arrive in groups.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ _TAKES = {
 
 
 class _Served(NamedTuple):
-    """What a call of a method needs."""
+    """The handler of a method, and which of its directions are streams."""
 
     handle: Handle
     receives_stream: bool
@@ -70,9 +72,14 @@ class CallGroup(Protocol):
 
 
 class NativeTransport:
-    """Fulfils ``Transport``. Used from one event loop; its thread runs from the first ``use`` to the last ``leave``.
+    """Implements ``Transport``.
 
-    taskless (by call id), groups: a ``BatchHandler`` keeps its calls here until they end, to be cancelled or drained.
+    Its thread runs from the first ``use`` to the last ``leave``. Use it from one event loop.
+
+    Attributes:
+        taskless: The calls of a ``BatchHandler`` by id. It keeps them here until they end, so that they can be
+            cancelled or drained.
+        groups: Its groups of calls, kept in the same way.
     """
 
     def __init__(self) -> None:
@@ -117,13 +124,19 @@ class NativeTransport:
         return NativeClient(self, bounds, server_name)
 
     def channel(self, address: str, bounds: TransportLimits, tls: native.CallerTls | None = None) -> native.Channel:
-        """A connection to ``host:port``, for as long as it is kept. Raises ValueError: see ``native.Transport``."""
+        """Return a connection to ``host:port``, which stays open for as long as it is referenced.
+
+        Raises ValueError as ``native.Transport.channel``.
+        """
         return self._native.channel(address, bounds, tls)
 
     def call(
         self, channel: native.Channel, method: str, metadata: Metadata = (), message: bytes | None = None
     ) -> NativeClientCall:
-        """Make a call, see ``Client.call``. Raises ValueError for what is no metadata; other failures end the call."""
+        """Make a call, as ``TransportClient.call`` does.
+
+        Raises ValueError for invalid metadata. Other failures end the call.
+        """
         made = NativeClientCall(channel.call(method, metadata))
         self._made[made.native.id] = made
         if message is not None:
@@ -157,18 +170,21 @@ class NativeTransport:
         served.task = asyncio.get_running_loop().create_task(self._handle(served, handle, streams=sends_stream))
 
     def known_answers(self, alike: Sequence[str], most: int) -> native.KnownAnswers:
-        """A place for answers that may be given again, see there."""
+        """Create a store for responses that may be replayed; see ``native.KnownAnswers``."""
         return native.KnownAnswers(alike, most)
 
     def reply_soon(self, call: native.Call, response: bytes) -> None:
-        """End a unary call. The replies of one turn of the event loop wake the transport's thread once."""
+        """End a unary call with its response, after this turn of the event loop.
+
+        All replies of a turn wake the transport's thread only once.
+        """
         if not self._replies:
             asyncio.get_running_loop().call_soon(self._send_replies)
         self._replies.append((call, response))
 
     async def finished(self, methods: range) -> None:
-        """Return once no call of these methods is in progress, including those that begin meanwhile."""
-        while self._calls_of(methods):  # noqa: ASYNC110 - an event would cost every call something
+        """Wait until no call of these methods is in progress, including those that begin meanwhile."""
+        while self._calls_of(methods):  # noqa: ASYNC110 - an event would add a cost to every call
             await asyncio.sleep(_DRAIN_POLL_S)
 
     def end(self, methods: range) -> None:
@@ -178,16 +194,17 @@ class NativeTransport:
             call.fail(StatusCode.UNAVAILABLE.value[0], "the node is stopping", b"")
 
     def hold_known(self, calls: int) -> None:
-        """Let further calls with known answers wait, without waking the event loop, until ``release_known`` or 5 ms.
+        """Hold back further known calls without waking the event loop, until ``release_known`` or for 5 ms.
 
-        calls: how many share the round trip that is waited for, which tells the transport of bursts.
+        Args:
+            calls: The number of calls that share the awaited round trip, from which the transport detects bursts.
         """
         if self._hold is None:
             self._hold = asyncio.get_running_loop().call_later(_MAX_HOLD_S, self.release_known)
         self._native.hold(calls)
 
     def release_known(self) -> None:
-        """Handle the calls that wait since ``hold_known``, if there was one."""
+        """Handle the calls that ``hold_known`` has held back, if any."""
         if self._hold is not None:
             self._hold.cancel()
             self._hold = None
@@ -199,7 +216,7 @@ class NativeTransport:
         self._native.reply_all(replies)
 
     def _calls_of(self, methods: range) -> list[native.Call]:
-        """The calls of these methods that are in progress. Their groups are split."""
+        """Return the calls of these methods that are in progress, after splitting their groups."""
         self.release_known()
         for group in tuple(self.groups):
             if group.parts[0].method in methods:
@@ -223,10 +240,11 @@ class NativeTransport:
                 elif (batched := self._batched.get(subject.method)) is None:
                     self.start(subject, value)
                 elif self._unbegun or perf_counter() > until_s:
+                    # This turn's time is used up, or earlier checks are still queued and must not be overtaken.
                     self._begin_later(subject, value)
                 else:
                     batched.handle(subject, value)
-            except Exception:  # a bug in the handling of one call; the events of others follow
+            except Exception:  # a bug in handling one call must not lose the events of the others
                 self._abort(subject)
         if known:
             self._handle_known(known)
@@ -242,11 +260,13 @@ class NativeTransport:
     def _begin_later(self, call: native.Call, message: bytes) -> None:
         if not self._unbegun_by_tenant:
             asyncio.get_running_loop().call_soon(self._begin_some)
-        tenant = message[: 2 + sum(message[1:2])]  # the first field: a tag, a length and the text
+        # The tenant id is the first field: a tag, a length and the text. The sum is 0 for a message without a length.
+        tenant = message[: 2 + sum(message[1:2])]
         self._unbegun[call.id] = call, message
         self._unbegun_by_tenant.setdefault(tenant, deque()).append(call.id)
 
     def _begin_some(self) -> None:
+        """Begin queued calls, one of each tenant in turn, until this turn's time is used up."""
         tenants = self._unbegun_by_tenant
         until_s = perf_counter() + turns.BEGINNING_S
         while tenants:
@@ -264,7 +284,7 @@ class NativeTransport:
                 return
 
     def _dispatch(self, kind: int, subject: Any, value: Any) -> None:
-        """Pass an event on to whom it concerns, who may be gone."""
+        """Pass an event to its call or listener; the call may have ended already."""
         if kind == native.GONE:
             self._cancel(subject)
         elif kind == native.CLOSED:
@@ -291,7 +311,7 @@ class NativeTransport:
             made.end(value)
 
     def _abort(self, subject: native.Call | native.KnownCalls | int) -> None:
-        """End a call, given by itself or its id, or several, after an exception that nothing else has handled."""
+        """Log an unhandled exception, and fail the call, the call with this id, or the known calls that it concerns."""
         log.exception("a call failed in the transport")
         if isinstance(subject, int):
             if made := self._made.get(subject):
@@ -313,23 +333,26 @@ class NativeTransport:
             if streams:
                 call.native.finish()
         except BaseException as error:
-            # If the client has gone or has a status already, this one is dropped. Else the handler has waited for
-            # something that another task has cancelled.
+            # The transport drops this status if the client has gone, or has one already. If it does reach the client
+            # after a cancellation, the handler has awaited something that another task cancelled.
             code = StatusCode.UNAVAILABLE if isinstance(error, asyncio.CancelledError) else StatusCode.INTERNAL
             call.fail(code, "the call was broken off by the node")
             raise
         finally:
             self._served.pop(call.native.id, None)
-            del call.task  # a cancelled task keeps its frames, this one too, so the two would keep each other in memory
+            # A cancelled task keeps its frames alive, including this one. The reference would close a cycle.
+            del call.task
 
     def _cancel(self, call_id: int) -> None:
-        """Stop handling a call. A task that has not begun yet ends without running ``_handle``."""
+        """Stop handling a call, whether it has a task, is queued, or belongs to a ``BatchHandler``."""
         if served := self._served.get(call_id):
             served.cancel()
+            # A task that has not started yet ends without running ``_handle``, which would remove the call.
             served.task.add_done_callback(lambda _: self._served.pop(call_id, None))
             return
         if self._unbegun.pop(call_id, None):
             return
+        # The call may be waiting in a group. Splitting that puts its calls into ``taskless``.
         if call_id not in self.taskless:
             for group in [group for group in self.groups if any(calls.has(call_id) for calls in group.parts)]:
                 group.split()
@@ -338,7 +361,13 @@ class NativeTransport:
 
 
 class NativeListener:
-    """Fulfils ``Listener``. methods: their numbers. native and is_closed are for the transport."""
+    """Implements ``GrpcListener``.
+
+    The attributes ``native`` and ``is_closed`` are for the transport.
+
+    Args:
+        methods: The numbers of its methods in the transport.
+    """
 
     def __init__(self, transport: NativeTransport, listener: native.Listener, methods: range) -> None:
         self.native = listener
@@ -373,7 +402,10 @@ class NativeListener:
         return port
 
     async def close(self, grace_s: float) -> None:
-        """See ``Listener``. Does nothing if it does not listen."""
+        """See ``GrpcListener``.
+
+        Does nothing if it is not listening.
+        """
         if not self._listens:
             return
         self._listens = False
@@ -383,7 +415,8 @@ class NativeListener:
                 await self._transport.finished(self._methods)
         self._transport.end(self._methods)
         await self._transport.finished(self._methods)
-        with suppress(TimeoutError):  # of clients that do not read
+        # Let the last responses leave, but don't wait for clients that do not read.
+        with suppress(TimeoutError):
             async with asyncio.timeout(_CLOSING_S):
                 await self.is_closed.wait()
         self.native.close()

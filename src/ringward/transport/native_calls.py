@@ -1,6 +1,6 @@
-"""One call of the native transport, as a server and as a client sees it, and the messages of its streams.
+"""Implements the server's and the client's side of a call on the native transport, and their streams.
 
-Nothing here needs ``ringward._native`` to be there: ``transport/native.py`` reads its events, and calls these methods.
+This module works without ``ringward._native``: ``transport/native.py`` reads the events, and calls these methods.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ _CODES: dict[int, StatusCode] = {code.value[0]: code for code in StatusCode}
 
 
 class ReceiveSide:
-    """The messages of a stream as they arrive: taken out one by one, or delivered to a callback.
+    """The incoming messages of a stream, which are either awaited one by one or delivered to a callback.
 
-    No more than a few wait here; the transport reads further ones when these are taken.
+    Only a few wait here; the transport reads further ones as these are taken.
     """
 
     def __init__(self, call: native.Call) -> None:
@@ -55,7 +55,10 @@ class ReceiveSide:
         self._wake()
 
     async def next(self) -> bytes | None:
-        """The next message; None after the last. One reader at a time."""
+        """Return the next message; None after the last.
+
+        Only one task may wait at a time.
+        """
         while not self._messages:
             if self._is_over:
                 return None
@@ -65,21 +68,22 @@ class ReceiveSide:
         return self._messages.popleft()
 
     def deliver(self, receive: Callable[[bytes], None], ended: Callable[[], None]) -> None:
-        """Call ``receive`` with each message as it arrives, at once with those that wait here, and then ``ended``.
+        """Call ``receive`` with each message, starting with those that wait here, and then call ``ended``.
 
-        Once for a stream, and in place of ``next``.
+        Use it once for a stream, and in place of ``next``.
         """
         self._receive = receive
         self._ended = ended
         self.resume()
 
     def pause(self) -> None:
-        """Deliver nothing for now. A few messages wait here, the others where they come from."""
+        """Stop delivering messages; a few wait here, and flow control holds back the others."""
         self._is_paused = True
 
     def resume(self) -> None:
-        """Deliver again, first what has waited."""
+        """Deliver messages again, starting with those that have waited."""
         self._is_paused = False
+        # ``receive`` may pause the stream again.
         while self._messages and self._receive is not None and not self._is_paused:
             self._call.ask()
             self._receive(self._messages.popleft())
@@ -101,9 +105,9 @@ class SendSide:
         """Called whenever there is room again."""
 
     async def send(self, message: bytes) -> None:
-        """Send a message, and return once there is room for more. It is sent even if this is cancelled.
+        """Send a message, and wait until there is room for more.
 
-        Does nothing if the call has ended.
+        The message is sent even if this is cancelled. Does nothing if the call has ended.
         """
         if not self._call.send(message):
             del message  # the transport has a copy, and the wait may be long
@@ -115,7 +119,7 @@ class SendSide:
         return self._call.send(message)
 
     def has_room(self) -> None:
-        """Let the sender go on."""
+        """Wake the sender, since there is room again."""
         if self.notify is not None:
             self.notify()
         if self._room is not None and not self._room.done():
@@ -123,7 +127,11 @@ class SendSide:
 
 
 class NativeStream:
-    """Fulfils ``BidiStream``. failure: of a call of ours that has ended."""
+    """Implements ``BidiStream``.
+
+    Args:
+        failure: Returns the error with which an outgoing call has ended, if any.
+    """
 
     def __init__(
         self, received: ReceiveSide, sent: SendSide, failure: Callable[[], StatusError | None] = lambda: None
@@ -162,9 +170,14 @@ class NativeStream:
 
 
 class NativeCall:
-    """A call from a client; fulfils ``Call``. native: the transport's side of it. task: runs its handler.
+    """A call from a client; implements ``ServerCall``.
 
-    message: the first, until it is taken. received and sent: the messages of streams, each way, if there are any.
+    Attributes:
+        native: The transport's side of the call.
+        task: Runs its handler.
+        message: The first message, until it is taken.
+        received: The incoming stream, if there is one.
+        sent: The outgoing stream, if there is one.
     """
 
     __slots__ = ("message", "native", "received", "sent", "task")
@@ -209,7 +222,10 @@ class NativeCall:
         return await self.received.next() if self.received else None
 
     def reply(self, message: bytes, metadata: Metadata = ()) -> None:
-        """See ``Call``. Raises as ``native.Call.reply``."""
+        """See ``ServerCall``.
+
+        Raises as ``native.Call.reply``.
+        """
         if not metadata:
             self.native.reply(message)
             return
@@ -237,11 +253,11 @@ class NativeCall:
         self.native.fail(code.value[0], text, details, pushback_ms)
 
     def has_room(self) -> None:
-        """Let the sender of a streaming response go on."""
+        """Wake the sender of a streaming response, since there is room again."""
         self._send_side().has_room()
 
     def cancel(self) -> None:
-        """Stop handling it: its client has gone, its time is over, or the node stops."""
+        """Cancel the handler, because the client has gone, the deadline has passed, or the node stops."""
         self.task.cancel()
 
     def _send_side(self) -> SendSide:
@@ -264,7 +280,7 @@ class NativeClientCall:
     async def opened(self) -> Mapping[str, str]:
         """See ``ClientCall``."""
         await asyncio.wait((self._opened,))
-        if self._opened.cancelled():  # it ended before
+        if self._opened.cancelled():  # the call ended before its metadata arrived
             raise self.failure() or StatusError(StatusCode.INTERNAL, "the response has no metadata")
         return self._opened.result()
 
@@ -282,17 +298,17 @@ class NativeClientCall:
         return NativeStream(self.received, self.sent, self.failure)
 
     def failure(self) -> StatusError | None:
-        """The status that the call has ended with, unless that is OK."""
+        """Return the error that the call has ended with; None while it runs, or if its status is OK."""
         code, text = self._status or (0, "")
         return StatusError(_CODES.get(code, StatusCode.UNKNOWN), text) if code else None
 
     def set_opened(self, metadata: Mapping[str, str]) -> None:
-        """The response has begun with this metadata."""
+        """Record that the response has begun with this metadata."""
         if not self._opened.done():
             self._opened.set_result(metadata)
 
     def end(self, status: tuple[int, str]) -> None:
-        """The call has ended with this status."""
+        """Record that the call has ended with this code and message, and wake all waiters."""
         self._status = status
         self._opened.cancel()
         self.received.end()

@@ -1,4 +1,4 @@
-"""Tells how many files this process may open; each connection is one."""
+"""Finds how many files this process may open; each connection takes one."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import sys
 
 
 def max_open_files() -> int:
-    """The limit that holds now, or ``sys.maxsize`` if there is none."""
+    """Return the current limit, or ``sys.maxsize`` if there is none."""
     if sys.platform == "win32":
         return sys.maxsize
     import resource  # noqa: PLC0415 - not there on Windows
