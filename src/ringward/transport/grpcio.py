@@ -15,7 +15,7 @@ from ringward.transport.calls import BidiStream, Metadata, Method, MethodKind, S
 
 
 class GrpcioTransport:
-    """Fulfils ``Transport``."""
+    """Implements ``Transport``."""
 
     def listener(self, methods: Sequence[Method], bounds: TransportLimits) -> GrpcioListener:
         """See ``Transport``."""
@@ -45,12 +45,12 @@ class GrpcioListener:
         return f"<GrpcioListener {'encrypted' if self._certificates else 'plain'}>"
 
     def use_certificates(self, cert: bytes, key: bytes, client_ca: bytes | None) -> None:
-        """See ``Listener``."""
+        """See ``GrpcListener``."""
         self._certificates = grpc.ssl_server_certificate_configuration([(key, cert)], client_ca)
         self._asks_clients = client_ca is not None
 
     async def listen(self, address: str) -> int:
-        """See ``Listener``."""
+        """See ``GrpcListener``."""
         try:
             port = self._bind(address)
         except RuntimeError as error:
@@ -59,7 +59,7 @@ class GrpcioListener:
         return port
 
     async def close(self, grace_s: float) -> None:
-        """See ``Listener``."""
+        """See ``GrpcListener``."""
         await self._server.stop(grace_s)
 
     def _bind(self, address: str) -> int:
@@ -143,41 +143,41 @@ class GrpcioCall:
 
     @property
     def peer(self) -> str:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return self._context.peer()
 
     def header(self, name: str) -> str | None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         value = next((value for key, value in self._context.invocation_metadata() or () if key == name), None)
         return value if isinstance(value, str) else None
 
     def metadata(self) -> Mapping[str, str]:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return _texts(self._context.invocation_metadata())
 
     def time_left_s(self) -> float | None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return self._context.time_remaining()
 
     def waited_s(self) -> float:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return 0.0
 
     def take_message(self) -> bytes | None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         message = self._message
         self._message = None
         return message
 
     async def next(self) -> bytes | None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         message = await anext(self._requests, None) if self._requests else None
         if size_error := self.size_error(message):
             raise LimitExceeded(size_error)
         return message
 
     def reply(self, message: bytes, metadata: Metadata = ()) -> None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         self._reply = message, metadata
 
     async def open(self, metadata: Metadata = ()) -> None:
@@ -198,7 +198,7 @@ class GrpcioCall:
         await self._context.write(message)
 
     def stream(self) -> BidiStream:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return AwaitedStream(self.next, self._write)
 
     async def _write(self, message: bytes) -> None:
@@ -206,7 +206,7 @@ class GrpcioCall:
             await self.send(message)
 
     def fail(self, code: grpc.StatusCode, text: str, details: bytes = b"", pushback_ms: int | None = None) -> None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         trailers: list[tuple[str, str | bytes]] = [("grpc-status-details-bin", details)] if details else []
         if pushback_ms is not None:
             trailers.append(("grpc-retry-pushback-ms", str(pushback_ms)))
@@ -239,26 +239,26 @@ class GrpcioCall:
 
 
 class GrpcioClient:
-    """Fulfils ``Client``."""
+    """Implements ``TransportClient``."""
 
     def __init__(self, bounds: TransportLimits, server_name: str) -> None:
         self._options = _client_options(bounds, server_name)
         self._credentials: grpc.ChannelCredentials | None = None
 
     def use_certificates(self, cert: bytes, key: bytes, ca: bytes | None) -> None:
-        """See ``Client``."""
+        """See ``TransportClient``."""
         self._credentials = grpc.ssl_channel_credentials(ca, key, cert)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """See ``Client``."""
+        """See ``TransportClient``."""
         yield
 
     @asynccontextmanager
     async def call(
         self, address: str, method: str, metadata: Metadata = (), message: bytes | None = None
     ) -> AsyncIterator[GrpcioClientCall]:
-        """See ``Client``."""
+        """See ``TransportClient``."""
         async with self._channel(address) as channel:
             kind: Any = channel.stream_stream if message is None else channel.unary_stream
             messages = () if message is None else (message,)
@@ -275,7 +275,7 @@ class GrpcioClient:
 
 
 class GrpcioClientCall:
-    """Fulfils ``ClientCall``."""
+    """Implements ``ClientCall``."""
 
     def __init__(self, call: Any) -> None:
         self._call = call

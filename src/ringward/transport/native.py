@@ -382,16 +382,16 @@ class NativeListener:
 
     @property
     def connections(self) -> int:
-        """See ``Listener``."""
+        """See ``GrpcListener``."""
         return self.native.connections
 
     @property
     def refused(self) -> dict[str, int]:
-        """See ``Listener``."""
+        """See ``GrpcListener``."""
         return self.native.refused
 
     async def listen(self, address: str) -> int:
-        """See ``Listener``."""
+        """See ``GrpcListener``."""
         self._transport.use()
         try:
             port = self.native.listen(address)
@@ -425,7 +425,7 @@ class NativeListener:
 
 
 class NativeClient:
-    """Fulfils ``Client``."""
+    """Implements ``TransportClient``."""
 
     def __init__(self, transport: NativeTransport, bounds: TransportLimits, server_name: str) -> None:
         self._transport = transport
@@ -434,14 +434,14 @@ class NativeClient:
         self._tls: native.CallerTls | None = None
 
     def use_certificates(self, cert: bytes, key: bytes, ca: bytes | None) -> None:
-        """See ``Client``."""
+        """See ``TransportClient``."""
         if ca is None:
             raise ValueError("there is no CA to check servers' certificates with")
         self._tls = native.CallerTls(ca, cert, key, self._server_name)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """See ``Client``."""
+        """See ``TransportClient``."""
         self._transport.use()
         try:
             yield
@@ -452,7 +452,7 @@ class NativeClient:
     async def call(
         self, address: str, method: str, metadata: Metadata = (), message: bytes | None = None
     ) -> AsyncIterator[NativeClientCall]:
-        """See ``Client``."""
+        """See ``TransportClient``."""
         try:
             channel = self._transport.channel(address, self._bounds, self._tls)
             made = self._transport.call(channel, method, metadata, message)

@@ -192,33 +192,33 @@ class NativeCall:
 
     @property
     def peer(self) -> str:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return self.native.peer
 
     def header(self, name: str) -> str | None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return self.native.header(name)
 
     def metadata(self) -> Mapping[str, str]:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return dict(self.native.metadata())
 
     def time_left_s(self) -> float | None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return self.native.time_left_s()
 
     def waited_s(self) -> float:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return self.native.waited_s()
 
     def take_message(self) -> bytes | None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         message = self.message
         self.message = None
         return message
 
     async def next(self) -> bytes | None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         return await self.received.next() if self.received else None
 
     def reply(self, message: bytes, metadata: Metadata = ()) -> None:
@@ -234,22 +234,22 @@ class NativeCall:
         self.native.finish()
 
     async def open(self, metadata: Metadata = ()) -> None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         self.native.open(metadata)
 
     async def send(self, message: bytes) -> None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         sending = self._send_side().send(message)
         del message  # as in ``SendSide.send``
         await sending
 
     def stream(self) -> NativeStream:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         assert self.received, "only a method that streams both ways has a stream"
         return NativeStream(self.received, self._send_side())
 
     def fail(self, code: StatusCode, text: str, details: bytes = b"", pushback_ms: int | None = None) -> None:
-        """See ``Call``."""
+        """See ``ServerCall``."""
         self.native.fail(code.value[0], text, details, pushback_ms)
 
     def has_room(self) -> None:
@@ -267,7 +267,7 @@ class NativeCall:
 
 
 class NativeClientCall:
-    """A call to a server; fulfils ``ClientCall``."""
+    """A call to a server; implements ``ClientCall``."""
 
     def __init__(self, call: native.Call) -> None:
         loop = asyncio.get_running_loop()
