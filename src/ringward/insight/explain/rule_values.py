@@ -111,6 +111,7 @@ def _values(kind: AttributeKind, current: PlainValue, compared: Sequence[Scalar]
         elements = _values(kind.element, kind.element.zero, compared)
         shorter = [tuple(one for one in current if one != gone) for gone in compared if gone in current]
         return [*((*current, cast(Scalar, one)) for one in elements), *shorter]
+    # A bool is also an int, so it must be handled before the numbers, and kept out of them below.
     if isinstance(current, bool):
         return [not current]
     if isinstance(current, str):
