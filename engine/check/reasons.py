@@ -112,8 +112,8 @@ class _NodeFacts:
             case PermissionLeaf() | SubjectLeaf():
                 return self._predicate(operand, DENIED)
             case ArrowLeaf(relation, name):
-                ends = ((end.type, end.id, name) for end in self._ends(relation, self._facts.subjects))
-                deciders = (self._deciders.get(end) for end in ends)
+                ends = self._ends(relation, self._facts.subjects)
+                deciders = (self._deciders.get((end.type, end.id, name)) for end in ends)
                 return [], [found for found in deciders if found and found.outcome == DENIED]
             case _:
                 return None
