@@ -50,7 +50,7 @@ class PeerSettings:
 
     @property
     def max_received_bytes(self) -> int:
-        """The largest frame that is accepted: a full one or one with a single message, plus room for its other fields."""
+        """The largest accepted frame: a full one or one with a single message, plus room for its other fields."""
         return self.max_frame_bytes + self.max_message_bytes + 64 * 1024
 
     @property
