@@ -74,7 +74,7 @@ class Ring:
             ValueError: If there is no member, two have one address, or a weight is not from 1 to MAX_WEIGHT.
         """
         ordered = tuple(sorted(members))
-        _ensure_fit(ordered)
+        _validate_members(ordered)
         had = {} if known is None else known._points  # noqa: SLF001 - of the same class
         points = {member.address: had.get(member.address) or _points_of(member.address) for member in ordered}
         arcs = _arcs_of_equals if len({member.weight for member in ordered}) == 1 else _arcs_of_unequals
@@ -132,7 +132,7 @@ def position_of(key: bytes) -> int:
     return xxh3_64_intdigest(key)
 
 
-def _ensure_fit(members: Sequence[Member]) -> None:
+def _validate_members(members: Sequence[Member]) -> None:
     if not members:
         raise ValueError("a ring has members")
     for one, other in pairwise(members):

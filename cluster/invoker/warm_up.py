@@ -45,7 +45,7 @@ class WarmUp:
         self._indexes = indexes
         self._invoker = invoker
 
-    async def hottest(self, is_wanted: Callable[[CheckRequest], bool], most: int) -> list[CheckRequest]:
+    async def hottest(self, is_wanted: Callable[[CheckRequest], bool], limit: int) -> list[CheckRequest]:
         """Return the wanted questions with the most cache hits, each as a request of its own.
 
         Ties go to the most recently used. Replayed responses don't count as hits. But only a hit is ever replayed, so
@@ -61,7 +61,7 @@ class WarmUp:
                     found.append((entry.hits, request))
             if number % _KEYS_PER_TURN == 0:
                 await give_way()
-        hottest = [request for _, request in nlargest(most, found, key=itemgetter(0))]
+        hottest = [request for _, request in nlargest(limit, found, key=itemgetter(0))]
         self.given += len(hottest)
         return hottest
 

@@ -183,7 +183,7 @@ class MemberTable:
         node.timeouts = 0
         node.refusal = ""
         self._answered_at_s = now_s
-        objection = self._objection(info)
+        objection = self._refusal_reason(info)
         differed_at_s = node.differs_since_s
         node.differs_since_s = None
         if not objection:
@@ -202,7 +202,7 @@ class MemberTable:
         elif reason := _other_database(info.database, self._me.database):
             node.differs_since_s = now_s if differed_at_s is None else differed_at_s
             # Nodes notice a failover one after the other, so a member is removed only if the difference lasts.
-            node.keep_apart(reason, now_s, is_confirmed=now_s >= node.differs_since_s + _OTHER_DATABASE_S)
+            node.refuse_for_database(reason, now_s, is_confirmed=now_s >= node.differs_since_s + _OTHER_DATABASE_S)
         elif info.state is NodeState.JOINING:
             node.leave(now_s)
             node.probe_by(now_s + _JOINING_S)
@@ -300,7 +300,7 @@ class MemberTable:
         node.was_probed = True
         return node, probed_at_s
 
-    def _objection(self, info: NodeInfo) -> str:
+    def _refusal_reason(self, info: NodeInfo) -> str:
         """Return why a node cannot be a member of this cluster; empty if it can."""
         me = self._me
         if info.cluster != me.cluster:
@@ -445,7 +445,7 @@ class _NodeRecord:
         """Schedule a probe for this time, unless an earlier one is scheduled."""
         self.probe_at_s = at_s if self.probe_at_s is None else min(at_s, self.probe_at_s)
 
-    def keep_apart(self, reason: str, now_s: float, *, is_confirmed: bool) -> None:
+    def refuse_for_database(self, reason: str, now_s: float, *, is_confirmed: bool) -> None:
         """Refuse it for its database; a member stays until that is confirmed."""
         if self.member is None or is_confirmed:
             self.leave(now_s)

@@ -119,7 +119,7 @@ class MemberTracker:
                 await self._publish(actions.members)
                 self._log_refusals()
                 self._wake_waiters()
-                await self._event_or(actions.wake_at_s)
+                await self._wait_for_event(actions.wake_at_s)
 
     async def settled(self) -> None:
         """Wait until all listed nodes have been probed, and the ring includes those that serve.
@@ -246,7 +246,7 @@ class MemberTracker:
         self._advanced.set()
         self._advanced = asyncio.Event()
 
-    async def _event_or(self, wake_at_s: float | None) -> None:
+    async def _wait_for_event(self, wake_at_s: float | None) -> None:
         """Wait for the next event, but at most until ``wake_at_s``."""
         try:
             async with asyncio.timeout_at(wake_at_s):

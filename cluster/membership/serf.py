@@ -157,7 +157,7 @@ class SerfMembership:
             await rpc.tag(tags)
             for rounds in count():
                 await self._join()
-                await rpc.stay(_BACKOFF.pause_s(rounds))
+                await rpc.sleep(_BACKOFF.pause_s(rounds))
                 found = await _own_tags(rpc, own_name)
                 if not tags.items() <= found.items():
                     log.warning("our tags were changed by others", engine=self._settings.shown, found=found)

@@ -61,7 +61,7 @@ async def connected(host: str, port: int, *, auth: str, reply_s: float) -> Async
             await rpc.ask("auth", {"AuthKey": auth})
         yield rpc
     finally:
-        rpc.lose("closed")
+        rpc.disconnect("closed")
 
 
 class SerfRpc(asyncio.Protocol):
@@ -76,7 +76,7 @@ class SerfRpc(asyncio.Protocol):
         self._unpacker = msgpack.Unpacker(max_buffer_size=_MAX_REPLY_BYTES, unicode_errors="surrogateescape")
         self._sequence = 0
         self._waiting: dict[int, tuple[str, asyncio.Future[Value]]] = {}
-        self._headed: int | None = None  # the number of the last header, whose body may come next
+        self._last_header: int | None = None  # the number of the last header, whose body may come next
         self._subscription: int | None = None  # the number of the request for events
         self._has_event = asyncio.Event()
         self._is_lost = asyncio.Event()
@@ -131,7 +131,7 @@ class SerfRpc(asyncio.Protocol):
             self._has_event.clear()
         self._ensure_open()
 
-    async def stay(self, for_s: float) -> None:
+    async def sleep(self, for_s: float) -> None:
         """Sleep for ``for_s``, but raise Unavailable as soon as the connection is lost."""
         await _is_set(self._is_lost, for_s)
         self._ensure_open()
@@ -158,7 +158,7 @@ class SerfRpc(asyncio.Protocol):
         finally:
             self._waiting.pop(number, None)
 
-    def lose(self, reason: str) -> None:
+    def disconnect(self, reason: str) -> None:
         """Close the connection, and fail the calls in progress with Unavailable and this reason."""
         if self._loss is not None:
             return
@@ -177,7 +177,7 @@ class SerfRpc(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """See ``asyncio.Protocol``."""
-        self.lose(f"the connection was lost: {exc}" if exc else "the agent closed the connection")
+        self.disconnect(f"the connection was lost: {exc}" if exc else "the agent closed the connection")
 
     def data_received(self, data: bytes) -> None:
         """See ``asyncio.Protocol``."""
@@ -186,7 +186,7 @@ class SerfRpc(asyncio.Protocol):
             for value in self._unpacker:
                 self._take(value)
         except (msgpack.UnpackException, KeyError, TypeError, ValueError) as error:
-            self.lose(f"this is no serf agent: {error!r}")
+            self.disconnect(f"this is no serf agent: {error!r}")
 
     def _ensure_open(self) -> asyncio.Transport:
         if self._loss is not None or self._transport is None:
@@ -198,13 +198,13 @@ class SerfRpc(asyncio.Protocol):
             raise TypeError(f"it sent {value!r:.60}")
         if value.keys() == {"Seq", "Error"}:
             self._take_header(int(value["Seq"]), str(value["Error"]))
-        elif self._headed is None:
+        elif self._last_header is None:
             raise ValueError("a body without a header")
         else:
-            self._take_body(self._headed, value)
+            self._take_body(self._last_header, value)
 
     def _take_header(self, number: int, error: str) -> None:
-        self._headed = number
+        self._last_header = number
         command, reply = self._waiting.get(number, ("", None))
         if reply is None or reply.done():
             return
@@ -214,7 +214,7 @@ class SerfRpc(asyncio.Protocol):
             reply.set_result({})
 
     def _take_body(self, number: int, body: Value) -> None:
-        self._headed = None
+        self._last_header = None
         if number == self._subscription:
             self._has_event.set()
         elif number in self._waiting and not self._waiting[number][1].done():

@@ -59,14 +59,14 @@ class BreakerState(Enum):
 class Breaker:
     """The circuit breaker of one peer.
 
-    Report the outcome of each call that ``admit`` lets through, with ``answered``, ``failed`` or ``left``.
+    Report the outcome of each call that ``admit`` lets through, with ``answered``, ``failed`` or ``release``.
     """
 
     def __init__(self, settings: BreakerSettings) -> None:
         self._settings = settings
         self._strikes = 0.0
         self._attempts = 0
-        self._is_tried = False
+        self._has_trial_call = False
         self.state = BreakerState.CLOSED
 
     def __repr__(self) -> str:
@@ -79,8 +79,8 @@ class Breaker:
 
     def admit(self) -> bool:
         """Return whether a call may be sent now; while HALF_OPEN, that call becomes the trial."""
-        if self.state is BreakerState.HALF_OPEN and not self._is_tried:
-            self._is_tried = True
+        if self.state is BreakerState.HALF_OPEN and not self._has_trial_call:
+            self._has_trial_call = True
             return True
         return self.state is BreakerState.CLOSED
 
@@ -98,23 +98,23 @@ class Breaker:
         """
         if self.state is BreakerState.OPEN:
             return False
-        self._is_tried = False
+        self._has_trial_call = False
         self._strikes += 1
         opens = silent_s >= self._settings.silence_s or self._strikes >= self._settings.strikes
         if opens:
             self.broke()
         return opens
 
-    def left(self) -> None:
+    def release(self) -> None:
         """Record a call whose end says nothing about the peer's health, such as a cancelled one."""
-        self._is_tried = False
+        self._has_trial_call = False
 
     def broke(self) -> None:
         """Open the breaker, because the stream broke, could not be opened, or was abandoned."""
         self.state = BreakerState.OPEN
         self._attempts += 1
         self._strikes = 0.0
-        self._is_tried = False
+        self._has_trial_call = False
 
     def reopened(self) -> None:
         """Record that the stream is open, which moves an OPEN breaker to HALF_OPEN."""

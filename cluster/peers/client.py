@@ -49,7 +49,7 @@ class PeerClient:
 
         It uses a new connection, so success also proves that the node accepts connections.
         """
-        async with self._in_time(address), self._call(address, CARD, b"") as (call, peer):
+        async with self._timeout(address), self._call(address, CARD, b"") as (call, peer):
             response = await _only_message(call, address)
         try:
             info = node_info_from_proto(pb.CardResponse.FromString(response))
@@ -65,14 +65,14 @@ class PeerClient:
         Args:
             extra_s: Added to the timeout of the handshake.
         """
-        async with self._in_time(address, extra_s), self._call(address, method, message) as (call, _):
+        async with self._timeout(address, extra_s), self._call(address, method, message) as (call, _):
             return await _only_message(call, address)
 
     async def fetch_hot_entries(self, address: str, me: Member, most: int) -> HotEntries:
         """Return a peer's busy tenants and hottest questions that this node will own."""
         wanted = pb.WarmRequest(address=me.address, zone=me.zone, weight=me.weight, most=most)
         found = HotEntries([], [])
-        async with self._in_time(address, _WARM_S), self._call(address, WARM, wanted.SerializeToString()) as (call, _):
+        async with self._timeout(address, _WARM_S), self._call(address, WARM, wanted.SerializeToString()) as (call, _):
             while (raw := await call.next()) is not None:
                 try:
                     part = pb.WarmAnswers.FromString(raw)
@@ -98,7 +98,7 @@ class PeerClient:
         nonce = self._handshake.nonce(secrets.token_hex(16), method=method, callee=address)
         try:
             async with self._client.call(address, method, self._handshake.request_metadata(nonce), message) as call:
-                async with self._in_time(address):
+                async with self._timeout(address):
                     peer = self._checked(address, await call.opened(), nonce)
                 yield call, peer
         except StatusError as error:
@@ -111,7 +111,7 @@ class PeerClient:
             raise PeerRefused(f"{address} is none of our peers: {refusal}") from refusal
 
     @asynccontextmanager
-    async def _in_time(self, address: str, extra_s: float = 0.0) -> AsyncIterator[None]:
+    async def _timeout(self, address: str, extra_s: float = 0.0) -> AsyncIterator[None]:
         within_s = self._settings.connecting_s + extra_s
         try:
             async with asyncio.timeout(within_s):

@@ -199,8 +199,8 @@ class UsedProofs:
     Give it only proofs that have passed ``Handshake.verify_caller``.
     """
 
-    def __init__(self, most: int = _MAX_PROOFS) -> None:
-        self._most = most
+    def __init__(self, limit: int = _MAX_PROOFS) -> None:
+        self._limit = limit
         self._known: set[str] = set()
         self._oldest_first: deque[str] = deque()
 
@@ -209,7 +209,7 @@ class UsedProofs:
         proof = received.get(_PROOF, "")
         if proof in self._known:
             raise PeerRefused(f"{received.get(_ADDRESS, '')} opens a call with a nonce that was used before")
-        if len(self._oldest_first) == self._most:
+        if len(self._oldest_first) == self._limit:
             self._known.remove(self._oldest_first.popleft())
         self._known.add(proof)
         self._oldest_first.append(proof)

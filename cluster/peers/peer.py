@@ -138,7 +138,7 @@ class Peer:
             self._stream.ask(ask)
         except NoAnswer:
             # The call may have been the half-open breaker's trial, whose place must be freed.
-            self._breaker.left()
+            self._breaker.release()
             raise
         self._asked += 1
 
@@ -148,8 +148,8 @@ class Peer:
             stream.give_up(ask)
             self._given_up += 1
             self.durations_s.observe(self._clock() - ask.began_s)
-            if self._counts(stream):
-                self._breaker.left()
+            if self._is_current(stream):
+                self._breaker.release()
 
     def announce_leave(self) -> None:
         """Tell the peer that this node leaves, if it is connected."""
@@ -158,7 +158,7 @@ class Peer:
 
     def end(self) -> None:
         """End all waiting calls without an answer; ``run`` must have been cancelled."""
-        self._release(f"{self._address} is asked no longer")
+        self._end_stream(f"{self._address} is asked no longer")
 
     async def run(self) -> None:
         """Open the stream when it is needed, and again when it breaks or is old, until cancelled."""
@@ -216,18 +216,18 @@ class Peer:
         self._failed += 1
         # A peer that is busy or about to leave still refuses at once, so that does not count against it.
         has_failed = ask.cause == pb.AnswerDetails.CAUSE_FAILURE and not stream.is_leaving
-        if not self._counts(stream):
+        if not self._is_current(stream):
             return
         if ask.cause == pb.AnswerDetails.CAUSE_OVERLOAD:
             self._was_slow(ask.failure)
         # A very short timeout counts only if the peer is silent too; see _MIN_TIMEOUT_S.
         had_time = ask.timeout_s >= _MIN_TIMEOUT_S or stream.silent_s >= self._settings.breaker.silence_s
         if not (has_failed or (ask.is_late and had_time)):
-            self._breaker.left()
+            self._breaker.release()
         elif self._breaker.failed(silent_s=stream.silent_s):
-            self._break_off(f"{self._address} fails: {ask.failure}")
+            self._abandon_stream(f"{self._address} fails: {ask.failure}")
 
-    def _counts(self, stream: PeerStream) -> bool:
+    def _is_current(self, stream: PeerStream) -> bool:
         """Return whether a stream is the current one, whose calls count for the breaker.
 
         Many calls time out at one moment. The first abandons the stream, and the others must not count as failures of
@@ -235,27 +235,27 @@ class Peer:
         """
         return stream is self._stream
 
-    def _break_off(self, reason: str) -> None:
+    def _abandon_stream(self, reason: str) -> None:
         """Abandon the stream: its calls end without an answer, and the peer stops working on them."""
-        self._release(reason)
+        self._end_stream(reason)
         if self._attempt is not None:
             self._attempt.cancel()
-        self._note(reason)
+        self._log_trouble(reason)
         self._on_suspect(self._address)
 
     def _broke(self, stream: PeerStream, reason: str, *, is_refused: bool = False) -> None:
         """Record that a stream broke or could not be opened."""
-        if not self._counts(stream):
+        if not self._is_current(stream):
             return
         self._is_refused = is_refused
-        was_doubted = self._breaker.state is BreakerState.OPEN
+        was_breaker_open = self._breaker.state is BreakerState.OPEN
         self._breaker.broke()
-        self._note(reason)
+        self._log_trouble(reason)
         # Report the peer once, and not after every failed reconnect.
-        if not was_doubted:
+        if not was_breaker_open:
             self._on_suspect(self._address)
 
-    def _release(self, reason: str) -> None:
+    def _end_stream(self, reason: str) -> None:
         if (stream := self._stream) is not None:
             self._stream = None
             self._protocol = 0
@@ -279,7 +279,7 @@ class Peer:
             self._broke(stream, f"the stream to {self._address} failed")
         finally:
             stream.end(self._trouble or f"{self._address} has left")
-            if self._counts(stream):
+            if self._is_current(stream):
                 self._stream = None
                 self._protocol = 0
 
@@ -296,7 +296,7 @@ class Peer:
 
         If the peer has announced its leave, no new stream is opened until the next call.
         """
-        if stream.is_leaving and self._counts(stream):
+        if stream.is_leaving and self._is_current(stream):
             self._is_wanted.clear()
         else:
             self._broke(stream, f"{self._address} has ended the stream")
@@ -305,7 +305,7 @@ class Peer:
         log.info("a peer leaves", peer=self._address)
         self._on_leave(self._address)
 
-    def _note(self, trouble: str) -> None:
+    def _log_trouble(self, trouble: str) -> None:
         """Log why the stream has failed, once for each reason."""
         if trouble != self._trouble:
             log.warning("a peer cannot be asked", peer=self._address, reason=trouble)

@@ -136,7 +136,7 @@ class PeerRequestHandler:
             self._on_leave()
         # Without frames, the peer could not tell a slow call from a stalled node.
         if running and self._keep_alive is None:
-            self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._show_life)
+            self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
 
     def _reply(self, ask_id: int, response: bytes, details: pb.AnswerDetails | None) -> None:
         size_bytes = len(response) if details is None else len(response) + details.ByteSize()
@@ -155,13 +155,13 @@ class PeerRequestHandler:
         if not self._is_writing_soon:
             self._write_soon()
 
-    def _show_life(self) -> None:
+    def _send_keep_alive(self) -> None:
         """Send a keep-alive frame, and repeat that while calls are running."""
         self._keep_alive = None
         if self._running:
             self._owes_frame = True
             self._write_soon()
-            self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._show_life)
+            self._keep_alive = self._loop.call_later(KEEP_ALIVE_S, self._send_keep_alive)
 
     def _write_soon(self) -> None:
         if not self._is_writing_soon:

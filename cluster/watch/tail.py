@@ -104,7 +104,7 @@ class Tail(Generic[T]):
         if self._failure is not None:
             raise self._failure.with_traceback(None)  # many tasks raise it, and each would add its frames
 
-    async def news(self) -> None:
+    async def wait_for_entry(self) -> None:
         """Wait for the next entry, or raise the error that ended the tail."""
         waiter = asyncio.get_running_loop().create_future()
         self._waiting.add(waiter)
@@ -209,7 +209,7 @@ class ChangeCursor(Generic[T]):
             self._tail.ensure_running()
             if not self._read_ahead and self._is_in_tail():
                 item = self._take_from_tail()
-                if item is None and not await self._has_news(patience_s):
+                if item is None and not await self._wait_for_tail(patience_s):
                     return None
             else:
                 item = await self._read_from_store()
@@ -231,11 +231,11 @@ class ChangeCursor(Generic[T]):
                 return entry.item
         return None
 
-    async def _has_news(self, patience_s: float) -> bool:
+    async def _wait_for_tail(self, patience_s: float) -> bool:
         """Wait for a new entry, and return whether there is one."""
         try:
             async with asyncio.timeout(patience_s):
-                await self._tail.news()
+                await self._tail.wait_for_entry()
         except TimeoutError:
             # An entry arrived in the same turn of the loop as the timeout. Moving to the position would skip it.
             if self._number < self._tail.end:

@@ -143,7 +143,7 @@ class GapReader:
                 await self._give_up(loaded, unread)
                 return _GapRows(None)
             loaded.narrow(unread, [*filter(loaded.follows, counts)])
-            await self._hand_on(loaded)
+            await self._move_ready_pages(loaded)
             unread.is_known.set()
             # A check reads one entity of the largest type, but walks many of the others, such as folders and groups.
             awaited = sorted(loaded.types_of(unread) or (), key=counts.__getitem__)
@@ -195,9 +195,9 @@ class GapReader:
         self, loaded: LoadedTenant, unread: UnreadGap, pages: _Pages, types: Collection[str] | None = None
     ) -> None:
         loaded.fill(unread, pages, types)
-        await self._hand_on(loaded)
+        await self._move_ready_pages(loaded)
 
-    async def _hand_on(self, loaded: LoadedTenant) -> None:
+    async def _move_ready_pages(self, loaded: LoadedTenant) -> None:
         """Move the pages that are ready into the journals, yielding in between."""
         while self._budget.update(loaded) and loaded.take_unread(_PAGES_PER_TURN):
             await give_way()

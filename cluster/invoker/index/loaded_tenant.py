@@ -340,7 +340,7 @@ class LoadedTenant:
             if self.unread is None or change is None:
                 return False
             if (page := self.unread.take(change)) is not None:
-                self.unread.note_moved(self._hand_on(page, change), change.step)
+                self.unread.note_moved(self._distribute(page, change), change.step)
             elif not self.unread.changes:
                 self.unread = None
         return True
@@ -383,7 +383,7 @@ class LoadedTenant:
         unread.note_moved(types - waiting, self.step)
         return changes.of_types((types - waiting).__contains__)
 
-    def _hand_on(self, page: VersionPage, change: HeldChange) -> Set[str]:
+    def _distribute(self, page: VersionPage, change: HeldChange) -> Set[str]:
         """Give each part its rows of a page, unless its scan has them already.
 
         Returns:

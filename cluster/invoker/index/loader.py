@@ -162,7 +162,7 @@ class Loader:
             if self._has_room_for_one(loaded):
                 # Keep the estimates, so that the types that still don't fit are not scanned again.
                 types.update(loaded.missing)
-            elif not self._is_in_its_own_way(loaded):
+            elif not self._reload_may_make_room(loaded):
                 return loaded
             # A shared part cannot take back a type that it has excluded, so start over with a new one.
             budget.drop(loaded)
@@ -174,7 +174,7 @@ class Loader:
             # Records take much more memory than packed rows, so a large tenant has only its smallest types in them.
             shared_rows = loaded_tenant.SHARED_SHARE * loaded_tenant.MIN_PACKED_ROWS
             shared_bytes = min(room_bytes, shared_rows * RECORDS.min_bytes)
-        missing = _beyond(types, shared_bytes)
+        missing = _types_left_out(types, shared_bytes)
         missing_rows = sum(each.rows for each in missing.values())
         loaded = LoadedTenant(head, rows - missing_rows, missing, chores=self._chores, now=self._heads.now())
         holds_some = form is PACKED or len(missing) < len(types)
@@ -223,7 +223,7 @@ class Loader:
         except AuthzError as error:
             self._end(attempt, None, error)
             return
-        if loaded in self._budget and self._is_in_its_own_way(loaded):
+        if loaded in self._budget and self._reload_may_make_room(loaded):
             # Start over at once. The tenant stays in ``wanted``, so it counts as loading throughout.
             self._budget.drop(loaded)
             self.loading.add(name, partial(self._load_shared, name))
@@ -238,7 +238,7 @@ class Loader:
         min_bytes = min((missing.min_bytes(loaded.form) for missing in loaded.missing.values()), default=0)
         return min_bytes <= self._budget.room_bytes(loaded.head.name, min_bytes, is_lasting=True)
 
-    def _is_in_its_own_way(self, loaded: LoadedTenant) -> bool:
+    def _reload_may_make_room(self, loaded: LoadedTenant) -> bool:
         """Return whether a missing type may fit if the tenant were reloaded."""
         budget = self._budget
         # A reload sends the tenant's checks to the database for a while, so it must be rare.
@@ -333,7 +333,7 @@ class Loader:
         self._on_change(loaded)
 
 
-def _beyond(types: Mapping[str, MissingType], room_bytes: float) -> dict[str, MissingType]:
+def _types_left_out(types: Mapping[str, MissingType], room_bytes: float) -> dict[str, MissingType]:
     """Return the types that don't fit into the room as records, if the smallest are loaded first."""
     left = {}
     for entity_type, each in sorted(types.items(), key=lambda item: item[1].rows):

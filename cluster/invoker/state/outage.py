@@ -62,23 +62,25 @@ class WriterOutage:
                 return None if self.is_lost else await read()
         except (TimeoutError, Unavailable) as error:
             # A TimeoutError has no message.
-            self._lose(str(error) or f"the newest state could not be read within {patience_s:.2g} s")
+            self._mark_lost(str(error) or f"the newest state could not be read within {patience_s:.2g} s")
             return None
 
-    async def probe(self, read: Callable[[], Awaitable[object]], look: Callable[[], Awaitable[None]] | None) -> None:
+    async def probe(
+        self, read: Callable[[], Awaitable[object]], refresh_replica: Callable[[], Awaitable[None]] | None
+    ) -> None:
         """Retry head reads whenever the writer is lost, until cancelled.
 
         Args:
             read: Reads the head, and calls ``record_read`` if that succeeds.
-            look: Updates what the replica is known to show, if there is a replica.
+            refresh_replica: Updates what the replica is known to show, if there is a replica.
         """
         timeout_s = _PROBE_TIMEOUT_S
         while await self._lost.wait():
             # Stale answers can use the replica only at heads that it is known to show, and it may still catch up.
             with suppress(AuthzError, TimeoutError):
                 async with asyncio.timeout(_PROBE_TIMEOUT_S):
-                    if look is not None:
-                        await look()
+                    if refresh_replica is not None:
+                        await refresh_replica()
             await asyncio.sleep(_PROBE_PAUSE_S)
             with suppress(AuthzError, TimeoutError):
                 async with asyncio.timeout(timeout_s + self._slowness_s) as probe:
@@ -98,7 +100,7 @@ class WriterOutage:
             return await work()
         task = asyncio.current_task()
         try:
-            # A timeout without a deadline serves as a cancel scope: ``_lose`` sets the deadline to now.
+            # A timeout without a deadline serves as a cancel scope: ``_mark_lost`` sets the deadline to now.
             async with asyncio.timeout(None) as scope:
                 self._in_progress[task] = scope
                 try:
@@ -126,7 +128,7 @@ class WriterOutage:
             self._lost.clear()
             log.info("the writer can be reached again, answers are exact")
 
-    def _lose(self, reason: str) -> None:
+    def _mark_lost(self, reason: str) -> None:
         """Mark the writer as lost, and cancel the work that may be waiting for it."""
         if self.is_lost:
             return

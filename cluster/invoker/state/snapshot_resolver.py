@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from ringward.cluster.invoker.state.head_tracker import HeadReading, HeadTracker, TenantHead
 from ringward.cluster.invoker.state.state import (
-    OF_ROWS,
+    ROW_USES,
     BatchHead,
     Known,
     Missing,
@@ -25,7 +25,7 @@ from ringward.cluster.invoker.state.state import (
     no_schema,
     offer_for,
     replica_age_s,
-    retry_of,
+    request_to_retry,
     skips_writer,
 )
 from ringward.engine.plan import Plan
@@ -154,7 +154,7 @@ class SnapshotResolver:
     async def run(self, wanted: StateRequest, work: RowWork[T], arrived: float | None = None, first: First = None) -> T:
         """Run work at the request's state, and return its result.
 
-        The work must have no side effects. It runs again if ``retry_of`` says so, or if the writer is lost meanwhile.
+        The work must have no side effects. It runs again if ``request_to_retry`` says so, or if the writer is lost meanwhile.
 
         Args:
             arrived: When the call arrived. A head whose read began later is fresh. None if no head read so far counts
@@ -170,7 +170,7 @@ class SnapshotResolver:
             arrived = heads.now()
             await heads.read_unless_lost([wanted.tenant])
             first = first if first and first.state.database == heads.database else None
-        can_lose_writer = wanted.outlasts_writer
+        can_lose_writer = wanted.has_outage_fallback
         # The writer was lost after the state was chosen. Choose again, or the work would wait for the writer.
         if first and is_overtaken_by_outage(wanted, first.state, is_writer_lost=outage.is_lost):
             first = arrived = None
@@ -182,7 +182,7 @@ class SnapshotResolver:
             # A retry must not reuse the first attempt's head: the writer may have been lost since.
             arrived = None
             first = None
-            # If choosing fails, ``retry_of`` must not see the state of an earlier attempt.
+            # If choosing fails, ``request_to_retry`` must not see the state of an earlier attempt.
             state = None
             state, tenant = (resolved.state, resolved.tenant) if resolved else await self._choose(wanted, since)
             # The store reads this context variable to decide whether it may wait for the writer.
@@ -194,7 +194,7 @@ class SnapshotResolver:
                 # Interrupt only calls that have a fallback. The others can do nothing but wait for the writer.
                 return await (outage.retry_on_outage(attempt) if can_lose_writer else attempt())
             except AuthzError as error:
-                if (again := retry_of(wanted, state, error, is_writer_lost=is_writer_lost())) is None:
+                if (again := request_to_retry(wanted, state, error, is_writer_lost=is_writer_lost())) is None:
                     raise
                 wanted = again
 
@@ -275,7 +275,7 @@ class SnapshotResolver:
         This is for calls that memory cannot answer at the tenant's head.
         """
         # Without the writer a gap cannot be read, but memory still has the state before it.
-        reading = self.before_gap(tenant) if self.heads.outage.is_lost and wanted.use not in OF_ROWS else None
+        reading = self.before_gap(tenant) if self.heads.outage.is_lost and wanted.use not in ROW_USES else None
         if reading is not None and tenant.accepts(reading, age_s, self.heads.now()):
             return reading
         return self.heads.shown_by_replica(tenant, age_s)

@@ -42,8 +42,8 @@ class TokenKind(Enum):
     VALID = auto()
 
 
-OF_ROWS = (TokenUse.ROWS, TokenUse.CURRENT_ROWS)
-_OF_PAST = (TokenUse.PAST, TokenUse.ROWS)
+ROW_USES = (TokenUse.ROWS, TokenUse.CURRENT_ROWS)
+_PAST_USES = (TokenUse.PAST, TokenUse.ROWS)
 
 
 class PeerTerms(NamedTuple):
@@ -68,8 +68,8 @@ class StateRequest:
 
     Attributes:
         terms: Set if another node has forwarded the call.
-        is_token_expired: Set by ``retry_of`` when a read finds the token's snapshot gone, so that the head is used.
-        is_retry: Set by ``retry_of`` when it repeats the call as an exact one, which happens only once.
+        is_token_expired: Set by ``request_to_retry`` when a read finds the token's snapshot gone, so that the head is used.
+        is_retry: Set by ``request_to_retry`` when it repeats the call as an exact one, which happens only once.
     """
 
     tenant: str
@@ -87,7 +87,7 @@ class StateRequest:
         return bool(self.terms and self.terms.schema_version)
 
     @property
-    def outlasts_writer(self) -> bool:
+    def has_outage_fallback(self) -> bool:
         """Whether the call has a fallback if the writer is lost: an older head, or the called node."""
         return bool(self.bound.outage_s or self.terms)
 
@@ -205,7 +205,7 @@ def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -
         chosen = _for_token(wanted, known, advances=advances)
     else:
         chosen = _at_head(wanted, known, is_token_replaced=wanted.is_token_expired)
-    if not isinstance(chosen, State) or chosen.schema_version or wanted.use in OF_ROWS:
+    if not isinstance(chosen, State) or chosen.schema_version or wanted.use in ROW_USES:
         return chosen
     # The request needs a schema, and none is known. Only a fresh head proves that the tenant has none.
     if known.is_fresh:
@@ -213,7 +213,9 @@ def choose_state(wanted: StateRequest, known: Known, *, advances_tokens: bool) -
     return _missing_head(wanted, known)
 
 
-def retry_of(wanted: StateRequest, state: State | None, error: AuthzError, is_writer_lost: bool) -> StateRequest | None:
+def request_to_retry(
+    wanted: StateRequest, state: State | None, error: AuthzError, is_writer_lost: bool
+) -> StateRequest | None:
     """Return the request to retry after a failed read, as when the tenant was deleted meanwhile; None to give up."""
     is_expired = isinstance(error, SnapshotExpired)
     # An owner must not choose another state. The called node gets the error, and takes over.
@@ -233,7 +235,7 @@ def retry_of(wanted: StateRequest, state: State | None, error: AuthzError, is_wr
 
 def is_overtaken_by_outage(wanted: StateRequest, state: State, *, is_writer_lost: bool) -> bool:
     """Return whether a state must be chosen again, because the writer was lost after it was chosen."""
-    return wanted.outlasts_writer and is_writer_lost and not state.is_writer_lost
+    return wanted.has_outage_fallback and is_writer_lost and not state.is_writer_lost
 
 
 def skips_writer(wanted: StateRequest, known: Known) -> bool:
@@ -249,7 +251,7 @@ def replica_age_s(
     Returns 0 if the call needs the newest head, or reads no rows from the store.
     """
     limit_s = wanted.bound.limit_s(is_writer_lost)
-    return limit_s if limit_s and (wanted.use in OF_ROWS or not is_in_memory(tenant)) else 0.0
+    return limit_s if limit_s and (wanted.use in ROW_USES or not is_in_memory(tenant)) else 0.0
 
 
 def no_schema(tenant: str) -> NotFound:
@@ -342,7 +344,7 @@ def _at_head(wanted: StateRequest, known: Known, *, is_token_replaced: bool = Fa
     snapshot = tenant.reading.head.snapshot
     if tenant.is_due:
         # Stored rows and the history show a start or an end only once it is applied.
-        if wanted.use in (TokenUse.PAST, *OF_ROWS):
+        if wanted.use in (TokenUse.PAST, *ROW_USES):
             return Missing.ALL_TRANSITIONS
         if not known.has_waited:
             return Missing.TRANSITION
@@ -365,7 +367,7 @@ def _for_token(wanted: StateRequest, known: Known, *, advances: bool) -> State |
     if kind is TokenKind.UNCONFIRMED:
         return _without_head(wanted, known, token, advances=advances)
     # Applications that moved from Permify still send its tokens. A read of rows ignores them, as checks do.
-    is_permify_read = use in OF_ROWS and kind is TokenKind.FOREIGN and is_of_permify(wanted.snap_token)
+    is_permify_read = use in ROW_USES and kind is TokenKind.FOREIGN and is_of_permify(wanted.snap_token)
     if advances or use is TokenUse.QUESTION or kind is TokenKind.OUTDATED or is_permify_read:
         return _at_head(wanted, known, is_token_replaced=kind is not TokenKind.VALID)
     # The remaining calls need the token's own data, so the head is no substitute.
@@ -404,7 +406,7 @@ def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Sn
     if advances:
         return token, TokenKind.VALID
     # A token must not keep a grant alive that has ended since (docs/adr/0020).
-    if tenant.has_times and wanted.use not in _OF_PAST and (token.time or tenant.is_due or tenant.is_outdated(token)):
+    if tenant.has_times and wanted.use not in _PAST_USES and (token.time or tenant.is_due or tenant.is_outdated(token)):
         return token, TokenKind.OUTDATED
     return token, TokenKind.EXPIRED if tenant.expiry_of(token) else TokenKind.VALID
 
@@ -422,7 +424,7 @@ def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advanc
     version = wanted.schema_version
     age_s = None
     # A read of rows needs no schema, and so no head.
-    if use not in OF_ROWS:
+    if use not in ROW_USES:
         if known.is_writer_lost and tenant and tenant.is_within(wanted.bound.outage_s, known.now):
             # During an outage, a head within the bound supplies the schema version. It also serves a token that means
             # "at least as new", if it includes that token.
@@ -435,7 +437,7 @@ def _without_head(wanted: StateRequest, known: Known, token: Snapshot, *, advanc
             # tries one first, since index and cache serve only confirmed tokens.
             return _missing_head(wanted, known)
     state = State(None, token, version, age_s=age_s, is_writer_lost=skips_writer(wanted, known), is_at_token=True)
-    return state if use in _OF_PAST else _unless_timed(wanted, known, state)
+    return state if use in _PAST_USES else _unless_timed(wanted, known, state)
 
 
 def _unless_timed(wanted: StateRequest, known: Known, state: State) -> State | Missing:

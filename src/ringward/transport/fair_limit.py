@@ -10,7 +10,7 @@ from ringward.model.errors import LimitExceeded
 
 
 class FairLimit:
-    """A limit of ``most`` open streams, shared among connections.
+    """A limit of ``limit`` open streams, shared among connections.
 
     Once it is reached, only connections with less than an equal share may open another. So there are never more than
     twice as many.
@@ -19,22 +19,22 @@ class FairLimit:
         what: The name of the streams in error messages.
     """
 
-    def __init__(self, most: int, what: str) -> None:
-        self._most = most
+    def __init__(self, limit: int, what: str) -> None:
+        self._limit = limit
         self._what = what
         self._open = 0
         self._by_connection: Counter[str] = Counter()
 
     def __repr__(self) -> str:
-        return f"<FairLimit {self._open} of {self._most} {self._what}>"
+        return f"<FairLimit {self._open} of {self._limit} {self._what}>"
 
     @contextmanager
     def place(self, connection: str) -> Iterator[None]:
         """Count a stream of a connection while the context lasts, or raise LimitExceeded."""
         own = self._by_connection[connection]
         connections = len(self._by_connection) + (own == 0)
-        is_full = self._open >= self._most
-        has_its_share = own * connections >= self._most
+        is_full = self._open >= self._limit
+        has_its_share = own * connections >= self._limit
         if is_full and has_its_share:
             text = f"there are {self._open} {self._what}, and this connection has its share, please retry later"
             raise LimitExceeded(text, retry_after_s=1)

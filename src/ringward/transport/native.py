@@ -89,16 +89,18 @@ class NativeTransport:
         self._replies: list[tuple[native.Call, bytes]] = []
         self._methods: list[_Served] = []
         self._batched: dict[int, BatchHandler] = {}
-        self._unbegun: dict[int, tuple[native.Call, bytes]] = {}
-        self._unbegun_by_tenant: OrderedDict[bytes, deque[int]] = OrderedDict()
+        self._queued: dict[int, tuple[native.Call, bytes]] = {}
+        self._queued_by_tenant: OrderedDict[bytes, deque[int]] = OrderedDict()
         self._served: dict[int, NativeCall] = {}
         self.taskless: dict[int, TasklessCall] = {}
         self.groups: set[CallGroup] = set()
-        self._made: dict[int, NativeClientCall] = {}
+        self._outgoing: dict[int, NativeClientCall] = {}
         self._listeners: dict[int, NativeListener] = {}
 
     def __repr__(self) -> str:
-        return f"<NativeTransport {len(self._listeners)} listeners {len(self._served)} served {len(self._made)} made>"
+        return (
+            f"<NativeTransport {len(self._listeners)} listeners {len(self._served)} served {len(self._outgoing)} made>"
+        )
 
     def listener(self, methods: Sequence[Method], bounds: TransportLimits) -> NativeListener:
         """See ``Transport``."""
@@ -138,7 +140,7 @@ class NativeTransport:
         Raises ValueError for invalid metadata. Other failures end the call.
         """
         made = NativeClientCall(channel.call(method, metadata))
-        self._made[made.native.id] = made
+        self._outgoing[made.native.id] = made
         if message is not None:
             made.native.send(message)
             made.native.finish()
@@ -159,8 +161,8 @@ class NativeTransport:
         asyncio.get_running_loop().remove_reader(self._native.fileno())
         await asyncio.to_thread(self._native.close)
         self._drain()
-        while self._made:
-            _, made = self._made.popitem()
+        while self._outgoing:
+            _, made = self._outgoing.popitem()
             made.end((StatusCode.CANCELLED.value[0], "the transport has ended"))
 
     def start(self, call: native.Call, message: bytes | None) -> None:
@@ -169,9 +171,9 @@ class NativeTransport:
         served = self._served[call.id] = NativeCall(call, message, is_stream=receives_stream)
         served.task = asyncio.get_running_loop().create_task(self._handle(served, handle, streams=sends_stream))
 
-    def known_answers(self, alike: Sequence[str], most: int) -> native.KnownAnswers:
+    def known_answers(self, alike: Sequence[str], limit: int) -> native.KnownAnswers:
         """Create a store for responses that may be replayed; see ``native.KnownAnswers``."""
-        return native.KnownAnswers(alike, most)
+        return native.KnownAnswers(alike, limit)
 
     def reply_soon(self, call: native.Call, response: bytes) -> None:
         """End a unary call with its response, after this turn of the event loop.
@@ -222,7 +224,7 @@ class NativeTransport:
             if group.parts[0].method in methods:
                 group.split()
         calls: list[TasklessCall] = [*self._served.values(), *self.taskless.values()]
-        found = [*(call.native for call in calls), *(call for call, _ in self._unbegun.values())]
+        found = [*(call.native for call in calls), *(call for call, _ in self._queued.values())]
         return [call for call in found if call.method in methods]
 
     def _drain(self) -> None:
@@ -239,7 +241,7 @@ class NativeTransport:
                     self._dispatch(kind, subject, value)
                 elif (batched := self._batched.get(subject.method)) is None:
                     self.start(subject, value)
-                elif self._unbegun or perf_counter() > until_s:
+                elif self._queued or perf_counter() > until_s:
                     # This turn's time is used up, or earlier checks are still queued and must not be overtaken.
                     self._begin_later(subject, value)
                 else:
@@ -258,20 +260,20 @@ class NativeTransport:
                     self._abort(calls)
 
     def _begin_later(self, call: native.Call, message: bytes) -> None:
-        if not self._unbegun_by_tenant:
+        if not self._queued_by_tenant:
             asyncio.get_running_loop().call_soon(self._begin_some)
         # The tenant id is the first field: a tag, a length and the text. The sum is 0 for a message without a length.
         tenant = message[: 2 + sum(message[1:2])]
-        self._unbegun[call.id] = call, message
-        self._unbegun_by_tenant.setdefault(tenant, deque()).append(call.id)
+        self._queued[call.id] = call, message
+        self._queued_by_tenant.setdefault(tenant, deque()).append(call.id)
 
     def _begin_some(self) -> None:
         """Begin queued calls, one of each tenant in turn, until this turn's time is used up."""
-        tenants = self._unbegun_by_tenant
+        tenants = self._queued_by_tenant
         until_s = perf_counter() + turns.BEGINNING_S
         while tenants:
             tenant, ids = tenants.popitem(last=False)
-            if found := self._unbegun.pop(ids.popleft(), None):  # else it was cancelled
+            if found := self._queued.pop(ids.popleft(), None):  # else it was cancelled
                 call, message = found
                 try:
                     self._batched[call.method].handle(call, message)
@@ -289,8 +291,8 @@ class NativeTransport:
             self._cancel(subject)
         elif kind == native.CLOSED:
             self._listeners.pop(subject).is_closed.set()
-        elif made := self._made.get(subject):
-            self._dispatch_made(made, kind, value)
+        elif made := self._outgoing.get(subject):
+            self._dispatch_outgoing(made, kind, value)
         elif served := self._served.get(subject):
             if kind == native.ROOM:
                 served.has_room()
@@ -299,7 +301,7 @@ class NativeTransport:
             elif served.received and kind == native.REQUEST_ENDED:
                 served.received.end()
 
-    def _dispatch_made(self, made: NativeClientCall, kind: int, value: Any) -> None:
+    def _dispatch_outgoing(self, made: NativeClientCall, kind: int, value: Any) -> None:
         if kind == native.MESSAGE:
             made.received.put(value)
         elif kind == native.ROOM:
@@ -307,14 +309,14 @@ class NativeTransport:
         elif kind == native.OPENED:
             made.set_opened(dict(value))
         elif kind == native.ENDED:
-            del self._made[made.native.id]
+            del self._outgoing[made.native.id]
             made.end(value)
 
     def _abort(self, subject: native.Call | native.KnownCalls | int) -> None:
         """Log an unhandled exception, and fail the call, the call with this id, or the known calls that it concerns."""
         log.exception("a call failed in the transport")
         if isinstance(subject, int):
-            if made := self._made.get(subject):
+            if made := self._outgoing.get(subject):
                 made.native.give_up()
                 return
             if (served := self._served.get(subject)) is None:
@@ -350,7 +352,7 @@ class NativeTransport:
             # A task that has not started yet ends without running ``_handle``, which would remove the call.
             served.task.add_done_callback(lambda _: self._served.pop(call_id, None))
             return
-        if self._unbegun.pop(call_id, None):
+        if self._queued.pop(call_id, None):
             return
         # The call may be waiting in a group. Splitting that puts its calls into ``taskless``.
         if call_id not in self.taskless:

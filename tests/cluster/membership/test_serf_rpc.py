@@ -67,7 +67,7 @@ async def test_events_interleave_with_replies(agent: OwnAgent) -> None:
 async def test_waiting_for_an_event_times_out(agent: OwnAgent) -> None:
     async with connected("127.0.0.1", agent.rpc_port, auth="", reply_s=PATIENCE_S) as rpc, asyncio.timeout(PATIENCE_S):
         await rpc.wait_for_event(0.01)
-        await rpc.stay(0.01)
+        await rpc.sleep(0.01)
 
 
 async def test_a_late_reply_is_ignored() -> None:
@@ -122,7 +122,7 @@ async def test_connection_loss_fails_all_waiters() -> None:
         await reader.read(1000)
 
     async with serving(answer) as port, connected("127.0.0.1", port, auth="", reply_s=60.0) as rpc:
-        asked = [rpc.members(), rpc.own_name(), rpc.wait_for_event(60.0), rpc.stay(60.0)]
+        asked = [rpc.members(), rpc.own_name(), rpc.wait_for_event(60.0), rpc.sleep(60.0)]
         async with asyncio.timeout(PATIENCE_S):
             outcomes = await asyncio.gather(*asked, return_exceptions=True)
         assert [type(outcome) for outcome in outcomes] == [Unavailable] * 4
@@ -140,8 +140,8 @@ async def test_a_closed_port_raises_unavailable() -> None:
 def test_repr_shows_the_connection_state() -> None:
     rpc = SerfRpc(PATIENCE_S)
     assert repr(rpc) == "<SerfRpc open, 0 requests waiting>"
-    rpc.lose("closed")
-    rpc.lose("again")
+    rpc.disconnect("closed")
+    rpc.disconnect("again")
     assert repr(rpc) == "<SerfRpc closed, 0 requests waiting>"
 
 

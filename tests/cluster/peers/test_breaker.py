@@ -72,7 +72,7 @@ def test_half_open_it_admits_one_at_a_time() -> None:
     breaker = opened()
     breaker.reopened()
     assert [breaker.admit() for _ in range(3)] == [True, False, False]
-    breaker.left()
+    breaker.release()
     assert [breaker.admit() for _ in range(3)] == [True, False, False]
 
 
@@ -166,7 +166,7 @@ class BreakerMachine(RuleBasedStateMachine):
     @rule()
     def a_caller_leaves(self) -> None:
         self.admitted -= 1
-        self.breaker.left()
+        self.breaker.release()
 
     @rule()
     def the_stream_breaks(self) -> None:

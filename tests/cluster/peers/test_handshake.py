@@ -127,7 +127,7 @@ def test_protocol_2_refuses_a_nonce_not_bound_to_the_call() -> None:
 
 
 def test_a_recent_proof_cannot_be_replayed() -> None:
-    used = UsedProofs(most=2)
+    used = UsedProofs(limit=2)
     first, second, third = (calling(random=random)[1] for random in "123")
     used.use(first)
     with pytest.raises(PeerRefused, match="here:5000 opens a call with a nonce that was used before"):

@@ -80,7 +80,7 @@ async def tail_at(tails: Tails[int], number: int) -> Tail[int]:
     """The one tail there is, once it has kept a commit."""
     ((tail, _),) = tails._tails.values()
     while tail.position.xmax - 1 != number:
-        await tail.news()
+        await tail.wait_for_entry()
     return tail
 
 
