@@ -68,9 +68,9 @@ class PeerClient:
         async with self._timeout(address, extra_s), self._call(address, method, message) as (call, _):
             return await _only_message(call, address)
 
-    async def fetch_hot_entries(self, address: str, me: Member, most: int) -> HotEntries:
+    async def fetch_hot_entries(self, address: str, me: Member, limit: int) -> HotEntries:
         """Return a peer's busy tenants and hottest questions that this node will own."""
-        wanted = pb.WarmRequest(address=me.address, zone=me.zone, weight=me.weight, most=most)
+        wanted = pb.WarmRequest(address=me.address, zone=me.zone, weight=me.weight, most=limit)
         found = HotEntries([], [])
         async with self._timeout(address, _WARM_S), self._call(address, WARM, wanted.SerializeToString()) as (call, _):
             while (raw := await call.next()) is not None:
