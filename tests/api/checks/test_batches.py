@@ -297,7 +297,7 @@ async def test_a_tenant_overtakes_the_burst_of_another_in_the_transport():
 
 @pytest.mark.parametrize(("noted_s", "is_busy"), [(0, True), (3600, False)])
 async def test_a_call_that_waits_makes_the_node_busy(monkeypatch, noted_s, is_busy):
-    for module in ("batches", "batched_call", "overload"):
+    for module in ("checks.batches", "checks.batched_call", "limits.overload"):
         monkeypatch.setattr(f"ringward.api.{module}.NOTED_WAIT_S", noted_s)
     async with serving(FakePipeline()) as (wire, _, admission):
         assert await ask(wire, "new", "stored") == [OK, OK]
