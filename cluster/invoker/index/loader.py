@@ -145,7 +145,7 @@ class Loader:
     async def _load_smallest(self, attempt: _Attempt, counts: Mapping[str, int]) -> LoadedTenant | None:
         """Load the types that stay in records, and return the tenant.
 
-        The tenant is returned even if it found no room, and is then not in the budget. Returns None if it is no longer
+        The tenant is returned even if it found no room, so it may not be in the budget. Returns None if it is no longer
         tracked.
         """
         budget = self._budget

@@ -154,7 +154,8 @@ class SnapshotResolver:
     async def run(self, wanted: StateRequest, work: RowWork[T], arrived: float | None = None, first: First = None) -> T:
         """Run work at the request's state, and return its result.
 
-        The work must have no side effects. It runs again if ``request_to_retry`` says so, or if the writer is lost meanwhile.
+        The work must have no side effects. It runs again if ``request_to_retry`` says so, or if the writer is lost
+        meanwhile.
 
         Args:
             arrived: When the call arrived. A head whose read began later is fresh. None if no head read so far counts

@@ -68,7 +68,7 @@ class StateRequest:
 
     Attributes:
         terms: Set if another node has forwarded the call.
-        is_token_expired: Set by ``request_to_retry`` when a read finds the token's snapshot gone, so that the head is used.
+        is_token_expired: Set by ``request_to_retry`` when the token's snapshot is gone, so that the head is used.
         is_retry: Set by ``request_to_retry`` when it repeats the call as an exact one, which happens only once.
     """
 
