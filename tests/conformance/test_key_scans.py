@@ -104,7 +104,7 @@ async def test_few_rows_of_a_subject_with_many_are_found_without_a_scan(store, m
     viewed = [RelationTuple("doc", str(each), "viewer", "user", "ann") for each in range(5100)]
     owned = [RelationTuple("doc", each, "owner", "user", "ann") for each in "cab"]
     snapshot = await write_to(store, "t1", [Changeset([*viewed, *owned])])
-    for module in ("postgres", "sqlite"):
+    for module in ("postgres.read", "sqlite"):
         monkeypatch.delattr(f"ringward.storage.{module}.pages.scan_page")
     where = TupleFilter("doc", relation="owner", subject_type="user", subject_ids=["ann"])
     first = await store.read_tuples("t1", snapshot, where, PageRequest(2))
