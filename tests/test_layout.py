@@ -106,9 +106,11 @@ def test_tests_import_only_the_harness_and_the_helpers_of_their_folders():
         for folder, name in re.findall(
             r"^\s*(?:from|import) (tests\.(?:\w+\.)*)(\w+)", path.read_text("utf-8"), re.MULTILINE
         ):
-            is_near = folder == "tests.support." or (
-                folder != "tests." and (own.startswith(folder) or folder.startswith(own))
-            )
+            # A folder without tests, such as a sample application, holds helpers of the folder above it.
+            home = folder
+            while home.count(".") > 2 and not any((ROOT / home.replace(".", "/")).glob("test_*.py")):
+                home = home[:-1].rpartition(".")[0] + "."
+            is_near = home == "tests.support." or (home != "tests." and (own.startswith(home) or home.startswith(own)))
             if name == "conftest" or name.startswith("test_") or not (is_near or name == "support"):
                 wrong.append(f"{path.relative_to(ROOT)}: {folder}{name}")
     assert wrong == []

@@ -25,15 +25,12 @@ from typing import Any
 
 ROOT = Path(__file__).parents[2]
 
-_PRELOADED = (
-    "ringward.cli.main",
-    "ringward.cli.serve_commands.serve",
-    "ringward.storage.postgres.admin.migrating",
-    "ringward.storage.postgres.store",
-    "uvloop",
-)
+_PRELOADED = ("ringward.cli.main", "ringward.storage.postgres.store", "uvloop")
+_PRELOADED_IF_RELEASED = ("ringward.cli.serve", "ringward.storage.postgres.migrating")  # their places up to 0.5.0
 _PRELOADED_IF_CURRENT = (
+    "ringward.cli.serve_commands.serve",
     "ringward.cli.shadow_commands.shadow",
+    "ringward.storage.postgres.admin.migrating",
     "ringward.cluster.membership.redis",
     "ringward.cluster.membership.serf",
     "tests.support.peers",
@@ -136,9 +133,10 @@ def _main() -> None:
     before = set(os.environ)
     if source := sys.argv[2]:
         sys.path.insert(0, source)
-    for name in _PRELOADED if source else (*_PRELOADED, *_PRELOADED_IF_CURRENT):
+    for name in (*_PRELOADED, *(_PRELOADED_IF_RELEASED if source else _PRELOADED_IF_CURRENT)):
         import_module(name)
-    import_module("ringward.schema.syntax.parser").parse_schema("")  # builds the parser's tables
+    parser = import_module("ringward.schema.parser" if source else "ringward.schema.syntax.parser")
+    parser.parse_schema("")  # builds the parser's tables
     set_by_imports = {name: value for name, value in os.environ.items() if name not in before}
     assert len(os.listdir("/proc/self/task")) == 1, "an import started a thread, which a fork would lose"
     gc.collect()

@@ -27,6 +27,6 @@ async def _after_some_turns(work):
 
 def force_gaps(patch, *, rows):
     """Have a head read of either store bring at most so many changed rows, and checks not wait for the others."""
-    for module in ("sqlite.versions", "postgres.head_query"):
+    for module in ("sqlite.versions", "postgres.read.head_query"):
         patch.setattr(f"ringward.storage.{module}.MAX_CHANGED_ROWS", rows)
     patch.setattr("ringward.cluster.invoker.evaluator.GAP_WAIT_S", 0)
