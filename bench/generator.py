@@ -104,8 +104,10 @@ class _Worker:
         if self._task.process == 0:
             await self._send_once(self._encode(self._task.source.warm_up()))
         requests = None if schedule.requests is None else schedule.requests // 10
-        most = None if schedule.max_requests is None else schedule.max_requests // 10
-        short = replace(schedule, duration_s=warm_up_s, requests=requests, max_requests=most, before=None, after=None)
+        max_requests = None if schedule.max_requests is None else schedule.max_requests // 10
+        short = replace(
+            schedule, duration_s=warm_up_s, requests=requests, max_requests=max_requests, before=None, after=None
+        )
         tried = await self._load(replace(short, min_requests=0))
         if schedule.rate_per_s is not None:
             expected = sum(1 for _ in schedule.starts_s()) // self._task.processes

@@ -14,7 +14,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-_PREFERRED, _LOWEST = -10, 19  # nice values
+# Nice values.
+_PREFERRED = -10
+_LOWEST = 19
 _USUAL = os.getpriority(os.PRIO_PROCESS, 0)
 _AUTOGROUPS_ENABLED = Path("/proc/sys/kernel/sched_autogroup_enabled")
 _WRITE_PAUSE_S = 0.11

@@ -337,13 +337,14 @@ def schedule_of(workload: Workload, options: BenchOptions, turn: int = 0, *, nod
     if rate_per_s is not None:
         return Schedule(options.duration, rate_per_s=rate_per_s, arrivals=options.arrivals, seed=turn)
     requests = None if workload.uses_h2load else workload.requests
-    most = None if workload.supply is None else max(1, int(workload.supply * 0.9) // options.runs)  # the rest warms up
+    # The samples share nine tenths of the supply, and the rest is left for their warm-ups.
+    max_requests = None if workload.supply is None else max(1, int(workload.supply * 0.9) // options.runs)
     callers = options.callers or workload.callers_per_node * nodes or workload.callers
     return Schedule(
         options.duration,
         callers=callers,
         requests=requests,
-        max_requests=most,
+        max_requests=max_requests,
         pins_callers=bool(options.cpu_limit),
         min_requests=options.min_requests,
     )
@@ -389,8 +390,9 @@ async def compare_answers(endpoints: _Endpoints, workload: Workload) -> Sequence
     for number, operation in enumerate(operations):
         given = {name: each[number] for name, each in answers.items()}
         expected = expected_answer(operation)
+        known = () if expected is None else (expected,)
         is_failure = any(isinstance(answer, Exception) for answer in given.values())
-        if is_failure or len({*given.values(), *({expected} - {None})}) > 1:
+        if is_failure or len({*given.values(), *known}) > 1:
             texts = (f"{name} answers {_short(answer)}" for name, answer in given.items())
             differences.append(f"{operation}: {', '.join(texts)}")
     return differences

@@ -24,7 +24,8 @@ def to_dataclass(kind: type[T], value: object, place: str) -> T:
     keys of text, literals, texts, numbers, booleans, None, and unions of these. An integer is accepted for a float.
     """
     table = _table(value, place)
-    types_of, declared = get_type_hints(kind), {each.name: each for each in fields(kind)}  # type: ignore[arg-type]
+    types_of = get_type_hints(kind)
+    declared = {each.name: each for each in fields(kind)}  # type: ignore[arg-type]
     if unknown := sorted(table.keys() - declared.keys()):
         raise UnexpectedValue(f"{place}: unknown {', '.join(map(repr, unknown))}")
     required = {name for name, each in declared.items() if each.default is each.default_factory is MISSING}
@@ -47,7 +48,9 @@ def _convert(kind: Any, value: object, place: str) -> Any:
         return {key: _convert(get_args(kind)[1], each, f"{place}.{key}") for key, each in _table(value, place).items()}
     if kind is float and type(value) is int:
         return float(value)
-    if not (value in get_args(kind) if origin is Literal else type(value) is kind):
+    # Compare exact types: isinstance() would accept a boolean as an integer.
+    matches = value in get_args(kind) if origin is Literal else type(value) is kind
+    if not matches:
         raise UnexpectedValue(f"{place}: expected {_name(kind)}, got {value!r}")
     if isinstance(value, float) and not math.isfinite(value):
         raise UnexpectedValue(f"{place}: expected a finite number, got {value!r}")

@@ -232,7 +232,8 @@ class _Recorder:
     async def _call_in_time(self, call: Call, intended_s: float) -> Reply:
         """Cancel the call at its deadline, as gRPC clients do, and record it. Raises RequestFailed."""
         assert self._deadline_s is not None
-        (operation, request), error = call, ""
+        operation, request = call
+        error = ""
         try:
             async with asyncio.timeout(intended_s + self._deadline_s - time.monotonic()):
                 reply = await self._connection.call(request._replace(timeout_s=self._deadline_s))
@@ -240,7 +241,9 @@ class _Recorder:
             error = TIMED_OUT
         except RequestFailed as failed:
             error = failed.status
-        if (latency_s := time.monotonic() - intended_s) > self._deadline_s:
+        latency_s = time.monotonic() - intended_s
+        # An answer or a refusal can arrive after the deadline, but before a busy event loop has run the timeout.
+        if latency_s > self._deadline_s:
             error = TIMED_OUT
         self.result.calls.append(CallResult(intended_s - self.result.began_s, latency_s, error, operation.tenant))
         if error:
@@ -280,7 +283,10 @@ async def _closed_loop(recorder: _Recorder, calls: Iterator[Call], schedule: Sch
     end_s = result.began_s + schedule.duration_s
 
     async def call_repeatedly(caller: int) -> None:
-        while (time.monotonic() < end_s or result.sent < schedule.min_requests) and (call := next(calls, None)):
+        while time.monotonic() < end_s or result.sent < schedule.min_requests:
+            call = next(calls, None)
+            if call is None:
+                break
             operation, request = call
             await recorder.send((operation, request._replace(caller=caller)) if pins else call, time.monotonic())
 

@@ -212,11 +212,11 @@ def _as_plain_user() -> tuple[str, ...]:
 def programs_folder() -> Path:
     """The programs of the newest version installed. Raises PostgresMissing."""
     found = sorted(PROGRAMS.glob("*/bin/initdb"), key=lambda path: int(path.parts[-3]))
-    if not found and (on_path := shutil.which("initdb")):
+    if found:
+        return found[-1].parent
+    if on_path := shutil.which("initdb"):
         return Path(on_path).resolve().parent
-    if not found:
-        raise PostgresMissing(
-            "PostgreSQL 13 or newer is needed: make test and make bench install it where they may, else do it by hand:"
-            " apt-get install postgresql pgbouncer"
-        )
-    return found[-1].parent
+    raise PostgresMissing(
+        "PostgreSQL 13 or newer is needed: make test and make bench install it where they may, else do it by hand:"
+        " apt-get install postgresql pgbouncer"
+    )
