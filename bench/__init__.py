@@ -1,1 +1,17 @@
-"""Measurements: what they measure stands in each module, what they found in ``docs/performance.md``."""
+"""Measures Ringward, alone or beside Permify, SpiceDB and OpenFGA; ``ringward bench`` runs it.
+
+Systems get the same data, and must agree on a sample of answers before they are measured. They then take turns, so
+that noise on the machine affects all of them alike. Start at runner.py. The manual explains the method in
+``docs/reference/benchmark.md``, and has the figures in ``docs/performance.md``.
+
+    workloads/      the datasets, and the operations that are sent to them
+    systems/        starts each system, and encodes operations as its requests
+    load/           sends requests on a schedule; generator.py runs that in separate processes
+    report/         figures, tables, plots, and the comparison with targets.toml
+    suites/         benchmarks with their own set-up: --large, --jobs and ``ringward bench application``
+
+    shared types    operations.py, options.py, results.py; typed_values.py reads JSON and TOML into dataclasses
+    special loads   write_loads.py (a busy neighbour, an import), tenant_index.py (loading and limiting the index)
+    the machine     machine.py and node_metrics.py take readings; cpu_limit.py and priorities.py share out the CPU
+    small programs  engine_cost.py, cache_memory.py, client_cost.py and key_cost.py run with ``python -m``
+"""

@@ -23,16 +23,16 @@ from ringward.model.check import CheckRequest, Question
 from ringward.storage.sqlite.store import SqliteStorage
 
 MEASURE = "memory of a kept answer, bytes"
-"""Its name in results and targets."""
+"""The name of this measure in results and targets."""
 
 TUPLES = 10_000
 CHECKS = 3_000
 WARM_UP = 500
-"""Checks before the measurement, so that it does not include what is allocated once."""
+"""The number of checks before the measurement, which keep one-time allocations out of it."""
 
 
 async def bytes_per_answer(tuples: int = TUPLES, checks: int = CHECKS) -> float:
-    """The memory of one cached answer."""
+    """Return the mean memory of one cached answer, in bytes."""
     drive = DriveData(tuples)
     storage = await SqliteStorage.open(None)
     try:
@@ -62,7 +62,7 @@ async def _check(invoker: Invoker, questions: Iterable[Question]) -> None:
 
 
 def _traced_bytes() -> int:
-    """Memory that was allocated after the first call and is in use."""
+    """Return the live memory that was allocated since the first call, which starts the tracing."""
     gc.collect()
     if not tracemalloc.is_tracing():
         tracemalloc.start()

@@ -35,7 +35,7 @@ Round = Callable[[], Awaitable[bool]]
 
 
 async def measure(address: str, *, rounds: int = 30, calls: int = 100) -> dict[str, tuple[float, float]]:
-    """Return, for each client, the bare stub's CPU for a check in µs and the client's overhead as a fraction."""
+    """Return, for each client, the bare stub's CPU time per check in µs and the client's overhead as a fraction."""
     options = channel_options(NodeAccess())
     question = ("user:ann", "view", "document:plan")
     async with AsyncClient(address, tenant=_TENANT) as awaited, grpc.aio.insecure_channel(address, options) as channel:

@@ -25,7 +25,15 @@ class CpuLimitUnavailable(Exception):
 
 @contextmanager
 def limited_cpu(pids: Iterable[int], cores: float, *, proc: Path = _PROC) -> Iterator[None]:
-    """Limit each child process to so many cores while the context lasts; 0 is no limit. Raises CpuLimitUnavailable."""
+    """Limit the CPU time of each child process while the context lasts.
+
+    Args:
+        cores: The limit for each process; 0 for no limit.
+        proc: Where the proc file system is mounted.
+
+    Raises:
+        CpuLimitUnavailable: A cgroup could not be set up.
+    """
     with ExitStack() as undo:
         try:
             if cores:
@@ -39,14 +47,14 @@ def limited_cpu(pids: Iterable[int], cores: float, *, proc: Path = _PROC) -> Ite
 
 
 def try_cpu_limit(cores: float) -> None:
-    """Limit a child process that only waits. Raises CpuLimitUnavailable."""
+    """Raise CpuLimitUnavailable unless a CPU limit can be set, by trying it on an idle child process."""
     command = (sys.executable, "-c", "import sys; sys.stdin.read()")
     with subprocess.Popen(command, stdin=subprocess.PIPE) as child, limited_cpu([child.pid], cores):  # noqa: S603
         pass
 
 
 def _own_group(proc: Path) -> Path:
-    """The directory of this process's group, in the hierarchy that has the cpu controller."""
+    """Return the directory of this process's cgroup, in the hierarchy that has the cpu controller."""
     lines = (line.split(":", 2) for line in (proc / "self/cgroup").read_text().splitlines())
     paths = {name: PurePath(path) for _, names, path in lines for name in names.split(",")}  # v2 has the name ""
     for line in (proc / "self/mountinfo").read_text().splitlines():
@@ -65,6 +73,7 @@ def _own_group(proc: Path) -> Path:
 
 def _limit(group: Path, pid: int, *, quota_us: int, undo: ExitStack) -> None:
     settings = {"cpu.cfs_period_us": str(_PERIOD_US), "cpu.cfs_quota_us": str(quota_us)}
+    # Only cgroups v2 have this file.
     if (control := group.parent / "cgroup.subtree_control").exists():
         settings = {"cgroup.type": "threaded", "cpu.max": f"{quota_us} {_PERIOD_US}"}
         if "cpu" not in control.read_text().split():
@@ -79,18 +88,20 @@ def _limit(group: Path, pid: int, *, quota_us: int, undo: ExitStack) -> None:
 
 
 def _move_back(pid: int, own: Path) -> None:
-    for each in family(pid):  # it may have started processes in its group
+    # The process may have started children in its group, and a group can be removed only when it is empty.
+    for each in family(pid):
         with suppress(ProcessLookupError):
             (own / "cgroup.procs").write_text(str(each))
 
 
 def _remove(group: Path) -> None:
-    with suppress(FileNotFoundError):  # its process has ended, and another benchmark took it for stale
+    # If the process has ended, another benchmark may have removed its group as stale.
+    with suppress(FileNotFoundError):
         group.rmdir()
 
 
 def _remove_stale_groups(own: Path, proc: Path) -> None:
-    """A benchmark that was killed leaves empty groups, named after processes that have ended."""
+    """Remove the empty groups that a killed benchmark has left, which are named after processes that have ended."""
     for group in own.glob(f"{_PREFIX}[0-9]*"):
         if not (proc / group.name.removeprefix(_PREFIX)).exists():
             with suppress(OSError):

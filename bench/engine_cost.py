@@ -38,7 +38,7 @@ EXPLAINED = 500
 
 
 async def loaded_stack(storage: Storage) -> CheckStack:
-    """The check pipeline over a store, without transport or other nodes, with the tenant in its index."""
+    """Return the check pipeline over a store, without transport or other nodes, with the tenant in its index."""
     stack = CheckStack.over(storage, NodeSettings(index_bytes=2**40))
     (tenant,) = await stack.heads.read([TENANT])
     stack.indexes.find(tenant)
@@ -112,7 +112,10 @@ async def _explain_some(storage: Storage, invoker: Invoker, questions: Sequence[
 
 
 async def _check_shapes(storage: Storage) -> None:
-    """Each question is about other folders or another user, so that no part of its answer is cached."""
+    """Print the cost of checks on deeply nested folders and on a very large group.
+
+    Each question is about other folders or another user, so that no part of its answer is cached.
+    """
     chains = {depth: [f"deep{depth}-{number}-" for number in range(SHAPES)] for depth in (1, 5, 10, 20)}
     for depth, names in chains.items():
         await load(storage, (row for name in names for row in folder_chain(depth, name)))

@@ -25,10 +25,12 @@ from ringward.bench.load.load import Call, LoadResult, Schedule, generate_load
 from ringward.bench.operations import BenchConnection, BenchEndpoint, Operation, RequestFailed
 from ringward.bench.workloads.workload import OperationSource
 
-_CONNECTIONS = 4  # to each server, of all processes together
+_CONNECTIONS = 4  # to each server, from all processes together
 _WARM_UP_CALLERS = 32
-_ENCODED = 1_024  # requests that are kept, so that repeated ones are encoded once
-_SPARE_RATIO = 2.0  # requests prepared for a closed loop, relative to the warm-up, which may have had to encode its own
+_ENCODED = 1_024  # the size of the cache of encoded requests, so that a repeated one is encoded once
+# A closed loop prepares this many times the requests that the rate of its warm-up predicts. That rate may be too low,
+# since the warm-up may have had to encode its requests while sending.
+_SPARE_RATIO = 2.0
 
 
 class GeneratorFailed(Exception):
@@ -53,16 +55,20 @@ class LoadGenerator:
             yield generator
 
     def assign(self, source: OperationSource, endpoint: BenchEndpoint) -> None:
-        """Switch to another workload. That saves starting the processes and generating their data again."""
+        """Switch to another workload, which saves starting the processes and generating their data again."""
         for number, process in enumerate(self._processes):
             _send(process, _Task(source, endpoint, number, len(self._processes)))
 
     async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:
-        """Prepare a measurement. Raises GeneratorFailed."""
+        """Prepare a measurement; raise GeneratorFailed if a process has ended."""
         await self._exchange((schedule, warm_up_s))
 
     async def measure(self) -> LoadResult:
-        """Generate the load that was prepared. Raises GeneratorFailed."""
+        """Generate the load that ``warm_up`` has prepared.
+
+        Raises:
+            GeneratorFailed: A process has ended, or the workload ran out of operations.
+        """
         return LoadResult.merge(await self._exchange(None))
 
     def kill(self) -> None:
@@ -83,7 +89,7 @@ class LoadGenerator:
 
 @dataclass(frozen=True, slots=True)
 class _Task:
-    """What one of several processes sends."""
+    """One process's share of a workload: it is number ``process``, from 0, of ``processes``."""
 
     source: OperationSource
     endpoint: BenchEndpoint
@@ -100,7 +106,7 @@ class _Worker:
         self._calls = self._encode(task.source.operations(task.process, task.processes))
 
     async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:
-        """Send what the workload wants cached, then some load, and encode the requests for the measurement."""
+        """Send the operations that must be cached, then unmeasured load, and encode the requests of the measurement."""
         if self._task.process == 0:
             await self._send_once(self._encode(self._task.source.warm_up()))
         requests = None if schedule.requests is None else schedule.requests // 10
@@ -118,14 +124,16 @@ class _Worker:
             expected = int(tried.sent * schedule.duration_s / tried_s * _SPARE_RATIO) if tried_s else 0
         if schedule.max_requests is not None:
             expected = min(expected, schedule.max_requests // self._task.processes)
+        # Encode the expected requests now, so that encoding takes no time from the measurement.
         self._calls = chain(list(islice(self._calls, expected)), self._calls)
 
     async def measure(self, schedule: Schedule) -> LoadResult | GeneratorFailed:
-        """Generate the load."""
+        """Generate the load; return GeneratorFailed instead of a result if too few operations were left for it."""
         result = await self._load(schedule)
         if schedule.max_requests is not None and result.sent >= schedule.max_requests // self._task.processes:
             return result
-        if schedule.deadline_s is not None:  # a missing end would look like a recovery
+        if schedule.deadline_s is not None:
+            # An overload must be sent to its end: missing calls would look like a recovery.
             is_short = result.sent < sum(1 for _ in schedule.starts_s()) // self._task.processes
         elif schedule.requests is None:
             is_short = result.ended_s - result.began_s < schedule.duration_s / 2
@@ -170,13 +178,14 @@ async def _work(commands: BinaryIO, answers: BinaryIO) -> None:
                     schedule, warm_up_s = message
                     await worker.warm_up(schedule, warm_up_s)
                     _write(answers, None)
+                    # Wait for the start signal, which comes when all processes have warmed up.
                     await receive()
                     _write(answers, await worker.measure(schedule))
 
 
 @contextmanager
 def _process() -> Iterator[subprocess.Popen[bytes]]:
-    """A process that generates load, killed at the end of the context."""
+    """Start a process that generates load, and kill it at the end of the context."""
     process = subprocess.Popen(  # noqa: S603 - a fixed command
         (sys.executable, "-c", f"from {__name__} import main; main()"),
         stdin=subprocess.PIPE,
@@ -195,7 +204,8 @@ def _process() -> Iterator[subprocess.Popen[bytes]]:
 
 def _send(process: subprocess.Popen[bytes], message: object) -> None:
     assert process.stdin is not None
-    with suppress(BrokenPipeError):  # _receive reports it
+    # The process has ended, which _receive will report.
+    with suppress(BrokenPipeError):
         _write(process.stdin, message)
 
 
@@ -215,7 +225,9 @@ def _write(pipe: Any, message: object) -> None:
 def main() -> None:
     """Generate load as commanded on standard input."""
     answers = os.fdopen(os.dup(sys.stdout.fileno()), "wb")
-    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # whatever else is printed is no answer
-    gc.set_threshold(200_000)  # prepared requests are many objects without cycles
+    # Send anything else that is printed to stderr, so that it cannot corrupt the pickled answers.
+    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
+    # Collect rarely: prepared requests are many objects without cycles.
+    gc.set_threshold(200_000)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(_work(sys.stdin.buffer, answers))

@@ -16,7 +16,10 @@ _ROOT = Path(__file__).resolve().parents[1]
 
 
 def machine() -> str:
-    """Version, processor, cores and Python, on one line. In a checkout the version is the commit."""
+    """Describe Ringward's version, the processor, its cores and Python on one line.
+
+    In a checkout, the commit takes the place of the version.
+    """
     name = f"version {installed_version()}"
     if (_ROOT / ".git").exists():
         command = ["git", "-C", str(_ROOT), "describe", "--always", "--dirty", "--abbrev=10"]
@@ -28,26 +31,26 @@ def machine() -> str:
 
 
 def machine_state() -> str:
-    """Operating system, memory and load average, on one line."""
+    """Describe the operating system, its memory and its load average on one line."""
     memory_gb = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 1e9
     system = f"{platform.system()} {platform.release()} {platform.machine()}"
     return f"{system}, {memory_gb:.0f} GB of memory, load average {os.getloadavg()[0]:.2f} at the start"
 
 
 def idle_s() -> float:
-    """The time for which the machine's cores have been idle, all added up."""
+    """Return the total idle time of all cores since the machine was started."""
     return float(Path("/proc/uptime").read_text().split()[1])
 
 
 class CpuMeter:
-    """Measures what named processes use from now on, each with its children."""
+    """Measures the CPU time and memory of named processes, each with its children, from its creation on."""
 
     def __init__(self, processes: Mapping[str, int]) -> None:
         self._processes = processes
         self._before_s = {name: cpu_s(family(pid)) for name, pid in processes.items()}
 
     def read(self) -> Sequence[ProcessUse]:
-        """CPU time since the start, and the highest memory so far; 0 for a process that has ended."""
+        """Return each process's CPU time since the meter's creation and its peak memory; 0 if it has ended."""
         return [
             ProcessUse(name, max(0.0, cpu_s(family(pid)) - self._before_s[name]), peak_bytes(family(pid)))
             for name, pid in self._processes.items()

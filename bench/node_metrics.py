@@ -1,4 +1,4 @@
-"""Reads the metrics of Ringward's nodes and of peers."""
+"""Reads the Prometheus metrics of Ringward's nodes, and of the peers: the products that it is compared with."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ class MetricsUnavailable(Exception):
 
 
 async def read_metric(address: str, name: str, **labels: str) -> float:
-    """The sum of a metric over all series with these labels. Raises MetricsUnavailable."""
+    """Return the sum of a metric over all series with these labels, or raise MetricsUnavailable."""
     return _sum(await _read(address), name, labels)
 
 
 async def read_check_counts(addresses: Sequence[str]) -> CheckCounts:
-    """The counters of all nodes together. Raises MetricsUnavailable."""
+    """Return the check counters, summed over all nodes, or raise MetricsUnavailable."""
     texts = [await _read(address) for address in addresses]
     return CheckCounts(
         asked=round(sum(_sum(text, "ringward_requests_total", {"rpc": "base.v1.Permission/Check"}) for text in texts)),
@@ -44,13 +44,21 @@ async def read_check_counts(addresses: Sequence[str]) -> CheckCounts:
 
 
 async def read_ring_counts(addresses: Sequence[str]) -> Mapping[str, int]:
-    """``RING_COUNTS`` of all nodes together. Raises MetricsUnavailable."""
+    """Return the counters of ``RING_COUNTS``, summed over all nodes, or raise MetricsUnavailable."""
     texts = [await _read(address) for address in addresses]
     return {name: round(sum(_sum(text, *metric) for text in texts)) for name, metric in RING_COUNTS.items()}
 
 
 async def read_cache_counts(address: str, *, lookups: str, hits: str) -> CheckCounts:
-    """The counters of a peer's cache, by the names of their metrics. Raises MetricsUnavailable if it has none."""
+    """Return the counters of a peer's cache.
+
+    Args:
+        lookups: The name of the metric that counts cache lookups.
+        hits: The name of the metric that counts cache hits.
+
+    Raises:
+        MetricsUnavailable: The metrics could not be read, or lack one of the two.
+    """
     text = await _read(address)
     values = dict(line.rpartition(" ")[::2] for line in text.splitlines() if line.startswith((lookups, hits)))
     if missing := {lookups, hits} - values.keys():
@@ -75,6 +83,7 @@ async def _read(address: str) -> str:
 
 
 def _sum(text: str, name: str, labels: dict[str, str]) -> float:
-    lines = "\n".join(line for line in text.splitlines() if line.startswith(name))  # parsing all takes milliseconds
+    # Parse only this metric's lines: parsing all of them takes milliseconds.
+    lines = "\n".join(line for line in text.splitlines() if line.startswith(name))
     samples = (sample for family in text_string_to_metric_families(lines) for sample in family.samples)
     return sum(sample.value for sample in samples if sample.name == name and labels.items() <= sample.labels.items())

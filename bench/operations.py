@@ -17,20 +17,23 @@ from ringward.model.check import NO_CONTEXT, Context, Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
 BATCH = 500
-"""Tuples in each write of a dataset."""
+"""The number of tuples in each write that loads a dataset."""
 
 Feature: TypeAlias = Literal["permify-api", "rest", "authzen", "restart", "index", "times", "changes"]
-"""What only some systems offer. Without Permify's API, they get plain checks, entity lookups and writes of tuples."""
+"""A capability of some systems. Those without Permify's API get only plain checks, entity lookups and tuple writes."""
 
 
 @dataclass(frozen=True, slots=True)
 class RequestStyle:
     """How operations are sent through Permify's API.
 
-    snapshot: checks have no snap token, that of the tenant's last write during loading, or that of the write that
-    created the checked entity. has_version: checks name the schema version. is_authzen: checks over HTTP
-    are AuthZEN evaluations. page_size: a lookup over gRPC reads all pages of this size, and counts as one request.
-    between_pages: the next of these writes follows its first page, and then each tenth.
+    Attributes:
+        snapshot: The snap token of checks: none (``head``), that of the tenant's last write during loading
+            (``tenant``), or that of the write that created the checked entity (``entity``).
+        has_version: Whether checks name the schema version.
+        is_authzen: Whether checks over HTTP are AuthZEN evaluations.
+        page_size: If set, a lookup over gRPC reads all its pages in this size, and counts as one request.
+        between_pages: Writes to send in rotation: one after a lookup's first page, then one every ten pages.
     """
 
     transport: Literal["grpc", "http"] = "grpc"
@@ -43,7 +46,11 @@ class RequestStyle:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """A permission check. expected: the result, where the workload knows it."""
+    """A permission check.
+
+    Attributes:
+        expected: The correct result, if the workload knows it.
+    """
 
     question: Question
     expected: bool | None = None
@@ -53,7 +60,11 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class BulkCheck:
-    """Several checks in one request. expected: their results, where the workload knows them."""
+    """Several checks in one request.
+
+    Attributes:
+        expected: The correct results, if the workload knows them.
+    """
 
     questions: tuple[Question, ...]
     tenant: int = 0
@@ -96,10 +107,13 @@ class LookupSubjects:
 class Write:
     """A write of tuples, some of which may be stored already.
 
-    in_background: the write accompanies the measured requests and is not measured itself. creates: an entity with
-    which the application stores the snap token of this write. lasts_s: for each tuple, in how many seconds it ends.
-    deletes: a tuple to delete instead. deletes_type: an entity type whose tuples are deleted instead, which needs
-    Permify's API. is_conditional: it fails if the entity of the first tuple already has a subject in that relation.
+    Attributes:
+        in_background: Whether the write only accompanies the measured requests, and is not measured itself.
+        creates: The entity with which the application stores the snap token of this write.
+        lasts_s: For each tuple, the seconds until it expires.
+        deletes: A tuple to delete instead of writing.
+        deletes_type: An entity type whose tuples are deleted instead. This needs Permify's API.
+        is_conditional: Whether the write fails if the first tuple's entity already has a subject in that relation.
     """
 
     tuples: tuple[RelationTuple, ...]
@@ -122,10 +136,12 @@ Reply: TypeAlias = Sequence[bytes]
 
 
 class Request(NamedTuple):
-    """An encoded operation. method: ``/package.Service/Method`` for gRPC, the path for HTTP.
+    """An encoded operation.
 
-    timeout_s: the deadline that a gRPC server receives with it. caller: requests with the same number use the same gRPC
-    connection; consecutive numbers go to different servers.
+    Attributes:
+        method: ``/package.Service/Method`` for gRPC, the path for HTTP.
+        timeout_s: The deadline that a gRPC server receives with the request.
+        caller: Requests with the same number use the same gRPC connection; consecutive numbers go to different servers.
     """
 
     method: str
@@ -135,7 +151,11 @@ class Request(NamedTuple):
 
 
 class RequestFailed(Exception):
-    """A request failed. status: the name of the gRPC status, or such as ``HTTP_400``."""
+    """A request failed.
+
+    Args:
+        status: The name of the gRPC status, or a name such as ``HTTP_400``.
+    """
 
     def __init__(self, status: str, detail: str) -> None:
         super().__init__(f"{status}: {detail}")
@@ -146,13 +166,15 @@ class BenchConnection(Protocol):
     """One or more open connections to a system, used in turn."""
 
     async def call(self, request: Request) -> Reply:
-        """Send the request and return the whole response. Raises CallFailed."""
+        """Send the request and return the whole response, or raise RequestFailed."""
 
 
 class BenchEndpoint(Protocol):
     """The address of a system and the encoding of its requests, for one loaded dataset.
 
-    addresses: ``host:port`` of each server. headers: sent with each request.
+    Attributes:
+        addresses: The ``host:port`` of each server.
+        headers: The headers to send with each request.
     """
 
     @property
@@ -171,11 +193,14 @@ class BenchEndpoint(Protocol):
         """Encode an operation."""
 
     def answer(self, operation: Operation, reply: Reply) -> Answer:
-        """Decode the reply to an operation. Raises ValueError if it is malformed."""
+        """Decode the reply to an operation; raise ValueError if it is malformed."""
 
 
 class Dataset(Protocol):
-    """A schema in Ringward's language, and the tuples stored under it. Equal datasets have equal tuples."""
+    """A schema in Ringward's language, and the tuples stored under it.
+
+    Datasets that compare equal have the same tuples.
+    """
 
     @property
     def schema(self) -> str: ...  # noqa: D102
@@ -198,7 +223,7 @@ class TenantDataset(Protocol):
 
 
 def is_expected(endpoint: BenchEndpoint, operation: Operation, reply: Reply) -> bool:
-    """True if the reply can be decoded and does not contradict the expected result."""
+    """Return whether the reply can be decoded and does not contradict the expected result."""
     try:
         answer = endpoint.answer(operation, reply)
     except ValueError:
@@ -207,12 +232,12 @@ def is_expected(endpoint: BenchEndpoint, operation: Operation, reply: Reply) -> 
 
 
 def expected_answer(operation: Operation) -> Answer:
-    """None if the workload does not know it."""
+    """Return the correct answer to an operation, or None if the workload does not know it."""
     return None if isinstance(operation, SubjectPermission | Write) else operation.expected
 
 
 def only_message(reply: Reply) -> bytes:
-    """The message of a reply that is not a stream. Raises ValueError."""
+    """Return the single message of a reply; raise ValueError if it has none or several."""
     if len(reply) != 1:
         raise ValueError(f"expected one message, got {len(reply)}")
     return reply[0]

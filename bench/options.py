@@ -11,7 +11,7 @@ from ringward.bench.load.load import Arrivals
 
 @dataclass(frozen=True, slots=True)
 class BenchOptions:
-    """Each option of the command line under its name; see ``ringward bench run --help``."""
+    """The options of the command line, by name; ``ringward bench run --help`` explains them."""
 
     workloads: Sequence[str] = ()
     systems: Sequence[str] = ()
@@ -48,7 +48,7 @@ class BenchOptions:
 
     @property
     def benchmark(self) -> str | None:
-        """The option that selects other workloads and targets than the usual ones."""
+        """The name of the special benchmark that was chosen, such as ``overload``; None for the default one."""
         chosen = {
             "scale-out": self.scale_out,
             "overload": self.overload,

@@ -1,8 +1,8 @@
-"""Sets which processes of a benchmark get the processor first.
+"""Sets the CPU priorities of a benchmark's processes.
 
-Linux may share the processor among sessions first, each by the weight of its *autogroup*. Then a nice value counts only
-within a session, and every program of the benchmark, like every backend of PostgreSQL, has a session of its own. So a
-priority is set twice: as the nice value of each thread, and as that of the session.
+Linux may divide the CPU among sessions first, by the weight of each session's *autogroup*. Then a nice value counts
+only within a session, and every program of the benchmark, like every backend of PostgreSQL, has a session of its own.
+So a priority is set twice: as the nice value of each thread, and as that of the session.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ _WRITE_ATTEMPTS = 10
 _RESTORE_AT_END_OF_INPUT = 'read _; for _ in 1 2 3 4 5; do echo "$1" >/proc/self/autogroup && break; sleep 0.2; done'
 
 LOWEST_PRIORITY = ("sh", "-c", '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 39 "$@"', "sh")
-"""Precedes a command that starts in a new session."""
+"""A command prefix that sets the lowest priority. The command must be started in a new session."""
 
 
 def usual_priority() -> tuple[str, ...]:
-    """The arguments to put before a command, so that it does not inherit the nice value of ``preferred``.
+    """Return a command prefix that keeps a child from inheriting the priority that ``preferred`` has raised.
 
-    The weight of a session is not inherited by a new one.
+    It resets only the nice value, since a new session does not inherit the weight of its parent's.
     """
     raised_by = _USUAL - os.getpriority(os.PRIO_PROCESS, 0)
     return ("nice", "-n", str(raised_by)) if raised_by > 0 else ()
@@ -38,7 +38,7 @@ def usual_priority() -> tuple[str, ...]:
 
 @contextmanager
 def preferred(pids: Sequence[int]) -> Iterator[str]:
-    """Give processes and their sessions the processor first while the context lasts. Its value says what was achieved.
+    """Raise the priority of processes and their sessions while the context lasts, and yield what was achieved.
 
     Afterwards they have their former nice values, and the session of this process has its former weight: it is usually
     that of the user's shell. The other processes must have sessions of their own, which end with them.
@@ -48,7 +48,7 @@ def preferred(pids: Sequence[int]) -> Iterator[str]:
 
 
 def give_lowest_priority(pid: int) -> None:
-    """Let a process that has a session of its own get the processor last."""
+    """Give the lowest priority to a process that has a session of its own."""
     _set_nice(pid, _LOWEST)
     with suppress(OSError):  # there may be no autogroups
         _set_session_nice(pid, _LOWEST)
@@ -76,7 +76,10 @@ def _prefer(pids: Sequence[int], restoring: ExitStack) -> str:
 
 
 def _set_nice(pid: int, nice: int) -> None:
-    """Give the main thread this value, and move the other threads by as much. A process that has ended is skipped."""
+    """Set the nice value of the main thread, and shift those of the other threads by the same amount.
+
+    A process that has ended is skipped.
+    """
     with suppress(ProcessLookupError, FileNotFoundError):
         step = nice - os.getpriority(os.PRIO_PROCESS, pid)
         for thread in [int(each.name) for each in Path(f"/proc/{pid}/task").iterdir()]:

@@ -11,14 +11,14 @@ from ringward.bench.typed_values import UnexpectedValue, to_dataclass
 from ringward.text.limits import parse_json
 
 Parameter = str | int | float
-"""The size of a workload or system: tuples, depth, members, width, batch, writes, nodes; or its popularity."""
+"""A parameter of a workload or system: a size (tuples, depth, members, width, batch, writes, nodes), or a label."""
 
-_FORMAT = 1  # of the JSON
+_FORMAT = 1  # the version of the JSON format
 
 
 @dataclass(frozen=True, slots=True)
 class ProcessUse:
-    """CPU time of a process with its children during a sample, and the most memory they have held so far."""
+    """The CPU time of a process and its children during a sample, and their peak memory so far."""
 
     name: str
     cpu_s: float
@@ -27,9 +27,12 @@ class ProcessUse:
 
 @dataclass(frozen=True, slots=True)
 class CheckCounts:
-    """Counters of a system. asked: checks of clients; for a peer, lookups in its cache of checks and sub-checks.
+    """A system's counters of checks.
 
-    evaluated: those not answered from a cache. rounds: of reads; None for a peer.
+    Attributes:
+        asked: Checks by clients; for a peer, lookups in its cache of checks and sub-checks.
+        evaluated: How many of these were not answered from a cache.
+        rounds: Rounds of reads; None for a peer.
     """
 
     asked: int
@@ -37,20 +40,25 @@ class CheckCounts:
     rounds: int | None = None
 
     def since(self, before: CheckCounts) -> CheckCounts:
-        """What was counted after an earlier reading."""
+        """Return the increase since an earlier reading."""
         rounds = None if self.rounds is None else self.rounds - (before.rounds or 0)
         return CheckCounts(self.asked - before.asked, self.evaluated - before.evaluated, rounds)
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One measurement.
+    """One measurement of one workload on one system.
 
-    sent: requests that should have started. completed: those answered correctly. errors: the others, by status.
-    dropped: those not sent, since too many were unanswered. latency: an HDR histogram in microseconds, from the
-    intended start, compressed and in base64. lateness_p99_ms: from the intended to the actual start. cpu_limit:
-    cores for each server, or 0. figures: those that can't be computed from the other fields. ring: what limited nodes
-    counted meanwhile; see ``RING_COUNTS``.
+    Attributes:
+        sent: The number of requests that should have started.
+        completed: How many were answered correctly.
+        errors: How many failed, by status.
+        dropped: How many were not sent, because too many were unanswered.
+        latency: An HDR histogram of microseconds from the intended start, compressed and in base64.
+        lateness_p99_ms: The 99th percentile of the time from the intended to the actual start.
+        cpu_limit: The cores for each server; 0 for no limit.
+        figures: Figures that can't be computed from the other fields.
+        ring: The increase of each of ``RING_COUNTS`` during the sample; recorded only under a CPU limit.
     """
 
     sent: int
@@ -69,7 +77,12 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class ResultRow:
-    """The samples of one workload on one system. generator: the program that generated the load."""
+    """The samples of one workload on one system.
+
+    Attributes:
+        items: The number of tuples or checks in each request.
+        generator: The program that generated the load.
+    """
 
     workload: str
     system: str
@@ -84,7 +97,11 @@ class ResultRow:
 
 @dataclass(frozen=True, slots=True)
 class SystemRecord:
-    """A measured system. note: its consistency, caches and other settings that matter for a comparison."""
+    """A measured system.
+
+    Attributes:
+        note: Its consistency, caches and other settings that matter for a comparison.
+    """
 
     name: str
     version: str
@@ -93,11 +110,14 @@ class SystemRecord:
 
 @dataclass(slots=True)
 class BenchRun:
-    """A whole run.
+    """The results of a whole run.
 
-    machine: version, processor, cores, Python. began: in ISO 8601. complete: it was not interrupted. measures: figures
-    of systems without load, such as ``ringward: start to ready, s``. conditions: of the machine and of the
-    measurements, by name.
+    Attributes:
+        machine: Ringward's version, the processor, its cores and Python.
+        began: The start, in ISO 8601.
+        complete: Whether the run reached its end.
+        measures: Figures that belong to no row, such as ``ringward: start to ready, s``.
+        conditions: Descriptions of the machine and of the method, by name.
     """
 
     machine: str
@@ -120,7 +140,7 @@ def to_json(run: BenchRun) -> str:
 
 
 def from_json(text: str) -> BenchRun:
-    """Decode a run. Raises InvalidResults."""
+    """Decode a run, or raise InvalidResults."""
     try:
         found = parse_json(text)
     except ValueError as error:

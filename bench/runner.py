@@ -48,7 +48,7 @@ from ringward.local.postgres_server import PostgresMissing, PostgresServer
 _MAX_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4
 _Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
-_Lane: TypeAlias = tuple[BenchSystem, int]  # with the position of a workload in its series
+_Lane: TypeAlias = tuple[BenchSystem, int]  # a system, and the position of a workload in its series
 _Generator: TypeAlias = LoadGenerator | H2load | NeighbourLoad | ImportLoad
 _FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded, CpuLimitUnavailable)
 
@@ -56,7 +56,7 @@ T = TypeVar("T")
 
 
 class RunProgress(Protocol):
-    """Shows how far a run is."""
+    """Shows the progress of a run."""
 
     def set_total(self, rows: int) -> None:
         """Set the number of rows that will be measured."""
@@ -74,7 +74,10 @@ class RunProgress(Protocol):
 class Runner:
     """Measures workloads on systems.
 
-    results: are filled in. problems: gets a line for whatever could not be measured. folder: empty, for files.
+    Args:
+        results: Receives the results as they are measured.
+        problems: Receives a line for everything that could not be measured.
+        folder: An empty folder for files.
     """
 
     def __init__(
@@ -91,9 +94,9 @@ class Runner:
         self._stack = AsyncExitStack()  # systems and load generators
 
     async def run(self, workloads: Sequence[Workload], systems: Sequence[BenchSystem]) -> None:
-        """Measure everything. Failures are added to the problems."""
+        """Measure the workloads on the systems, and add failures to the problems."""
         with ExitStack() as servers:
-
+            # Systems share one server, which starts only if one of them needs it.
             @cache
             def start_postgres() -> PostgresServer:
                 server = servers.enter_context(durable_server())
@@ -125,14 +128,14 @@ class Runner:
         return server
 
     def _add_system(self, system: BenchSystem, running: RunningSystem) -> None:
-        """Of a cluster in several sizes, the first is described."""
+        """Record a running system; of a cluster that runs in several sizes, the results describe only the first."""
         self._running[system] = running
         if all(record.name != system.name for record in self._results.systems):
             self._results.systems.append(SystemRecord(system.name, running.version, running.note))
         self._results.measures.update({f"{system.name}: {name}": value for name, value in running.measures.items()})
 
     def _systems_for(self, *workloads: Workload) -> Sequence[BenchSystem]:
-        """The systems that can run at least one of the workloads."""
+        """Return the systems that can run at least one of the workloads."""
         return [
             system
             for system, running in self._running.items()
@@ -144,6 +147,7 @@ class Runner:
         self._say(f"loading the data for {workloads[0]}")
         async with asyncio.TaskGroup() as group:
             loads = {each: group.create_task(self._load(each, workloads[0])) for each in self._systems_for(*workloads)}
+        # Consecutive alternating workloads of the same name form a series. Any other workload is a series of one.
         for _, (workload, *others) in groupby(workloads, lambda each: each.name if each.alternates else id(each)):
             endpoints = {
                 system: endpoint
@@ -183,7 +187,8 @@ class Runner:
             if workload.index_share is not None:
                 for system, endpoint in endpoints.items():
                     await stack.enter_async_context(limited_index(self._running[system], endpoint, workload))
-            if workload.cached_answers is not None:  # for good, so such workloads come last
+            # This limit is not lifted afterwards, so such workloads come last.
+            if workload.cached_answers is not None:
                 for system, endpoint in endpoints.items():
                     restart = self._running[system].restart
                     assert restart is not None
@@ -199,7 +204,7 @@ class Runner:
         return not differences
 
     async def _measure(self, series: Sequence[Workload], endpoints: _Endpoints) -> None:
-        """Take all samples of a series. Systems and workloads take turns, and each time another one is first."""
+        """Take all samples of a series, rotating the order of systems and of workloads with each turn."""
         lanes = {
             (system, place): workload
             for system in endpoints
@@ -210,6 +215,7 @@ class Runner:
         rows = {lane: self._row(workload, lane[0]) for lane, workload in lanes.items()}
         for turn in range(self._options.runs):
             order = product(_rotated(endpoints, turn), _rotated(range(len(series)), turn))
+            # Skip lanes that don't exist on this system, or that have failed in an earlier turn.
             for lane in filter(generators.__contains__, order):
                 system = lane[0]
                 workload = lanes[lane]
@@ -221,7 +227,8 @@ class Runner:
                 except _FAILURES as error:
                     self._problems.append(f"{where}: {error}")
                     del generators[lane]
-                    if failed := self._generators.pop(lane, None):  # it may be in the middle of a measurement
+                    # Its processes may be in the middle of a measurement, so they cannot be reused.
+                    if failed := self._generators.pop(lane, None):
                         failed.kill()
                 else:
                     self._add_sample(rows[lane], sample)
@@ -249,13 +256,15 @@ class Runner:
     async def _sample(self, system: BenchSystem, generator: _Generator, *, workload: Workload, turn: int) -> Sample:
         options = self._options
         schedule = schedule_of(workload, options, turn, nodes=_nodes(system))
-        if workload.offered:  # the capacity comes first, each time, because the speed of a machine drifts
+        # An overload is relative to the capacity. Measure that anew for each sample: the speed of a machine drifts.
+        if workload.offered:
             schedule = replace(schedule, duration_s=min(options.duration, CAPACITY_S))
         await generator.warm_up(schedule, options.warm_up)
         sample, _ = await self._send_load(self._running[system], generator)
         if not workload.offered:
             return sample
-        if sample.errors or not sample.completed:  # a capacity that is too low would flatter the system
+        # A capacity that is too low would flatter the system.
+        if sample.errors or not sample.completed:
             raise RequestFailed(", ".join(sample.errors), "checks failed while the capacity was measured")
         capacity_per_s = sample.completed / sample.elapsed_s
         schedule = Schedule(options.duration, arrivals=options.arrivals, seed=turn)
@@ -265,9 +274,11 @@ class Runner:
         return overload_sample(sample, calls, schedule=schedule, capacity_per_s=capacity_per_s)
 
     async def _send_load(self, running: RunningSystem, generator: _Generator) -> tuple[Sample, Sequence[CallResult]]:
-        """Measure the load that the generator has prepared. The CPU limit applies only meanwhile."""
+        """Measure the load that the generator has prepared, with the CPU limit applied only during the load."""
         servers = [pid for name, pid in running.processes.items() if name != "database"]
+        # A system that was not started here has no processes to limit.
         cpu_limit = self._options.cpu_limit if servers else 0.0
+        # The CPU time for loading a tenant must not count for the requests.
         await wait_until_loaded(running)
         before = await running.check_counts()
         ring_before = await read_ring_counts(running.metrics) if cpu_limit else {}
@@ -332,7 +343,7 @@ class Runner:
 
 
 def schedule_of(workload: Workload, options: BenchOptions, turn: int = 0, *, nodes: int = 1) -> Schedule:
-    """How to send a workload, in one of the turns: in each, requests arrive at other times."""
+    """Return the schedule of a workload in one turn; each turn has other arrival times."""
     rate_per_s = None if workload.uses_h2load else options.rate or workload.rate_per_s
     if rate_per_s is not None:
         return Schedule(options.duration, rate_per_s=rate_per_s, arrivals=options.arrivals, seed=turn)
@@ -352,7 +363,7 @@ def schedule_of(workload: Workload, options: BenchOptions, turn: int = 0, *, nod
 
 @asynccontextmanager
 async def _load_beside(workload: Workload, endpoint: BenchEndpoint) -> AsyncIterator[None]:
-    """Send the workload's other operations while the context lasts. Raises RequestFailed."""
+    """Send the workload's ``beside`` operations while the context lasts; raise RequestFailed if one fails."""
     if workload.beside is None:
         yield
         return
@@ -383,7 +394,7 @@ def _nodes(system: BenchSystem) -> int:
 
 
 async def compare_answers(endpoints: _Endpoints, workload: Workload) -> Sequence[str]:
-    """The operations of the workload's sample to which systems give different or unexpected answers."""
+    """Send the workload's sample to all systems, and describe each failed, differing or unexpected answer."""
     operations = list(workload.source.sample())
     answers = {_text(system): await _answers(endpoint, operations) for system, endpoint in endpoints.items()}
     differences = []
@@ -399,7 +410,7 @@ async def compare_answers(endpoints: _Endpoints, workload: Workload) -> Sequence
 
 
 async def _answers(endpoint: BenchEndpoint, operations: Sequence[Operation]) -> Sequence[Answer | Exception]:
-    """The answer or failure of each operation."""
+    """Return the answer to each operation, or its exception."""
     answers: list[Answer | Exception] = []
     async with endpoint.connect(1) as connection:
         for operation in operations:
@@ -411,7 +422,7 @@ async def _answers(endpoint: BenchEndpoint, operations: Sequence[Operation]) -> 
 
 
 def styled_endpoint(endpoint: BenchEndpoint, workload: Workload) -> BenchEndpoint:
-    """The endpoint that sends requests in the style of the workload."""
+    """Return an endpoint that sends requests in the style of the workload."""
     if workload.style is None:
         return endpoint
     assert isinstance(endpoint, PermifyEndpoint)  # a workload with a style needs that API
@@ -423,5 +434,5 @@ def _short(answer: Answer | Exception) -> str:
 
 
 def _text(system: BenchSystem) -> str:
-    """The name with the size."""
+    """Return a system's name with its size, such as ``ringward-cluster nodes=3``."""
     return " ".join((system.name, *(f"{name}={value}" for name, value in system.parameters.items())))

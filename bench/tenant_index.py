@@ -30,10 +30,12 @@ class IndexNotLoaded(Exception):
 
 async def warm_up_tenants(running: RunningSystem, endpoint: BenchEndpoint, workload: Workload) -> None:
     """Send checks to all tenants of a workload's dataset, and wait until they are loaded."""
-    if isinstance(workload.dataset, Application):  # in a cluster, enough to reach nearly all owners of each tenant
+    if isinstance(workload.dataset, Application):
+        # In a cluster, send enough checks to reach nearly all owners of each tenant.
         checks = list(first_checks(workload.dataset, each_tenant=len(endpoint.addresses) ** 2))
         if workload.dataset.tenants == 1 and len(endpoint.addresses) > PLACEMENT_KEYS:
-            checks *= len(endpoint.addresses)  # a ring spreads a tenant to more nodes only after thousands of checks
+            # A ring spreads a tenant to more nodes only after thousands of checks.
+            checks *= len(endpoint.addresses)
     else:
         checks = [each for each in workload.source.sample() if isinstance(each, Check) and "index" in running.features]
     async with endpoint.connect(1) as connection:
@@ -42,7 +44,12 @@ async def warm_up_tenants(running: RunningSystem, endpoint: BenchEndpoint, workl
 
 
 async def wait_until_loaded(running: RunningSystem) -> None:
-    """Wait until no node is loading a tenant. Raises IndexNotLoaded and MetricsUnavailable."""
+    """Wait until no node is loading a tenant.
+
+    Raises:
+        IndexNotLoaded: Loading took too long.
+        MetricsUnavailable: A node did not return its metrics.
+    """
     deadline_s = time.monotonic() + _LOAD_S
     while "index" in running.features and await running.metric_total("ringward_index_tenants", state="loading"):
         if time.monotonic() > deadline_s:
@@ -60,7 +67,8 @@ async def limited_index(running: RunningSystem, endpoint: BenchEndpoint, workloa
     assert workload.index_share is not None
     budget = None
     if "index" in running.features:
-        await running.restart(None)  # the index shall hold no other dataset
+        # Measure the size of this dataset alone: the restart drops earlier ones from the index.
+        await running.restart(None)
         await warm_up_tenants(running, endpoint, workload)
         await require_complete(running)
         sizes = [await read_metric(address, "ringward_index_bytes") for address in running.metrics]
@@ -69,14 +77,15 @@ async def limited_index(running: RunningSystem, endpoint: BenchEndpoint, workloa
     try:
         await warm_up_tenants(running, endpoint, workload)
         yield
-    except Exception:  # a cancelled run needs no more nodes
+    except Exception:
+        # This is not a ``finally``, since a cancelled run needs no more nodes.
         await running.restart(None)
         raise
     await running.restart(None)
 
 
 async def measure_loading(running: RunningSystem, endpoint: BenchEndpoint, workload: Workload) -> Mapping[str, float]:
-    """Restart the nodes, and send checks at a low rate until the dataset is loaded. Return the figures by name.
+    """Restart the nodes, send checks at a low rate until the dataset is loaded, and return the figures by name.
 
     The first check starts the load. It also compiles the schema, so it does not count for the longest call.
     """

@@ -14,14 +14,20 @@ _NAMES = {str: "text", int: "a whole number", float: "a number", bool: "true or 
 
 
 class UnexpectedValue(ValueError):
-    """A value does not have the declared type. The message names its place."""
+    """A value does not have the declared type; the message says where it is."""
 
 
 def to_dataclass(kind: type[T], value: object, place: str) -> T:
-    """Convert a table to a dataclass. Raises UnexpectedValue.
+    """Convert a table to a dataclass.
 
-    place: the name of the value in messages, such as ``results``. Fields may be dataclasses, sequences, mappings with
-    keys of text, literals, texts, numbers, booleans, None, and unions of these. An integer is accepted for a float.
+    Fields may be dataclasses, sequences, mappings with string keys, literals, strings, numbers, booleans, None, and
+    unions of these. An integer is accepted for a float.
+
+    Args:
+        place: The name of the value in messages, such as ``results``.
+
+    Raises:
+        UnexpectedValue: A field is unknown, missing or of the wrong type.
     """
     table = _table(value, place)
     types_of = get_type_hints(kind)

@@ -24,7 +24,7 @@ from ringward.bench.workloads.workload import Workload
 from ringward.cluster.task_group import all_results
 from ringward.model.tuples import RelationTuple
 
-MAX_S = 1_800.0  # of an import or a delete
+MAX_S = 1_800.0  # the time limit for an import or a delete
 
 _FLOOD_CALLERS = 32
 _NEW_TENANT = DriveData(100)
@@ -47,7 +47,7 @@ class NeighbourLoad:
         self._calls = ((each, endpoint.request(each)) for each in workload.source.operations(0, 1))
 
     async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:
-        """Load the other tenant, and warm up both. Raises RequestFailed and GeneratorFailed."""
+        """Load the other tenant and warm up both, or raise RequestFailed or GeneratorFailed."""
         self._schedule = schedule
         if (activity := self._workload.neighbour) != "quiet":
             self._neighbour = await self._running.load(self._workload.dataset if activity == "delete" else _NEW_TENANT)
@@ -56,13 +56,14 @@ class NeighbourLoad:
         await self._send(warm_up_s)
 
     async def measure(self) -> LoadResult:
-        """The result of the workload alone. Raises RequestFailed and GeneratorFailed if the neighbour fails."""
+        """Return the result of the workload alone; raise RequestFailed or GeneratorFailed if the neighbour fails."""
         if self._workload.neighbour == "quiet":
             return await self._send(self._schedule.duration_s)
         is_delete = self._workload.neighbour == "delete"
         sending = self._send_during_delete() if is_delete else self._send(self._schedule.duration_s)
         result, flood = await all_results((sending, self._flood.measure()))
-        if flood.errors and not is_delete:  # behind a delete, writes may time out
+        # Writes that wait for a delete may time out, which is not a failure of the benchmark.
+        if flood.errors and not is_delete:
             raise GeneratorFailed(f"writes of the flood failed: {', '.join(flood.errors)}")
         return result
 
@@ -87,7 +88,7 @@ class NeighbourLoad:
 
 
 class ImportLoad:
-    """Runs the system's own ``ringward import`` on a CSV file of the workload's tuples. It counts as one request."""
+    """Runs the system's own ``ringward import`` on a CSV file of the workload's tuples, counted as one request."""
 
     def __init__(self, workload: Workload, *, running: RunningSystem, folder: Path) -> None:
         self._running = running
@@ -96,13 +97,13 @@ class ImportLoad:
         write_csv(self._file, islice(rows, workload.items))
 
     async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:  # noqa: ARG002
-        """Create a tenant that has none of the tuples. Raises RequestFailed."""
+        """Create a tenant that has none of the tuples, or raise RequestFailed."""
         endpoint = await self._running.load(_NEW_TENANT)
         assert isinstance(endpoint, PermifyEndpoint)
         self._options = (f"--address={endpoint.addresses[0]}", f"--tenant={endpoint.tenant}")
 
     async def measure(self) -> LoadResult:
-        """Raises GeneratorFailed unless all rows are imported."""
+        """Run the import and time it; raise GeneratorFailed unless all rows are imported."""
         assert self._running.program is not None
         command = (self._running.program, "import", self._file, *self._options)
         began_s = time.monotonic()

@@ -1,7 +1,7 @@
-"""Measures peak rates with h2load, which sends one request again and again, faster than Python could.
+"""Measures peak rates with h2load, which repeats one request faster than Python could.
 
-h2load knows HTTP/2 and not gRPC. A gRPC error has HTTP status 200 but no message, so errors are found by the number of
-bytes received. That the answer is correct is checked before and after.
+h2load speaks HTTP/2 but not gRPC. A gRPC error has HTTP status 200 and no message, so errors are inferred from the
+number of bytes received. The answer itself is verified before and after the load.
 """
 
 from __future__ import annotations
@@ -37,7 +37,11 @@ class H2loadFailed(Exception):
 
 
 class H2load:
-    """Sends one operation to the first server of an endpoint. folder: empty, for its files."""
+    """A load generator that repeats one operation against the first server of an endpoint.
+
+    Args:
+        folder: An empty folder for its files.
+    """
 
     def __init__(self, endpoint: BenchEndpoint, operation: Operation, folder: Path) -> None:
         self._endpoint = endpoint
@@ -47,25 +51,37 @@ class H2load:
         self._answer_bytes = 0
 
     async def warm_up(self, schedule: Schedule, warm_up_s: float) -> None:
-        """Check the answer and generate load that is not measured. Raises H2loadFailed and CallFailed."""
+        """Verify the answer, and generate load that is not measured.
+
+        Raises:
+            H2loadFailed: The answer is wrong, or h2load is missing or failed.
+            RequestFailed: The request that verifies the answer failed.
+        """
         if not await self._answers_correctly():
             raise H2loadFailed(f"unexpected answer to {self._operation}")
         self._schedule = schedule
         await self._load(warm_up_s)
 
     async def measure(self) -> LoadResult:
-        """Generate load as scheduled. Raises H2loadFailed and CallFailed."""
+        """Generate the scheduled load, and verify the answer again.
+
+        Raises:
+            H2loadFailed: h2load is missing or failed.
+            RequestFailed: The request that verifies the answer failed.
+        """
         log = self._folder / "requests.log"
         log.unlink(missing_ok=True)
         output = await self._load(self._schedule.duration_s, f"--log-file={log}")
         latencies_s, elapsed_s = await asyncio.to_thread(read_log, log)
         sent, errors = read_output(output, self._answer_bytes)
+        # h2load keeps no answers to verify, so one wrong answer afterwards counts all of them as wrong.
         if not await self._answers_correctly():
             errors[WRONG] = len(latencies_s)
         now_s = time.monotonic()
         return LoadResult(now_s - elapsed_s, now_s, sent, errors=errors, latencies_s=latencies_s)
 
     async def _answers_correctly(self) -> bool:
+        """Send the operation once, record the size of its answer, and return whether the answer is correct."""
         async with self._endpoint.connect(1) as connection:
             reply = await connection.call(self._endpoint.request(self._operation))
         prefix_bytes = _GRPC_PREFIX.size if self._endpoint.transport == "grpc" else 0
@@ -84,6 +100,7 @@ class H2load:
             connections = min(_CONNECTIONS, callers)
             options = (f"-c{connections}", f"-m{-(-callers // connections)}", *options)
         else:
+            # HTTP/1.1 needs a connection for each concurrent request.
             options = ("--h1", f"-c{callers}", "-m1", *options)
         body_file = self._folder / "body"
         body_file.write_bytes(body)
@@ -96,16 +113,22 @@ class H2load:
 
 
 def h2load_version() -> str:
-    """Program and version, as results call the load generator."""
+    """Return the name and version of h2load, by which results identify the load generator."""
     if (program := shutil.which("h2load")) is None:
         return "h2load"
     return subprocess.run((program, "--version"), capture_output=True, text=True, check=False).stdout.strip()  # noqa: S603
 
 
 def read_output(output: str, answer_bytes: int) -> tuple[int, Counter[str]]:
-    """The number of requests and the errors. answer_bytes: the length of a correct answer. Raises H2loadFailed.
+    """Return the number of requests in h2load's output, and the number of each error.
 
-    Requests that are open at the end may have received an answer each, which hides as many errors.
+    Requests that are still open at the end may have received an answer each, which hides as many errors.
+
+    Args:
+        answer_bytes: The length of a correct answer.
+
+    Raises:
+        H2loadFailed: The output has an unexpected format.
     """
     requests = re.search(r"^requests: .* (\d+) done, (\d+) succeeded, (\d+) failed", output, re.MULTILINE)
     data = re.search(r"^traffic: .*\((\d+)\) data$", output, re.MULTILINE)
@@ -113,11 +136,12 @@ def read_output(output: str, answer_bytes: int) -> tuple[int, Counter[str]]:
         raise H2loadFailed(f"unexpected output of h2load: {output[-300:]}")
     done, succeeded, failed = map(int, requests.groups())
     without_message = max(0, succeeded - int(data[1]) // answer_bytes)
+    # The unary plus drops errors whose count is 0.
     return done + failed, +Counter({FAILED: done - succeeded + failed, NO_MESSAGE: without_message})
 
 
 def read_log(log: Path) -> tuple[array[float], float]:
-    """Latencies of the successful requests, and the time from the first request to the last answer."""
+    """Return the latencies of the successful requests, and the time from the first request to the last answer."""
     latencies_s = array("d")
     starts_us = [0]
     ends_us = [0]
@@ -132,7 +156,7 @@ def read_log(log: Path) -> tuple[array[float], float]:
 
 
 async def _run(*arguments: str, within_s: float) -> str:
-    """The output of h2load. Raises H2loadFailed."""
+    """Run h2load and return its output; raise H2loadFailed if it is missing, fails or times out."""
     if (program := shutil.which("h2load")) is None:
         raise H2loadFailed("h2load is not installed; on Debian and Ubuntu: apt-get install nghttp2-client")
     process = await asyncio.create_subprocess_exec(

@@ -8,7 +8,7 @@ from hdrh.histogram import HdrHistogram
 
 
 def encode_latencies(latencies_s: Iterable[float]) -> str:
-    """Latencies as an HDR histogram with three digits; those above a minute count as a minute."""
+    """Encode latencies as an HDR histogram with three digits; those above a minute count as a minute."""
     histogram = _histogram()
     for latency_s in latencies_s:
         histogram.record_value(int(min(max(latency_s, 0.0), 60.0) * 1e6))
@@ -17,7 +17,7 @@ def encode_latencies(latencies_s: Iterable[float]) -> str:
 
 
 def percentiles_ms(latency: str, percentiles: Iterable[float]) -> list[float]:
-    """Percentiles of an encoded histogram."""
+    """Return percentiles of an encoded histogram, in milliseconds."""
     histogram = _histogram()
     histogram.decode_and_add(latency.encode("ascii"))
     return [float(histogram.get_value_at_percentile(percentile)) / 1e3 for percentile in percentiles]

@@ -48,7 +48,7 @@ CHECKED_ANSWERS = 500
 
 _MAX_OPEN = 2_000
 _COUNTED_S = 600.0  # the time limit for a fixed number of requests
-_LEAD_S = 0.02
+_LEAD_S = 0.02  # from setting up an open loop to its first request
 
 Arrivals = Literal["poisson", "constant"]
 Call: TypeAlias = tuple[Operation, Request]
@@ -62,7 +62,12 @@ class Phase(NamedTuple):
 
 
 class CallResult(NamedTuple):
-    """The result of one call. start_s: its intended start, from the start of the load. error: empty for an answer."""
+    """The result of one call.
+
+    Attributes:
+        start_s: Its intended start, counted from the start of the load.
+        error: Empty if the call was answered.
+    """
 
     start_s: float
     latency_s: float
@@ -72,14 +77,21 @@ class CallResult(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """When requests start: at ``rate_per_s`` (an open loop), or as answers arrive at ``callers`` (a closed loop).
+    """When requests start: at a fixed rate (an open loop), or as each caller gets its answer (a closed loop).
 
-    requests: send this number in a closed loop, however long it takes. seed: for the random arrivals. max_open: an
-    open loop drops requests while this many are unanswered. max_requests: the load ends early after this many.
-    deadline_s: requests time out so long after their intended start, and none is dropped. before, after: phases of an
-    open loop at other rates, in addition to the duration. pins_callers: each caller stays with one server. Otherwise
-    callers gather at a server that is throttled, and the others are not saturated. min_requests: a closed loop goes on
-    after its duration until it has sent this many.
+    Attributes:
+        callers: The number of concurrent callers of a closed loop.
+        requests: A closed loop sends this many requests, regardless of ``duration_s``.
+        rate_per_s: The rate of an open loop; None for a closed loop.
+        seed: The seed for random arrivals.
+        max_open: An open loop drops requests while this many are unanswered.
+        max_requests: The load ends early after this many requests.
+        deadline_s: Requests time out this long after their intended start, and none is dropped.
+        before: A phase of an open loop at another rate, before ``duration_s`` begins.
+        after: Such a phase after ``duration_s`` has ended.
+        pins_callers: Whether each caller stays with one server. Otherwise callers pile up at a throttled server, and
+            the other servers are not saturated.
+        min_requests: A closed loop continues past its duration until it has sent this many requests.
     """
 
     duration_s: float
@@ -102,7 +114,7 @@ class Schedule:
         return f"{self.callers} callers" + ("" if self.requests is None else f", {self.requests} requests each time")
 
     def starts_s(self) -> Iterator[float]:
-        """Intended start times of an open loop, from 0."""
+        """Yield the intended start times of an open loop, counted from 0."""
         assert self.rate_per_s is not None
         chance = random.Random(self.seed)
         began_s = 0.0
@@ -118,11 +130,16 @@ class Schedule:
 
 @dataclass(slots=True)
 class LoadResult:
-    """What one process measured. Requests in the background count only if they fail.
+    """The result of a load, in which background requests count only if they fail.
 
-    sent: requests that should have started. dropped: of these, the ones that did not. began_s, ended_s: of the load,
-    by ``time.monotonic``. latencies_s: from the intended start to the answer. delays_s: from the intended to the actual
-    start. calls: recorded only if they have a deadline.
+    Attributes:
+        began_s: The start of the load, by ``time.monotonic``.
+        ended_s: Its end, by the same clock.
+        sent: The number of requests that should have started.
+        dropped: How many of these did not start.
+        latencies_s: The times from the intended start to the answer.
+        delays_s: The times from the intended to the actual start.
+        calls: The result of each call; recorded only if calls have a deadline.
     """
 
     began_s: float
@@ -136,7 +153,7 @@ class LoadResult:
 
     @property
     def completed(self) -> int:
-        """Requests with a correct answer."""
+        """The number of answered requests, less those whose answer was found to be wrong."""
         return len(self.latencies_s) - self.errors[WRONG]
 
     @classmethod
@@ -154,7 +171,7 @@ class LoadResult:
 
 
 def percentile_ms(times_s: Sequence[float], percent: int) -> float:
-    """A percentile of latencies or delays, of which there must be some."""
+    """Return a percentile of latencies or delays in milliseconds; the sequence must not be empty."""
     return sorted(times_s)[len(times_s) * percent // 100] * 1e3
 
 
@@ -170,12 +187,16 @@ async def generate_load(
 ) -> LoadResult:
     """Send requests until the schedule or the calls end, and wait for the answers.
 
-    process, processes: the schedule is shared by this many processes, and this is the part of one of them.
+    Args:
+        process: The number of this process, from 0. It sends only its share of the schedule.
+        processes: How many processes share the schedule.
+        answer_timeout_s: How long to wait for answers after the end of the load.
     """
     recorder = _Recorder(connection, schedule.deadline_s)
     if schedule.max_requests is not None:
         calls = islice(calls, len(range(process, schedule.max_requests, processes)))
     duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_S
+    # A timeout is a result, not a failure: it cancels the open requests, which then count as UNANSWERED.
     with suppress(TimeoutError), _no_garbage_collection():
         async with asyncio.timeout(duration_s + answer_timeout_s + (_COUNTED_S if schedule.min_requests else 0)):
             if schedule.rate_per_s is not None:
@@ -185,6 +206,7 @@ async def generate_load(
                 if schedule.requests is not None:
                     calls = islice(calls, len(range(process, schedule.requests, processes)))
                 callers = len(range(process, schedule.callers, processes))
+                # With fewer callers than processes, only the processes that have a caller share the minimum.
                 fewest = -(-schedule.min_requests // min(processes, schedule.callers))
                 part = replace(schedule, duration_s=duration_s, callers=callers, min_requests=fewest)
                 await _closed_loop(recorder, calls, part)
@@ -225,12 +247,16 @@ class _Recorder:
         result.ended_s = time.monotonic()
 
     def check_answers(self, endpoint: BenchEndpoint) -> None:
-        """Count the wrong ones among those kept."""
+        """Verify the sampled answers, and count the wrong ones as errors."""
         wrong = sum(not is_expected(endpoint, operation, reply) for operation, reply in self._to_check)
         self.result.errors += Counter({WRONG: wrong})
 
     async def _call_in_time(self, call: Call, intended_s: float) -> Reply:
-        """Cancel the call at its deadline, as gRPC clients do, and record it. Raises RequestFailed."""
+        """Send a call and record its result, cancelling it at its deadline as gRPC clients do.
+
+        Raises:
+            RequestFailed: The call failed or missed its deadline.
+        """
         assert self._deadline_s is not None
         operation, request = call
         error = ""
@@ -251,7 +277,7 @@ class _Recorder:
         return reply
 
     def _keep(self, operation: Operation, reply: Reply) -> None:
-        """Reservoir sampling: each answer is kept with the same probability."""
+        """Sample answers for verification, each with the same probability (reservoir sampling)."""
         self._answered += 1
         if len(self._to_check) < CHECKED_ANSWERS:
             self._to_check.append((operation, reply))
@@ -297,7 +323,7 @@ async def _closed_loop(recorder: _Recorder, calls: Iterator[Call], schedule: Sch
 
 @contextmanager
 def _no_garbage_collection() -> Iterator[None]:
-    """Its pauses would count as the server's latency."""
+    """Disable garbage collection, whose pauses would count as the server's latency."""
     gc.disable()
     try:
         yield

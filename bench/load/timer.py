@@ -1,6 +1,7 @@
-"""Wakes a task at an exact time: event loops round their timers to milliseconds, as long as a whole check takes.
+"""Wakes a task at an exact time.
 
-The timer is one of the Linux kernel's (timerfd), which the event loop watches like a socket. It is about 50 µs late.
+Event loops round their timers to milliseconds, which is as long as a whole check takes. This timer is a timerfd of the
+Linux kernel, which the event loop watches like a socket. It is about 50 µs late.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ class PreciseTimer:
     @classmethod
     @contextmanager
     def open(cls) -> Iterator[PreciseTimer]:
-        """Create a timer on the running event loop. Raises OSError on systems other than Linux."""
+        """Create a timer on the running event loop; raise OSError on systems other than Linux."""
         descriptor: int = _LIBC.timerfd_create(_CLOCK_MONOTONIC, os.O_NONBLOCK | os.O_CLOEXEC)
         if descriptor < 0:
             raise OSError(ctypes.get_errno(), "timerfd_create")
@@ -51,6 +52,7 @@ class PreciseTimer:
             await self._expired.wait()
 
     def _expire(self) -> None:
-        with suppress(BlockingIOError):  # it was set again in the meantime
+        # There is nothing to read if the timer was set again in the meantime.
+        with suppress(BlockingIOError):
             os.read(self._descriptor, 8)
         self._expired.set()

@@ -17,7 +17,7 @@ _EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 
 
 def is_port_free(port: int) -> bool:
-    """Whether a server could bind this loopback port now, for both TCP and UDP."""
+    """Return whether a server could bind this loopback port now, for both TCP and UDP."""
     with socket.socket() as stream, socket.socket(type=socket.SOCK_DGRAM) as datagram, suppress(OSError):
         stream.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # as servers do, to ignore TIME_WAIT
         stream.bind(("127.0.0.1", port))
@@ -27,7 +27,7 @@ def is_port_free(port: int) -> bool:
 
 
 def _ephemeral_ports() -> range:
-    """The ports that the kernel assigns to outgoing connections and to port 0; empty if unknown."""
+    """Return the ports that the kernel assigns to outgoing connections and to port 0; empty if unknown."""
     try:
         low, high = map(int, _EPHEMERAL_RANGE.read_text().split())
     except OSError:
@@ -36,10 +36,14 @@ def _ephemeral_ports() -> range:
 
 
 def _reserve_ports() -> Iterator[int]:
-    """Yield free ports, block by block. A UDP socket on a block's first port locks it against other processes."""
+    """Yield free ports, block by block.
+
+    A UDP socket on a block's first port locks the block against other processes.
+    """
     blocks = [range(first, first + _BLOCK_SIZE) for first in _PORTS[::_BLOCK_SIZE]]
     random.SystemRandom().shuffle(blocks)  # avoids the ports of a process that has just ended
     ephemeral = _ephemeral_ports()
+    # Use blocks in the ephemeral range last: the kernel may give their ports to any other socket.
     for block in sorted(blocks, key=lambda block: block[0] in ephemeral or block[-1] in ephemeral):
         with socket.socket(type=socket.SOCK_DGRAM) as lock:
             try:
@@ -55,10 +59,13 @@ _reserving = threading.Lock()
 
 
 def free_ports(count: int) -> list[int]:
-    """Reserve loopback ports for TCP and UDP until this process ends. Raises OSError if too few are left.
+    """Reserve loopback ports for TCP and UDP until this process ends.
 
     No other call returns them, in any process, so a server can start late or restart on its port. They are outside the
     kernel's ephemeral range as long as such ports are left.
+
+    Raises:
+        OSError: Too few ports are left.
     """
     with _reserving:
         ports = list(islice(_reserved_ports, count))
@@ -68,12 +75,12 @@ def free_ports(count: int) -> list[int]:
 
 
 def free_port() -> int:
-    """One of ``free_ports``."""
+    """Reserve one port, as ``free_ports`` does."""
     return free_ports(1)[0]
 
 
 async def port_open(port: int, *, within_s: float = 30.0) -> None:
-    """Wait until a server listens on a port of the loopback interface. Raises TimeoutError."""
+    """Wait until a server listens on a port of the loopback interface, or raise TimeoutError."""
     async with asyncio.timeout(within_s):
         while True:
             try:

@@ -37,15 +37,18 @@ _QUICK = {
 
 
 class PostgresMissing(Exception):
-    """PostgreSQL is not installed. The message says how to install it."""
+    """PostgreSQL is not installed; the message says how to install it."""
 
 
 @dataclass(frozen=True)
 class PostgresServer:
-    """A server that may be running or not. It accepts connections without a password.
+    """A PostgreSQL server, running or not, that accepts connections without a password.
 
-    host: the address it listens on. through: a command that runs its programs, as root if this process is root's.
-    environment: variables of its programs, each as ``NAME=value``.
+    Attributes:
+        folder: Holds its data directory and its log.
+        host: The address that it listens on.
+        through: A command prefix for its programs. If this process runs as root, so does the prefix.
+        environment: Environment variables for its programs, each as ``NAME=value``.
     """
 
     folder: Path
@@ -55,7 +58,7 @@ class PostgresServer:
     environment: tuple[str, ...] = ()
 
     def uri(self, database: str = "postgres") -> str:
-        """The address of a database."""
+        """Return the connection URI of a database."""
         return f"postgresql://{SUPERUSER}@{self.host}:{self.port}/{database}"
 
     @property
@@ -65,7 +68,7 @@ class PostgresServer:
 
     @property
     def pid(self) -> int:
-        """The process whose children all other processes of the running server are."""
+        """The id of the postmaster, which is the parent of all other processes of the running server."""
         return int((self.folder / "data" / "postmaster.pid").read_text(encoding="ascii").split()[0])
 
     @property
@@ -82,7 +85,11 @@ class PostgresServer:
         _run(program, *arguments, through=self.through, environment=self.environment)
 
     def initialize(self, log_at: Path | None = None) -> None:
-        """Create its data directory. log_at: see ``postgres_server``."""
+        """Create the data directory.
+
+        Args:
+            log_at: An empty folder for the write-ahead log; see ``postgres_server``.
+        """
         data = self.folder / "data"
         log = ("-X", log_at, "--wal-segsize=1") if log_at else ()
         _run("initdb", "-D", data, "-U", SUPERUSER, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", *log)
@@ -93,7 +100,7 @@ class PostgresServer:
 
     @contextmanager
     def running(self, **settings: str) -> Iterator[None]:
-        """Run the server while the context lasts. By default it is fast and not durable."""
+        """Run the server while the context lasts, by default fast and without durability."""
         chosen = {**_QUICK, "listen_addresses": self.host, **settings}
         self.configure(port=str(self.port), unix_socket_directories="", **chosen)
         self.start()
@@ -144,10 +151,13 @@ def postgres_server(
     log_at: Path | None = None,
     **settings: str,
 ) -> Iterator[PostgresServer]:
-    """Run a new server while the context lasts. By default it is fast and not durable.
+    """Run a new server while the context lasts, by default fast and without durability.
 
-    host, through, environment: see PostgresServer. log_at: an empty folder for its write-ahead log, which then has
-    segments of 1 MiB and stays small.
+    ``PostgresServer`` explains ``host``, ``through`` and ``environment``.
+
+    Args:
+        log_at: An empty folder for the write-ahead log, which then has segments of 1 MiB and stays small.
+        **settings: Settings for ``postgresql.conf``.
     """
     with server_folder() as folder:
         server = PostgresServer(folder, free_port(), host, through, environment)
@@ -158,7 +168,7 @@ def postgres_server(
 
 @contextmanager
 def server_folder(parent: str = "/tmp") -> Iterator[Path]:  # noqa: S108 - the parent of a new folder
-    """A temporary folder that the user of a server may write to."""
+    """Create a temporary folder that the server's user may write to, and remove it at the end of the context."""
     folder = Path(tempfile.mkdtemp(prefix="ringward-pg-", dir=parent))
     try:
         give_to_plain_user(folder)
@@ -168,15 +178,16 @@ def server_folder(parent: str = "/tmp") -> Iterator[Path]:  # noqa: S108 - the p
 
 
 def migrate(uri: str) -> None:
-    """Create Ringward's tables. It can be called with or without a running event loop."""
+    """Create Ringward's tables, or migrate them to the current version."""
     migrations = Migrations(partial(open_connection, PostgresSettings(uri)))
+    # The caller may be inside an event loop, where asyncio.run() fails, so use another thread.
     thread = Thread(target=lambda: asyncio.run(migrations.up()))
     thread.start()
     thread.join()
 
 
 def plain_user() -> str | None:
-    """The user for programs that refuse to run as root; None if this process is not root's."""
+    """Return the user for programs that refuse to run as root, or None if this process does not run as root."""
     return "nobody" if os.geteuid() == 0 else None
 
 
@@ -203,14 +214,17 @@ def _run(program: str, *arguments: object, through: tuple[str, ...] = (), enviro
 
 
 def _as_plain_user() -> tuple[str, ...]:
-    """The start of a command that changes the user. If subprocess did, it would fork, and gRPC crashes the child."""
+    """Return a command prefix that switches to the plain user; empty if this process does not run as root.
+
+    The ``user`` argument of subprocess would make it fork, and gRPC crashes a forked child.
+    """
     if not (user := plain_user()):
         return ()
     return ("setpriv", f"--reuid={user}", f"--regid={pwd.getpwnam(user).pw_gid}", "--clear-groups")
 
 
 def programs_folder() -> Path:
-    """The programs of the newest version installed. Raises PostgresMissing."""
+    """Return the folder with the programs of the newest installed version, or raise PostgresMissing."""
     found = sorted(PROGRAMS.glob("*/bin/initdb"), key=lambda path: int(path.parts[-3]))
     if found:
         return found[-1].parent

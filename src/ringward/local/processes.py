@@ -13,7 +13,7 @@ _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 
 def family(pid: int) -> list[int]:
-    """A process and all of its descendants."""
+    """Return the ids of a process and of all its descendants."""
     found = [pid]
     for parent in found:
         with suppress(OSError):  # a process can end while it is listed, and so can each of its threads
@@ -24,7 +24,7 @@ def family(pid: int) -> list[int]:
 
 
 def cpu_s(pids: Iterable[int]) -> float:
-    """User and system time of the processes and of their children that have ended.
+    """Return the user and system time of the processes, including that of their children that have ended.
 
     Their own time is read from their CPU clocks: ``/proc`` counts in ticks of 10 ms, too coarse for short samples.
     """
@@ -33,12 +33,13 @@ def cpu_s(pids: Iterable[int]) -> float:
         with suppress(OSError):
             fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
             clock = ~pid << 3 | 2  # what clock_getcpuclockid(3) returns; Python does not offer it
+            # These two fields are cutime and cstime, the time of the children that have ended.
             total_s += time.clock_gettime(clock) + sum(map(int, fields[13:15])) / _TICKS_PER_S
     return total_s
 
 
 def resident_bytes(pids: Iterable[int]) -> int:
-    """Memory that the processes hold now; what they share counts for each."""
+    """Return the resident memory of the processes; shared memory counts for each of them."""
     pages = 0
     for pid in pids:
         with suppress(OSError):
@@ -47,7 +48,7 @@ def resident_bytes(pids: Iterable[int]) -> int:
 
 
 def peak_bytes(pids: Iterable[int]) -> int:
-    """The sum of the highest memory of each process. Shared memory, as PostgreSQL uses it, counts once."""
+    """Return the sum of the processes' peak memory; shared memory, as PostgreSQL uses it, counts once."""
     own_kb = shared_kb = 0
     for pid in pids:
         with suppress(OSError):
@@ -63,5 +64,5 @@ def peak_bytes(pids: Iterable[int]) -> int:
 
 
 def reset_peak(pid: int) -> None:
-    """Lower the highest memory of a process to what it holds now."""
+    """Reset the peak memory of a process to its current resident memory."""
     Path(f"/proc/{pid}/clear_refs").write_text("5")
