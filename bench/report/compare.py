@@ -51,8 +51,8 @@ def _changes(pairs: Sequence[tuple[ResultRow, ResultRow]]) -> ReportTable:
         for name, figure in FIGURES.items()
         if name in old and name in new
     ]
-    comparable = [each for each in found if min(map(len, each[2:])) >= MIN_SAMPLES]
-    changed = [each for each in comparable if _is_change(*each[2:])]
+    comparable = [(row, figure, old, new) for row, figure, old, new in found if min(len(old), len(new)) >= MIN_SAMPLES]
+    changed = [(row, figure, old, new) for row, figure, old, new in comparable if _is_change(old, new)]
     text = (
         f"{len(changed)} of {len(comparable)} figures changed by at least {MIN_CHANGE:.0%}, with all samples of one "
         "run above those of the other. The chance of the latter without any change is given for each."
@@ -96,7 +96,8 @@ def _warnings(before: BenchRun, after: BenchRun) -> Iterator[str]:
         yield f"Only one of the runs used these load generators: {', '.join(sorted(generators))}."
     versions = {system.name: system.version for system in before.systems}
     for system in after.systems:
-        if (earlier := versions.get(system.name, system.version)) != system.version:
+        earlier = versions.get(system.name, system.version)
+        if earlier != system.version:
             yield f"{system.name} was {earlier} and is {system.version}."
 
 

@@ -52,7 +52,9 @@ def add_carried(rows: Sequence[ResultRow], turn: int) -> None:
     rows = [row for row in rows if _is_scaled(row) and len(row.samples) > turn and row.samples[turn].cpu_limit]
     singles = {row.system: sample_figures(row.samples[turn]).get("per_s") for row in rows}
     for row in rows:
-        if "nodes" in row.parameters and (single_per_s := singles.get(_same_build(SYSTEMS[0], row))):
+        if "nodes" not in row.parameters:
+            continue
+        if single_per_s := singles.get(_same_build(SYSTEMS[0], row)):
             sample = row.samples[turn]
             carried = sample_figures(sample).get("per_s", 0) / single_per_s
             row.samples[turn] = replace(sample, figures={**sample.figures, "carried": carried})
@@ -64,7 +66,7 @@ def scale_out_tables(rows: Sequence[ResultRow]) -> Iterator[ReportTable]:
     if lines := list(_summary(rows)):
         columns = ("load", "system", "carried", "lowest", "CPU, µs", "efficiency", "relative to no ring")
         yield ReportTable("Scale-out", columns, lines, _TEXT)
-    if lines := [
+    lines = [
         (
             *(row.workload, system_text(row), *figure_cells(sample, _SAMPLE_COLUMNS)),
             *(str(sample.ring.get(name, MISSING)) for name in RING_COUNTS),
@@ -72,7 +74,8 @@ def scale_out_tables(rows: Sequence[ResultRow]) -> Iterator[ReportTable]:
         for row in rows
         for sample in row.samples
         if sample.cpu_limit
-    ]:
+    ]
+    if lines:
         names = ("load", "system", *_SAMPLE_COLUMNS.values(), *RING_COUNTS)
         yield ReportTable("Scale-out, sample by sample", names, lines, _SAMPLES_TEXT)
 
@@ -83,7 +86,8 @@ def _summary(rows: Sequence[ResultRow]) -> Iterator[Sequence[str]]:
         load = _load(row)
         nodes = row.parameters.get("nodes")
         carried = figures_of(row).get("carried")
-        if nodes and (value := cpu_us[load, row.system, nodes]):
+        value = cpu_us[load, row.system, nodes]
+        if nodes and value:
             single = cpu_us.get((load, _same_build(SYSTEMS[0], row), None))
             no_ring = cpu_us.get((load, _same_build(SYSTEMS[1], row), nodes))
             yield (

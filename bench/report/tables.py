@@ -25,7 +25,8 @@ class ReportTable:
         rulers = ("--:" if self._is_number(column) else "--" for column in range(len(self.columns)))
         lines = (self.columns, *self.rows) if self.rows else ()
         cells = [f"| {' | '.join(map(markdown_text, line))} |" for line in lines]
-        cells[1:1] = [f"|{'|'.join(rulers)}|"] if cells else []
+        if cells:
+            cells.insert(1, f"|{'|'.join(rulers)}|")
         return "\n\n".join(filter(None, (f"## {self.title}", markdown_text(self.text), "\n".join(cells))))
 
     def html(self) -> str:

@@ -228,11 +228,13 @@ def _check_limit(limit: float, place: str) -> None:
 def _results(run: BenchRun, target: PerformanceTarget) -> Iterator[TargetResult]:
     rows = [row for row in run.rows if target.applies_to(row)]
     for row in rows:
+        # The targets of these two benchmarks hold only for nodes with a CPU limit.
         lacks_limit = target.benchmark in ("scale-out", "overload") and not all(each.cpu_limit for each in row.samples)
         for result in row_results(run, row, target):
-            yield (
-                replace(result, outcome=Outcome.NOT_MEASURED, note="there was no CPU limit") if lacks_limit else result
-            )
+            if lacks_limit:
+                yield replace(result, outcome=Outcome.NOT_MEASURED, note="there was no CPU limit")
+            else:
+                yield result
     if not rows:
         subject = f"{load_text(target.workload, target.parameters, target.rate_per_s)} on {target.system}"
         names = [*target.at_most, *target.at_least, *(relative.figure for relative in target.against)]
@@ -299,12 +301,10 @@ def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterato
 
 def is_same_load(row: ResultRow, other: ResultRow) -> bool:
     """Whether both systems got the same load. Parameters that only one of them has are of the system itself."""
-    return (row.workload, row.rate_per_s, row.callers, row.generator) == (
-        other.workload,
-        other.rate_per_s,
-        other.callers,
-        other.generator,
-    ) and all(row.parameters[name] == other.parameters[name] for name in row.parameters.keys() & other.parameters)
+    load = (row.workload, row.rate_per_s, row.callers, row.generator)
+    other_load = (other.workload, other.rate_per_s, other.callers, other.generator)
+    shared = row.parameters.keys() & other.parameters
+    return load == other_load and all(row.parameters[name] == other.parameters[name] for name in shared)
 
 
 def _result(
