@@ -19,7 +19,7 @@ MIN_SAMPLES = 3
 
 
 def compare_runs(before: BenchRun, after: BenchRun) -> str:
-    """The differences as Markdown."""
+    """Return the differences between two runs as Markdown."""
     runs = {"before": before, "after": after}
     earlier, later = ({_identity(row): row for row in run.rows} for run in (before, after))
     facts = (
@@ -70,7 +70,8 @@ def _is_change(before: Sequence[float], after: Sequence[float]) -> bool:
 
 def _cells(row: ResultRow, figure: Figure, before: Sequence[float], after: Sequence[float]) -> Sequence[str]:
     change = _change(median(before), median(after))
-    chance = 2 / math.comb(len(before) + len(after), len(before))  # two of all ways to divide the samples
+    # Of all ways to divide the samples between the runs, two put one run wholly above the other.
+    chance = 2 / math.comb(len(before) + len(after), len(before))
     return (
         *(_load(row), row.system, figure.title),
         *(
@@ -82,8 +83,9 @@ def _cells(row: ResultRow, figure: Figure, before: Sequence[float], after: Seque
 
 
 def _warnings(before: BenchRun, after: BenchRun) -> Iterator[str]:
-    """Differences between the runs that may explain changed figures."""
-    if before.machine.partition(", ")[2] != after.machine.partition(", ")[2]:  # the version comes first
+    """Yield the differences between the runs that may explain changed figures."""
+    # The description of a machine starts with Ringward's version, which is expected to differ.
+    if before.machine.partition(", ")[2] != after.machine.partition(", ")[2]:
         yield "The runs were made on different machines: what changed may be the machine."
     for which, run in (("before", before), ("after", after)):
         if not run.complete:

@@ -19,14 +19,19 @@ NO_BREAK = "\N{NO-BREAK SPACE}"
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """title: with the unit. digits: after the decimal point."""
+    """How a figure is shown and compared.
+
+    Attributes:
+        title: Its name in tables, with the unit.
+        digits: The number of digits after the decimal point.
+    """
 
     title: str
     digits: int
     more_is_better: bool = False
 
     def text(self, value: float) -> str:
-        """The value without its unit."""
+        """Format a value, without its unit."""
         return f"{value:_.{self.digits}f}".replace("_", NO_BREAK)
 
 
@@ -69,20 +74,20 @@ _PERCENTILES = {"p50_ms": 50.0, "p90_ms": 90.0, "p99_ms": 99.0, "p99_9_ms": 99.9
 
 
 def figures_of(row: ResultRow) -> Mapping[str, Sequence[float]]:
-    """The values of each figure, one for each sample that has it. Figures without a value are left out."""
+    """Return the values of each figure, one for each sample that has it; figures without values are left out."""
     samples = [sample_figures(sample, row.items) for sample in row.samples]
     return {name: values for name in FIGURES if (values := [each[name] for each in samples if name in each])}
 
 
 def medians_of(row: ResultRow) -> Mapping[str, float]:
-    """The median of each figure: one sample during which the machine was busy doesn't change it much."""
+    """Return the median of each figure, which one sample on a busy machine doesn't change much."""
     return {name: statistics.median(values) for name, values in figures_of(row).items()}
 
 
 def failure_ratio(row: ResultRow) -> float:
-    """The share of requests that failed or were dropped; 1 if there were none.
+    """Return the share of requests that failed or were dropped; 1 if no request was sent.
 
-    At a multiple of the capacity, refusals and timeouts are the result and don't count.
+    In an overload benchmark, refusals and timeouts are expected results and don't count.
     """
     expected = (REFUSED, TIMED_OUT) if "offered" in row.parameters else ()
     sent = sum(sample.sent for sample in row.samples)
@@ -91,24 +96,24 @@ def failure_ratio(row: ResultRow) -> float:
 
 
 def lateness_ms(row: ResultRow) -> float:
-    """How late the load generator sent requests, in its worst sample (99th percentile)."""
+    """Return how late the load generator sent requests: the 99th percentile in its worst sample."""
     return max((sample.lateness_p99_ms for sample in row.samples), default=0.0)
 
 
 def load_text(workload: str, parameters: Mapping[str, Parameter], rate_per_s: float | None) -> str:
-    """A workload with its sizes and rate."""
+    """Format a workload's name with its sizes and rate."""
     sizes = [f"{name} {size_text(value)}" for name, value in parameters.items()]
     rate = [f"{size_text(rate_per_s)} a second"] if rate_per_s is not None else []
     return f"{workload} ({', '.join(sizes + rate)})" if sizes or rate else workload
 
 
 def system_text(row: ResultRow) -> str:
-    """The system of a row with its number of nodes."""
+    """Format the name of a row's system, with its number of nodes."""
     return f"{row.system}, {row.parameters['nodes']} nodes" if "nodes" in row.parameters else row.system
 
 
 def row_text(row: ResultRow) -> str:
-    """The most important figures of a row, on one line."""
+    """Format the most important figures of a row on one line."""
     medians = medians_of(row)
     shown = [name for name in ("goodput", "p50_ms", "p99_ms", "per_s", "items_per_s", "cpu_us") if name in medians]
     figures = [f"{FIGURES[name].title} {FIGURES[name].text(medians[name])}" for name in shown]
@@ -118,24 +123,30 @@ def row_text(row: ResultRow) -> str:
 
 
 def figure_cells(sample: Sample, names: Iterable[str]) -> Sequence[str]:
-    """Some figures of a sample as cells of a table."""
+    """Format the named figures of a sample as table cells."""
     figures = sample_figures(sample)
     return [FIGURES[name].text(figures[name]) if name in figures else MISSING for name in names]
 
 
 def size_text(value: Parameter) -> str:
-    """A parameter such as 100 000, 0.01 or zipf."""
+    """Format a parameter, such as 100 000, 0.01 or zipf."""
     return value if isinstance(value, str) else f"{value:_.10g}".replace("_", NO_BREAK)
 
 
 def sample_figures(sample: Sample, items: int = 1) -> Mapping[str, float]:
-    """The figures that one sample has. items: of each request."""
+    """Return the figures of one sample, by name.
+
+    Args:
+        items: The number of tuples or checks in each request.
+    """
+    # Without a completed request there is no latency, and no cost for each request.
     if not sample.completed:
         return sample.figures
     databases = [use for use in sample.processes if use.name.startswith("database")]
     servers = [use for use in sample.processes if use not in databases]
     figures = dict(zip(_PERCENTILES, percentiles_ms(sample.latency, _PERCENTILES.values()), strict=True))
-    if not figures["max_ms"] and "goodput" in sample.figures:  # no answer during an overload
+    # An overload's histogram covers only its middle phase. If nothing was answered then, there is no latency to show.
+    if not figures["max_ms"] and "goodput" in sample.figures:
         figures.clear()
     figures["per_s"] = sample.completed / sample.elapsed_s
     if items > 1:

@@ -56,8 +56,9 @@ _TEXT = (
 
 
 def overload_schedule(schedule: Schedule, *, offered: float, capacity_per_s: float) -> Schedule:
-    """The schedule as an open loop with deadlines, at a multiple of the capacity."""
+    """Return the schedule as an open loop with deadlines, at ``offered`` times the capacity."""
     schedule = replace(schedule, rate_per_s=offered * capacity_per_s, deadline_s=_DEADLINE_S)
+    # A load within the capacity leaves nothing to recover from, so it needs no phases before and after.
     if offered <= 1:
         return replace(schedule, duration_s=min(schedule.duration_s, CAPACITY_S))
     usual_per_s = _USUAL_LOAD * capacity_per_s
@@ -67,12 +68,15 @@ def overload_schedule(schedule: Schedule, *, offered: float, capacity_per_s: flo
 def overload_sample(
     sample: Sample, calls: Sequence[CallResult], *, schedule: Schedule, capacity_per_s: float
 ) -> Sample:
-    """The sample with the figures and latencies of the overload. Its counts and CPU time remain those of all phases."""
+    """Return the sample with the figures and latencies of the overload phase.
+
+    Its counts and CPU time remain those of all phases.
+    """
     began_s = schedule.before.duration_s if schedule.before else 0.0
     ended_s = began_s + schedule.duration_s
     during = [call for call in calls if began_s <= call.start_s < ended_s]
     errors = Counter(call.error for call in during)
-    # Answers count when they arrive. By their start, a long queue would add the work that is done after the end.
+    # Count answers by their arrival. Counting by their start would include queued work that is done after the end.
     answered = sum(not call.error and began_s <= call.start_s + call.latency_s < ended_s for call in calls)
     figures = {
         "capacity_per_s": capacity_per_s,
@@ -82,6 +86,7 @@ def overload_sample(
     }
     if usual_s := [call.latency_s for call in calls if call.start_s < began_s and not call.error]:
         figures["recovery_s"] = _recovery_s(calls, ended_s=ended_s, usual_s=median(usual_s))
+    # Tenant 0 sends the flood; the other one is the quiet tenant.
     if quiet := [call for call in during if call.tenant]:
         figures["quiet_answered"] = _answered_share(quiet)
     latency = encode_latencies(call.latency_s for call in during if not call.error)
@@ -89,7 +94,7 @@ def overload_sample(
 
 
 def overload_table(rows: Sequence[ResultRow]) -> ReportTable | None:
-    """A line for each sample at a multiple of the capacity; None if there is none."""
+    """Return a table with a line for each overload sample, or None if there is no such sample."""
     lines = []
     for row in sorted((row for row in rows if "offered" in row.parameters), key=system_text):
         load = load_text(row.workload, {"offered": row.parameters["offered"]}, None)
@@ -101,7 +106,7 @@ def overload_table(rows: Sequence[ResultRow]) -> ReportTable | None:
 
 
 def _recovery_s(calls: Sequence[CallResult], *, ended_s: float, usual_s: float) -> float:
-    """The time from the end of the overload to the end of the last window whose calls failed or were slow."""
+    """Return the time from the end of the overload to the end of the last window whose calls failed or were slow."""
     for number in reversed(range(round(_AFTER_S / _WINDOW_S))):
         window = [call for call in calls if (call.start_s - ended_s) // _WINDOW_S == number]
         if window and (

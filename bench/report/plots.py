@@ -34,7 +34,7 @@ _COLOURS = ("#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#
 
 
 def draw_overview(run: BenchRun) -> str:
-    """An SVG element with a bar for each workload, system and main figure; empty if nothing was measured.
+    """Return an SVG element with a bar for each workload, system and main figure; empty if nothing was measured.
 
     The overview of an overload benchmark shows answers and latency against the offered load instead, and that of
     ``--jobs`` the latency beside each job.
@@ -48,9 +48,10 @@ def draw_overview(run: BenchRun) -> str:
 
 
 def draw_plots(rows: Sequence[ResultRow]) -> Iterator[str]:
-    """The plots as SVG elements, each with ids of its own."""
+    """Yield the detailed plots as SVG elements."""
     for number, drawing in enumerate(_drawings(rows)):
         drawing.axes[0].legend(fontsize=8)
+        # The plots share one HTML page, in which ids must be unique.
         yield re.sub(r'(\bid="|href="#|url\(#)', rf"\g<1>plot{number}-", _svg(drawing))
 
 
@@ -74,7 +75,7 @@ def _overview(rows: Sequence[ResultRow], machine: str) -> Drawing:
 
 
 def _beside_jobs(measures: Mapping[str, float], machine: str) -> Drawing:
-    """Measures are named by system, job and figure."""
+    """Draw the latency beside each job, from measures that are named ``system: job: figure``."""
     named = {tuple(name.split(": ")): value for name, value in measures.items()}
     values = {name: value for name, value in named.items() if name[-1] in _BESIDE_JOBS}
     systems, jobs = (list(dict.fromkeys(name[place] for name in values)) for place in (0, 1))
@@ -99,7 +100,7 @@ def _add_legend(drawing: Drawing, colours: Mapping[str, str], caption: str) -> N
 
 
 def _overload(rows: Sequence[ResultRow], machine: str) -> Drawing:
-    """A baseline has the colour of its system, and a dashed line."""
+    """Draw answers and latency against the offered load; a baseline has its system's colour and a dashed line."""
     drawing = Drawing(figsize=(10, 4.2), layout="constrained")
     answered, latency = drawing.subplots(1, 2, sharex=True)
     most = max(1.0, *(float(row.parameters["offered"]) for row in rows))
@@ -142,7 +143,7 @@ def _style_overview(axes: Axes, title: str, lines: Sequence[str]) -> None:
 
 
 def _short_loads(rows: Sequence[ResultRow]) -> list[str]:
-    """The load of each row, with only those sizes that tell rows of its workload apart."""
+    """Return a label for each row, with only the sizes that differ between the rows of its workload."""
 
     def varies(workload: str, name: str) -> bool:
         return name != "nodes" and len({row.parameters.get(name) for row in rows if row.workload == workload}) > 1
@@ -154,6 +155,7 @@ def _short_loads(rows: Sequence[ResultRow]) -> list[str]:
 
 
 def _drawings(rows: Sequence[ResultRow]) -> Iterator[Drawing]:
+    """Yield a latency plot for each load at a fixed rate, then plots of cost by size."""
     measured = [row for row in rows if any(sample.completed for sample in row.samples)]
     for load, group in _groups((row for row in measured if row.rate_per_s), "nodes").items():
         drawing, axes = _new_plot(f"{load}: latency by percentile")
@@ -161,6 +163,7 @@ def _drawings(rows: Sequence[ResultRow]) -> Iterator[Drawing]:
         yield drawing
     for size, label in _SIZES.items():
         for load, group in _groups((row for row in measured if size in row.parameters), size).items():
+            # A single size would give a curve of one point.
             if len({row.parameters[size] for row in group}) > 1:
                 for name in ("per_s", "cpu_us") if size == "nodes" else ("cpu_us", "p50_ms"):
                     drawing, axes = _new_plot(f"{load}: {FIGURES[name].title}")
@@ -170,7 +173,7 @@ def _drawings(rows: Sequence[ResultRow]) -> Iterator[Drawing]:
 
 
 def _groups(rows: Iterable[ResultRow], without: str) -> Mapping[str, Sequence[ResultRow]]:
-    """Rows whose load differs in one parameter at most."""
+    """Group the rows whose loads are equal except for the parameter ``without``."""
     groups: dict[str, list[ResultRow]] = {}
     for row in rows:
         parameters = {name: value for name, value in row.parameters.items() if name != without}
@@ -179,9 +182,10 @@ def _groups(rows: Iterable[ResultRow], without: str) -> Mapping[str, Sequence[Re
 
 
 def _plot_latencies(axes: Axes, rows: Sequence[ResultRow]) -> None:
-    """Each further nine takes as much room as the one before."""
+    """Plot latency by percentile, on an axis on which 90, 99 and 99.9 are equally far apart."""
     for row, marker in zip(rows, cycle(_MARKERS), strict=False):
         fewest = min(sample.completed for sample in row.samples if sample.completed)
+        # Show only percentiles that have at least one request above them in every sample.
         shown = [each for each in _PERCENTILES if fewest * (100 - each) >= 100]
         samples = [percentiles_ms(sample.latency, shown) for sample in row.samples if sample.completed]
         values = [median(each) for each in zip(*samples, strict=True)]
@@ -201,7 +205,7 @@ def _plot_by_size(axes: Axes, rows: Sequence[ResultRow], size: str, name: str) -
 
 
 def _points(rows: Iterable[ResultRow], size: str, name: str) -> tuple[list[float], list[float]]:
-    """The values of a parameter in order, and the median of a figure at each."""
+    """Return the sorted values of the parameter ``size``, and the median of the figure ``name`` at each."""
     points = sorted((float(row.parameters[size]), median(each)) for row in rows if (each := figures_of(row).get(name)))
     return [x for x, _ in points], [y for _, y in points]
 
@@ -215,7 +219,7 @@ def _new_plot(title: str) -> tuple[Drawing, Axes]:
 
 
 def _svg(drawing: Drawing) -> str:
-    """The element without the XML declaration."""
+    """Render a drawing as an SVG element, without the XML declaration."""
     svg = io.StringIO()
     with rc_context({"svg.fonttype": "none"}):
         drawing.savefig(svg, format="svg")

@@ -48,7 +48,7 @@ figure { display: inline-block; margin: 1rem 1rem 1rem 0 }
 
 
 def write_report(run: BenchRun, results: Sequence[TargetResult], folder: Path) -> None:
-    """Write the files, replacing older ones only when all are complete. Raises OSError."""
+    """Write the files of the report, or raise OSError."""
     facts = {"machine": run.machine, "began": run.began, "command": run.command, **run.conditions}
     overview = draw_overview(run)
     warnings = tuple(_warnings(run))
@@ -74,6 +74,8 @@ def write_report(run: BenchRun, results: Sequence[TargetResult], folder: Path) -
     if overview:
         files["overview.svg"] = overview
     folder.mkdir(parents=True, exist_ok=True)
+    # Replace an older report only when all files are complete. The temporary folder is inside the target, so that the
+    # renames stay on one file system.
     with tempfile.TemporaryDirectory(prefix=".report-", dir=folder) as temporary:
         for name, text in files.items():
             Path(temporary, name).write_text(text, encoding="utf-8")
@@ -82,6 +84,7 @@ def write_report(run: BenchRun, results: Sequence[TargetResult], folder: Path) -
 
 
 def _tables(run: BenchRun, results: Sequence[TargetResult]) -> Iterator[ReportTable]:
+    """Yield the tables of the report in order, leaving out the optional ones that would be empty."""
     if ratios := tuple(_ratios(run.rows)):
         columns = ("load", "system", "relative to", *(FIGURES[name].title.partition(",")[0] for name in _RATIOS))
         yield ReportTable("Ratios within this run", columns, ratios, _RATIOS_TEXT)
@@ -119,7 +122,7 @@ def _row_cells(row: ResultRow, names: Sequence[str]) -> Iterator[str]:
 
 
 def _ratios(rows: Sequence[ResultRow]) -> Iterator[Sequence[str]]:
-    """Rows of Ringward, each with the other systems and its own baseline."""
+    """Yield the ratios of each row of Ringward to its baseline, and to each peer under the same load."""
     for row in rows:
         for other in rows:
             is_peer = not other.system.startswith("ringward")
@@ -135,6 +138,7 @@ def _ratios(rows: Sequence[ResultRow]) -> Iterator[Sequence[str]]:
 
 
 def _warnings(run: BenchRun) -> Iterator[str]:
+    """Yield the reasons to distrust figures of the run."""
     if not run.complete:
         yield "The run was stopped before its end."
     for row in run.rows:
@@ -142,6 +146,7 @@ def _warnings(run: BenchRun) -> Iterator[str]:
             statuses = {status for sample in row.samples for status in sample.errors}
             reasons = ", ".join(sorted(statuses)) or "dropped"
             yield f"{_load(row)} on {system_text(row)}: {ratio:.2%} of the requests failed or were dropped ({reasons})."
+        # Latency counts from the intended start, so it includes the load generator's own delay.
         if row.loop == "open" and lateness_ms(row) > medians_of(row).get("p99_ms", 0) / 2:
             yield f"{_load(row)} on {system_text(row)}: the load generator itself was {lateness_ms(row):.1f} ms late."
     if short := [row for row in run.rows if any(0 < sample.completed < _ANSWERS_FOR_P99 for sample in row.samples)]:
@@ -152,6 +157,6 @@ def _warnings(run: BenchRun) -> Iterator[str]:
 
 
 def _load(row: ResultRow) -> str:
-    """The workload with its sizes, without those of the system."""
+    """Format a row's workload with its sizes, but without the number of nodes."""
     parameters = {name: value for name, value in row.parameters.items() if name != "nodes"}
     return load_text(row.workload, parameters, row.rate_per_s)

@@ -1,4 +1,4 @@
-"""Computes how many single nodes a cluster carries, and lists what can explain a slow sample."""
+"""Computes a cluster's throughput as a multiple of a single node's, and lists what can explain a slow sample."""
 
 from __future__ import annotations
 
@@ -48,7 +48,10 @@ _SAMPLES_TEXT = (
 
 
 def add_carried(rows: Sequence[ResultRow], turn: int) -> None:
-    """Add the figure ``carried`` to a workload's samples of one turn, if they had a CPU limit."""
+    """Add the figure ``carried`` to a workload's samples of one turn, if they had a CPU limit.
+
+    It is a cluster's throughput divided by that of the single node of the same build.
+    """
     rows = [row for row in rows if _is_scaled(row) and len(row.samples) > turn and row.samples[turn].cpu_limit]
     singles = {row.system: sample_figures(row.samples[turn]).get("per_s") for row in rows}
     for row in rows:
@@ -61,7 +64,7 @@ def add_carried(rows: Sequence[ResultRow], turn: int) -> None:
 
 
 def scale_out_tables(rows: Sequence[ResultRow]) -> Iterator[ReportTable]:
-    """A summary of the workloads ``scale-…`` on several nodes, and each sample that had a CPU limit."""
+    """Yield a summary of the ``scale-…`` workloads on several nodes, and a table of the samples with a CPU limit."""
     rows = list(filter(_is_scaled, rows))
     if lines := list(_summary(rows)):
         columns = ("load", "system", "carried", "lowest", "CPU, µs", "efficiency", "relative to no ring")
@@ -103,6 +106,7 @@ def _is_scaled(row: ResultRow) -> bool:
 
 
 def _same_build(system: str, row: ResultRow) -> str:
+    """Return the name of ``system`` in the same build as the row's system: the baseline or this one."""
     return f"{system}-baseline" if row.system.endswith("-baseline") else system
 
 

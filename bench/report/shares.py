@@ -35,12 +35,14 @@ def _cells(run: BenchRun, row: ResultRow, targets: Targets) -> Sequence[str]:
         each.at_most for target in applying for each in target.against if (each.system, each.figure) == (name, "cpu_us")
     )
     outcomes = {result.outcome for target in applying for result in row_results(run, row, target)}
+    # One missed limit outweighs all that were met.
     result = next((each.value for each in (Outcome.MISSED, Outcome.MET) if each in outcomes), "")
     return (
         *(row.workload, str(row.parameters["schema"])),
         *(_text(cpu_us, 0), _text(figures.get("database_cpu_us"), 0), _text(baseline_us, 0)),
         *(_text(cpu_us / baseline_us if cpu_us and baseline_us else None, 3), _text(min(limits, default=None), 2)),
         *(_text(figures.get("per_s"), 0), _text(figures.get("p99_ms"), 1)),
+        # If too many requests failed, the figures say nothing about speed, so show the failures instead.
         f"{failure_ratio(row):.1%} failed" if failure_ratio(row) > MAX_FAILURES else result,
     )
 

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from html import escape
 
 MISSING = "\N{EN DASH}"
-"""The cell of a value that there is none of."""
+"""The cell for a missing value."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReportTable:
-    """A table with its heading and explanation. Columns of numbers are aligned to the right."""
+    """A table with its heading and explanation; columns of numbers are aligned to the right."""
 
     title: str
     columns: Sequence[str]
@@ -21,7 +21,7 @@ class ReportTable:
     text: str = ""
 
     def markdown(self) -> str:
-        """The table as Markdown."""
+        """Return the table as Markdown."""
         rulers = ("--:" if self._is_number(column) else "--" for column in range(len(self.columns)))
         lines = (self.columns, *self.rows) if self.rows else ()
         cells = [f"| {' | '.join(map(markdown_text, line))} |" for line in lines]
@@ -30,7 +30,7 @@ class ReportTable:
         return "\n\n".join(filter(None, (f"## {self.title}", markdown_text(self.text), "\n".join(cells))))
 
     def html(self) -> str:
-        """The table as HTML."""
+        """Return the table as HTML."""
         classes = [' class="number"' if self._is_number(column) else "" for column in range(len(self.columns))]
         lines = [
             "".join(f"<{tag}{kind}>{escape(cell)}</{tag}>" for kind, cell in zip(classes, line, strict=True))
@@ -44,5 +44,5 @@ class ReportTable:
 
 
 def markdown_text(text: str) -> str:
-    """The text with its special characters escaped."""
+    """Escape Markdown's special characters, and collapse whitespace."""
     return re.sub(r"([\\`*_<>|\[\]])", r"\\\1", " ".join(text.split()))

@@ -37,14 +37,19 @@ TARGETS = Path(__file__).parents[1] / "targets.toml"
 
 
 class InvalidTargets(ValueError):
-    """A file is not a list of targets. The message names the file and the entry."""
+    """A file is not a valid list of targets; the message names the file and the entry."""
 
 
 @dataclass(frozen=True, slots=True)
 class RelativeLimit:
     """A limit relative to another system, or to the same workload with other parameters.
 
-    It has ``at_least`` for a figure of which more is better, else ``at_most``.
+    Attributes:
+        system: The system to compare with.
+        at_most: The highest allowed ratio, for a figure of which less is better.
+        otherwise: An absolute limit that applies if that system was not in the run.
+        parameters: Parameters in which the compared row differs.
+        at_least: The lowest allowed ratio, for a figure of which more is better.
     """
 
     system: str
@@ -74,7 +79,7 @@ class PerformanceTarget:
     benchmark: Literal["scale-out", "overload", "company", "writes"] | None = None
 
     def applies_to(self, row: ResultRow) -> bool:
-        """Whether the row is limited."""
+        """Return whether this target limits the row."""
         wanted = ((self.loop, row.loop), (self.rate_per_s, row.rate_per_s), (self.callers, row.callers))
         return (
             (self.workload, self.system) == (row.workload, row.system)
@@ -101,7 +106,7 @@ class Targets:
     measure: Sequence[MeasureTarget] = ()
 
     def of_benchmark(self, name: str | None) -> Targets:
-        """The targets that name this benchmark; if there are none, those that name no benchmark."""
+        """Return the targets that name this benchmark or, if there are none, those that name no benchmark."""
         target = [each for each in self.target if each.benchmark == name]
         measure = [each for each in self.measure if each.benchmark == name]
         return Targets(target, measure) if target or measure or name is None else self.of_benchmark(None)
@@ -118,7 +123,12 @@ class Outcome(Enum):
 
 @dataclass(frozen=True, slots=True)
 class TargetResult:
-    """One limit compared with one row or measure. measured: empty if there is no value."""
+    """The comparison of one limit with one row or measure.
+
+    Attributes:
+        subject: The load and system of the row, or the system of the measure.
+        measured: The formatted value; empty if there is none.
+    """
 
     outcome: Outcome
     subject: str
@@ -134,12 +144,12 @@ class TargetResult:
 
     @property
     def is_failure(self) -> bool:
-        """True unless the target is met or does not apply."""
+        """Whether the target was missed, or should have been measured and was not."""
         return self.outcome in {Outcome.MISSED, Outcome.NOT_MEASURED}
 
 
 def read_targets(path: Path = TARGETS) -> Targets:
-    """Read a file of targets. Raises InvalidTargets and OSError."""
+    """Read a file of targets, or raise InvalidTargets or OSError."""
     try:
         found = tomllib.loads(path.read_text(encoding="utf-8"))
         if unknown := sorted(found.keys() - {"target", "measure"}):
@@ -153,9 +163,10 @@ def read_targets(path: Path = TARGETS) -> Targets:
 
 
 def compare_with_targets(run: BenchRun, targets: Targets) -> Sequence[TargetResult]:
-    """The result of each limit for each row that it applies to, in the order of the targets."""
+    """Return the result of each limit for each row or measure that it applies to, in the order of the targets."""
     results = [result for target in targets.target for result in _results(run, target)]
     for target in targets.measure:
+        # A pattern that matches no measure is reported as not measured, instead of passing silently.
         for name in [each for each in run.measures if fnmatchcase(each, target.measure)] or [target.measure]:
             system, _, figure = name.partition(": ")
             value = run.measures.get(name)
@@ -166,7 +177,7 @@ def compare_with_targets(run: BenchRun, targets: Targets) -> Sequence[TargetResu
 
 
 def row_results(run: BenchRun, row: ResultRow, target: PerformanceTarget) -> Iterator[TargetResult]:
-    """The result of each limit of a target for one row."""
+    """Yield the result of each limit of a target for one row."""
     for name, limit in target.at_most.items():
         yield _absolute(row, name, limit, is_maximum=True, in_every_sample=target.in_every_sample)
     for name, limit in target.at_least.items():
@@ -176,7 +187,7 @@ def row_results(run: BenchRun, row: ResultRow, target: PerformanceTarget) -> Ite
 
 
 def _entries(found: Mapping[str, object], key: str) -> Iterator[tuple[str, object]]:
-    """The tables of an array, each with its name in messages."""
+    """Yield each table of an array as a pair: its name for messages, and the table."""
     entries = found.get(key, [])
     if not isinstance(entries, list):
         raise UnexpectedValue(f"{key}: expected [[{key}]], got {entries!r}")
@@ -238,6 +249,7 @@ def _results(run: BenchRun, target: PerformanceTarget) -> Iterator[TargetResult]
     if not rows:
         subject = f"{load_text(target.workload, target.parameters, target.rate_per_s)} on {target.system}"
         names = [*target.at_most, *target.at_least, *(relative.figure for relative in target.against)]
+        # A target without a row fails, unless it is optional and its system or size was left out of the run.
         note = _absence(run, target) if target.is_optional else ""
         outcome = Outcome.NOT_COMPARED if note else Outcome.NOT_MEASURED
         for name in names:
@@ -245,7 +257,7 @@ def _results(run: BenchRun, target: PerformanceTarget) -> Iterator[TargetResult]
 
 
 def _absence(run: BenchRun, target: PerformanceTarget) -> str:
-    """Says that the target's system or size was not chosen for the run; empty if both were."""
+    """Return a note if the target's system or size was not chosen for the run, or else an empty string."""
     if not _has_system(run, target.system):
         return f"{target.system} was not in the run"
     if target.parameters and not any(target.parameters.items() <= row.parameters.items() for row in run.rows):
@@ -265,6 +277,7 @@ def _absolute(
         wanted = f"{wanted} in every sample"
     outcome = _outcome(value <= limit if is_maximum else value >= limit)
     note = _failures(row)
+    # Latency includes the load generator's own delay, so say when that may have caused the miss.
     if outcome is Outcome.MISSED and name.endswith("_ms") and lateness_ms(row) > limit / 2:
         note = note or f"the load generator itself was {lateness_ms(row):.1f} ms late"
     return _result(row, name, wanted, Outcome.MISSED if _failures(row) else outcome, FIGURES[name].text(value), note)
@@ -283,6 +296,7 @@ def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterato
         return
     load = replace(row, parameters={**row.parameters, **relative.parameters})
     others = [other for other in run.rows if other.system == relative.system and is_same_load(load, other)]
+    # The other row's figure is the divisor, so it must exist and not be 0.
     other = next((other for other in others if medians_of(other).get(name)), None)
     value = medians_of(row).get(name)
     if other is None or value is None:
@@ -291,6 +305,7 @@ def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterato
         return
     reference = medians_of(other)[name]
     text = FIGURES[name].text
+    # Failed requests on either side make the ratio meaningless, which counts as a miss.
     note = _failures(row) or _failures(other)
     is_met = value <= factor * reference if is_maximum else value >= factor * reference
     outcome = Outcome.MISSED if note else _outcome(is_met)
@@ -300,7 +315,10 @@ def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterato
 
 
 def is_same_load(row: ResultRow, other: ResultRow) -> bool:
-    """Whether both systems got the same load. Parameters that only one of them has are of the system itself."""
+    """Return whether two rows had the same load.
+
+    A parameter that only one of them has describes its system, and is ignored.
+    """
     load = (row.workload, row.rate_per_s, row.callers, row.generator)
     other_load = (other.workload, other.rate_per_s, other.callers, other.generator)
     shared = row.parameters.keys() & other.parameters
@@ -315,6 +333,7 @@ def _result(
 
 
 def _failures(row: ResultRow) -> str:
+    """Return a note if too many requests of the row failed, or else an empty string."""
     ratio = failure_ratio(row)
     return f"{ratio:.2%} of the requests to {row.system} failed or were dropped" if ratio > MAX_FAILURES else ""
 
