@@ -129,7 +129,8 @@ async def _writing(
     """Each build's client has a database and a tenant of its own, on the same node."""
     sides: list[Callable[[str], Awaitable[float]]] = []
     for python in (sys.executable, *_python_of(baseline)):
-        server.execute(f"CREATE DATABASE {(name := f'writes{len(sides)}')}")
+        name = f"writes{len(sides)}"
+        server.execute(f"CREATE DATABASE {name}")
         uri = server.uri(name).replace("postgresql:", "postgresql+asyncpg:")
         arguments = (Path(__file__).with_name("application_writer.py"), uri, node.address, name, str(members))
         sides.append(await stack.enter_async_context(_writer(python, "-P", *arguments)))
@@ -205,7 +206,8 @@ async def _listing(
             "filter": partial(_page, engine, partial(permitted, user)),
             "reference": partial(_page, engine, reference),
         }
-        if (found := await sides["filter"]()) != await sides["reference"]():
+        found = await sides["filter"]()
+        if found != await sides["reference"]():
             raise RuntimeError(f"the filter selects other rows for the {user} user")
         times = await _medians(sides)
         yield ApplicationFigure(f"page and count of {found[0]} rows, ms", 1000 * times["filter"])

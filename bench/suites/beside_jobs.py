@@ -77,7 +77,8 @@ class JobsRunner:
         def record(system: RingwardSystem, figures: Mapping[str, float]) -> None:
             nodes = f" nodes={system.cluster_size}" if system.cluster_size else ""
             for figure, value in figures.items():
-                results.measures[name := f"{system.name}{nodes}: {figure}"] = value
+                name = f"{system.name}{nodes}: {figure}"
+                results.measures[name] = value
                 progress.print(f"{name} {value:.2f}")
 
         jobs = [part for part in self.listed if part != RATES]
@@ -90,7 +91,8 @@ class JobsRunner:
                     progress.describe(f"filling the database of {system.name}")
                     database = await stack.enter_async_context(self._database())
                     running = await stack.enter_async_context(system.start_on(database.server, folder))
-                    started[system] = await _Callers.start(running, database), Jobs(system, running, database, folder)
+                    callers = await _Callers.start(running, database)
+                    started[system] = callers, Jobs(system, running, database, folder)
                     pids += running.server_pids
                 if jobs:
                     results.conditions["priority"] = stack.enter_context(preferred(pids))
@@ -199,7 +201,8 @@ class _Callers:
         nodes = self._running.server_pids
         used_s = 0.0
         for _ in range(round(_SETTLE_S / _IDLE_S)):
-            if (now_s := cpu_s(nodes)) - used_s <= _IDLE_S * _IDLE_SHARE:
+            now_s = cpu_s(nodes)
+            if now_s - used_s <= _IDLE_S * _IDLE_SHARE:
                 return
             used_s = now_s
             await asyncio.sleep(_IDLE_S)

@@ -154,7 +154,8 @@ class Jobs:
             before = await merges()
             limit = self._inserted + self.imported_rows
             while self._inserted < limit and await merges() == before:
-                await self._database.insert(rows := round(_INSERTED_AT_ONCE * self._scale), offset=self._inserted)
+                rows = round(_INSERTED_AT_ONCE * self._scale)
+                await self._database.insert(rows, offset=self._inserted)
                 self._inserted += rows
                 await asyncio.sleep(min(1.0, self._scale))
 

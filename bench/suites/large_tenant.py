@@ -83,7 +83,8 @@ class LargeTenantRunner:
                         ):
                             async for system, figures in measured:
                                 for figure, value in figures.items():
-                                    results.measures[name := f"{system.name}: tuples={size}: {figure}"] = value
+                                    name = f"{system.name}: tuples={size}: {figure}"
+                                    results.measures[name] = value
                                     progress.print(f"{name} {value:.2f}")
                     except FAILURES as error:
                         problems.append(f"tuples={size}: {', '.join(group)}: {error}")
@@ -123,14 +124,18 @@ class _LargeSuite:
         return others[parts[0]]()
 
     async def _whole(self, parts: Sequence[str]) -> _Figures:
-        (system, *others), runs = self.systems, self.options.runs
+        system, *others = self.systems
+        runs = self.options.runs
         baseline: Mapping[str, float] = {}
-        for other in others if "load" in parts and self.database.data.size <= _MEDIUM_SIZE else ():
-            async with self._start(other, _ample(self.database.data)) as node:
-                yield other, (baseline := await node.load())
-                await node.require_complete()
+        if "load" in parts and self.database.data.size <= _MEDIUM_SIZE:
+            for other in others:
+                async with self._start(other, _ample(self.database.data)) as node:
+                    baseline = await node.load()
+                    yield other, baseline
+                    await node.require_complete()
         async with self._start(system, self._budget(_WHOLE_BYTES)) as node:
-            yield system, (loaded := await node.load())
+            loaded = await node.load()
+            yield system, loaded
             await node.require_complete()
             if baseline:
                 yield system, {"time to load, relative to the baseline": loaded[LOAD_TIME] / baseline[LOAD_TIME]}
