@@ -1,1 +1,10 @@
-"""Holds the parts of a benchmark that have a set-up of their own."""
+"""Holds the benchmarks that set up their own databases and nodes, instead of running workloads through the runner.
+
+They measure only Ringward and its baseline, and report named figures instead of rows of samples.
+Start at large_tenant.py, beside_jobs.py or application.py; each runs one benchmark.
+
+    --large      large_tenant.py runs the parts, and large_node.py measures one node
+    --jobs       beside_jobs.py measures checks beside each job of jobs.py
+    both         large_database.py fills PostgreSQL with one large tenant, and changes it by SQL
+    application  application.py measures a SQLAlchemy application; application_writer.py is its writing process
+"""

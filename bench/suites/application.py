@@ -1,5 +1,4 @@
-"""Measures what a SQLAlchemy application sees: the first load, the outbox, and list pages. ``ringward bench
-application``.
+"""Measures a SQLAlchemy application's first load, outbox and list pages, for ``ringward bench application``.
 
 The application has documents in folders of a hundred, on the PostgreSQL server of the node. One user owns 50
 documents; the others may view a fortieth and a half of the folders. The sides of each comparison take turns.
@@ -83,7 +82,16 @@ class _NodeProcess(NamedTuple):
 
 
 async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> AsyncGenerator[ApplicationFigure]:
-    """Yield the figures. baseline: the program to compare with; else this one. Raises NotStarted."""
+    """Run the application and yield its figures.
+
+    Args:
+        folder: A folder for the logs of the nodes.
+        rows: The number of documents.
+        baseline: The ``ringward`` program of another build to compare with; None to compare with this build.
+
+    Raises:
+        NotStarted: A node failed to start.
+    """
     async with AsyncExitStack() as stack:
         server = stack.enter_context(postgres_server())
         server.execute("CREATE DATABASE application")
@@ -106,6 +114,7 @@ async def measure(folder: Path, *, rows: int, baseline: Path | None = None) -> A
 async def _synchronizing(
     engine: AsyncEngine, outbox: AsyncOutbox, client: AsyncClient, rows: int
 ) -> AsyncIterator[ApplicationFigure]:
+    """Yield the rates of the first load and of one outbox worker."""
     await client.write_schema(_SCHEMA)
     async with engine.begin() as connection:
         await connection.run_sync(_ApplicationBase.metadata.create_all)
@@ -114,7 +123,8 @@ async def _synchronizing(
     yield ApplicationFigure(
         "first load, relationships a second", 2 * rows / await _seconds(partial(outbox.reconcile, repair=True))
     )
-    async with engine.begin() as connection:  # outside a session, so that all is left to the worker
+    # Change rows outside a session, so that the worker has to deliver all changes.
+    async with engine.begin() as connection:
         changes = (
             await connection.execute(sa.update(_Document).where(_Document.id > rows * 0.9).values(owner="new"))
         ).rowcount
@@ -126,7 +136,10 @@ async def _synchronizing(
 async def _writing(
     stack: AsyncExitStack, server: PostgresServer, node: _NodeProcess, baseline: Path | None, *, members: int
 ) -> AsyncIterator[ApplicationFigure]:
-    """Each build's client has a database and a tenant of its own, on the same node."""
+    """Yield the time of each kind of write, also relative to the baseline's client.
+
+    Each build's client has a database and a tenant of its own, on the same node.
+    """
     sides: list[Callable[[str], Awaitable[float]]] = []
     for python in (sys.executable, *_python_of(baseline)):
         name = f"writes{len(sides)}"
@@ -139,6 +152,7 @@ async def _writing(
     for kind, name in (names | {"join": f"new member of a team of {members}"}).items():
         times: dict[Any, list[float]] = {side: [] for side in sides}
         for number in range(1, 1 + (_ROUNDS if kind in names else _ROUNDS // 10 + 1)):
+            # Reverse the order in every other round, so that neither side always goes first.
             for side in sides[:: (-1) ** number]:
                 times[side].append(await side(f"{kind} {number}\n"))
         ours, *theirs = map(median, times.values())
@@ -148,7 +162,7 @@ async def _writing(
 
 
 def _python_of(baseline: Path | None) -> list[str]:
-    """Empty unless the program has a Python beside it, and a client with an outbox."""
+    """Return the baseline's Python as a list of one; empty if it has none, or if its client has no outbox."""
     if baseline is None:
         return []
     python = str(baseline.resolve().with_name("python"))
@@ -169,6 +183,7 @@ async def _writer(*command: str | Path) -> AsyncIterator[Callable[[str], Awaitab
 
     process: Any = await asyncio.create_subprocess_exec(*command, stdin=PIPE, stdout=PIPE)
     try:
+        # An empty write sends nothing, and waits for the line with which the writer reports that it is ready.
         await write("")
         yield write
     finally:
@@ -180,6 +195,11 @@ async def _writer(*command: str | Path) -> AsyncIterator[Callable[[str], Awaitab
 async def _listing(
     engine: AsyncEngine, node: _NodeProcess, other: _NodeProcess, folders: int
 ) -> AsyncIterator[ApplicationFigure]:
+    """Yield the time of a list page for each user, and the node's CPU time for the largest filter.
+
+    Args:
+        other: The baseline's node, or ``node`` itself if there is no baseline.
+    """
     shares = {"medium": range(folders // 40), "large": range(folders // 2)}
     for user, numbers in shares.items():
         for start in range(0, len(numbers), 1000):
@@ -197,6 +217,8 @@ async def _listing(
 
     for each in {node, other}:
         await _until_loaded(each)
+    # The small user's filter is compared with a list of document ids, and those of the others with a query that has the
+    # folders' ids hard-coded.
     references: dict[str, Callable[[], Awaitable[Any]]] = {
         "small": partial(permitted, "small", other.client, _Document.__table__.c.id),
         **{user: partial(written_in, user) for user in shares},
@@ -251,13 +273,14 @@ async def _node(program: Path, uri: str, folder: Path) -> AsyncIterator[_NodePro
 
 
 async def _until_loaded(node: _NodeProcess) -> None:
-    """A first check has the tenant loaded, which is over when the node is idle."""
+    """Make the node load the tenant by sending a first check, and wait until the node is idle again."""
     await node.client.check("user:small", "view", "document:1")
     while await _cpu_s(node, partial(asyncio.sleep, 0.5), 1) > 0.02:
         pass
 
 
 async def _medians(sides: Mapping[str, Callable[[], Awaitable[object]]]) -> dict[str, float]:
+    """Return the median time of each side, over rounds in which the sides alternate in going first."""
     orders = [[*sides], [*sides][::-1]] * (_ROUNDS // 2)
     rounds = [{name: await _seconds(sides[name]) for name in order} for order in orders]
     return {name: median(each[name] for each in rounds) for name in sides}

@@ -1,4 +1,4 @@
-"""Commits one change of a declared row for each line of input, and prints its seconds, delivery included.
+"""Commits one change of a declared row for each line of input, and prints how long it took, delivery included.
 
 ``application.py`` runs this file with the Python of each build that it compares, so it uses only the client of 0.2.0.
 The arguments are a database, a node, a tenant and the size of a large team.
@@ -41,7 +41,7 @@ class _Team(_WriterBase):
 
 
 def _change(kind: str, number: int) -> sa.Executable:
-    """Team 0 is the large one."""
+    """Return the statement for a kind of change; any other kind adds a member to team 0, the large one."""
     match kind:
         case "insert":
             return sa.insert(_Team).values(owner="ann")
@@ -62,6 +62,7 @@ async def _serve(uri: str, address: str, tenant: str, members: str) -> None:
         await connection.execute(sa.insert(_Team).values(id=0, owner="ann"))
         await connection.execute(sa.insert(_MemberRow), [{"team": 0, "name": f"u{n}"} for n in range(int(members))])
     await outbox.deliver()
+    # Report that the set-up is done.
     print(0, flush=True)
     for kind, number in map(str.split, sys.stdin):
         began_s = perf_counter()

@@ -53,7 +53,13 @@ _SETTLE_S = 20.0
 
 
 class JobsRunner:
-    """Measures the selected jobs on the systems in turns. Raises ValueError for options that it cannot run."""
+    """Measures the selected jobs on the systems in turns.
+
+    The constructor raises ValueError for options that it cannot run.
+
+    Attributes:
+        listed: The names of the selected parts, as ``--list`` prints them.
+    """
 
     def __init__(self, options: BenchOptions) -> None:
         self._options = options
@@ -69,10 +75,15 @@ class JobsRunner:
         for system in choose_systems(options):
             if not isinstance(system, RingwardSystem) or not system.has_postgres or system.database_delay_ms:
                 raise ValueError(f"--jobs measures Ringward over a local PostgreSQL, got {system.name}")
+            # The job delete-watched needs Watch. The user's options come last, so that they override this one.
             self._systems.append(replace(system, options=("--service-watch-enabled", *system.options)))
 
     async def run(self, results: BenchRun, problems: list[str], progress: RunProgress, folder: Path) -> None:
-        """Add measures to the results, and failures to the problems. folder: empty, for files."""
+        """Run the jobs, and add measures to the results and failures to the problems.
+
+        Args:
+            folder: An empty folder for files.
+        """
 
         def record(system: RingwardSystem, figures: Mapping[str, float]) -> None:
             nodes = f" nodes={system.cluster_size}" if system.cluster_size else ""
@@ -88,6 +99,7 @@ class JobsRunner:
                 started = {}
                 pids = [os.getpid()]
                 for system in self._systems if jobs else ():
+                    # Jobs change the data, so each system gets a database of its own.
                     progress.describe(f"filling the database of {system.name}")
                     database = await stack.enter_async_context(self._database())
                     running = await stack.enter_async_context(system.start_on(database.server, folder))
@@ -102,6 +114,7 @@ class JobsRunner:
                         figures = await callers.beside(work, self._options.rate or _RATE_PER_S)
                     record(system, {f"{job}: {name}": value for name, value in figures.items()})
                     progress.advance()
+            # By now the nodes of the jobs have stopped, and all priorities are back to normal.
             if RATES in self.listed:
                 progress.describe("import and export without checks")
                 for system, figures in (await self._rates(folder)).items():
@@ -117,7 +130,10 @@ class JobsRunner:
                 yield database
 
     async def _rates(self, folder: Path) -> Mapping[RingwardSystem, Mapping[str, float]]:
-        """The single nodes take turns to import into a new tenant, and to export it."""
+        """Return the rates of import and export without checks, for each system that is a single node.
+
+        The nodes take turns to import into a new tenant, and to export it.
+        """
         async with AsyncExitStack() as stack:
             database = await stack.enter_async_context(self._database())
             jobs = {}
@@ -126,6 +142,7 @@ class JobsRunner:
                 jobs[system] = Jobs(system, running, database, folder)
             rates: dict[tuple[RingwardSystem, str], list[float]] = {}
             for turn in range(self._options.runs):
+                # Reverse the order in every other turn, so that no system always goes first.
                 for system, on_system in list(jobs.items())[:: -1 if turn % 2 else 1]:
                     tenant = await on_system.new_tenant()
                     for name, job in (("import", on_system.importing), ("export", on_system.exporting)):
@@ -138,6 +155,7 @@ class JobsRunner:
         for (system, name), own in rates.items():
             figures[system][f"{name} alone: rows a second"] = median(own)
             for baseline in (each for each in jobs if each.baseline and not system.baseline):
+                # The ratio of the times is the inverse of the ratio of the rates.
                 ratios = [other / rate for rate, other in zip(own, rates[baseline, name], strict=True)]
                 figures[system][f"{name} alone: time, relative to the baseline"] = median(ratios)
         return figures
@@ -162,7 +180,7 @@ class _Callers:
         return callers
 
     async def beside(self, work: Work, rate_per_s: float) -> Mapping[str, float]:
-        """The figures of the checks from the start of the work until shortly after its end."""
+        """Run the work, and return the figures of the checks from its start until shortly after its end."""
 
         async def run() -> float:
             began_s = time.monotonic()
@@ -195,7 +213,7 @@ class _Callers:
         }
 
     async def _settle(self) -> None:
-        """Have the nodes follow what was prepared, and wait until they are idle."""
+        """Send checks so that the nodes catch up with the job's preparation, and wait until they are idle."""
         for endpoint, checks in self._streams:
             await _send(endpoint, islice(checks, _WARM_UP_CHECKS), Schedule(MAX_S, callers=4))
         nodes = self._running.server_pids

@@ -1,6 +1,6 @@
 """Prepares and runs the large jobs of ``--jobs``: imports, exports, deletes, schema writes, merges, loads and more.
 
-Each job is a context: entering it prepares, and its value does the work that checks are measured beside.
+Each job is a context manager: entering it prepares the job, and it yields the function that does the measured work.
 """
 
 from __future__ import annotations
@@ -43,7 +43,10 @@ _COLLECTING = tuple(f"--database-garbage-collection-{each}" for each in ("enable
 
 
 class Jobs:
-    """The jobs on one running system. They raise NotStarted, RequestFailed, IndexNotLoaded and MetricsUnavailable."""
+    """The jobs on one running system.
+
+    They raise NotStarted, RequestFailed, IndexNotLoaded and MetricsUnavailable.
+    """
 
     def __init__(self, system: RingwardSystem, running: RunningSystem, database: LargeDatabase, folder: Path) -> None:
         self._system = system
@@ -56,7 +59,7 @@ class Jobs:
 
     @asynccontextmanager
     async def nothing(self) -> AsyncIterator[Work]:
-        """Only wait."""
+        """Only wait, which shows the latency without a job."""
         yield partial(asyncio.sleep, min(_QUIET_S, _QUIET_S * self._scale))
 
     @asynccontextmanager
@@ -83,7 +86,7 @@ class Jobs:
 
     @asynccontextmanager
     async def importing_elsewhere(self) -> AsyncIterator[Work]:
-        """Import through a further node that gets no checks."""
+        """Import through an additional node that gets no checks."""
         async with self._further_node() as other, self.importing(address=other.addresses[0]) as work:
             yield work
 
@@ -100,7 +103,7 @@ class Jobs:
 
     @asynccontextmanager
     async def deleting(self) -> AsyncIterator[Work]:
-        """Delete all that one user may view, in one transaction."""
+        """Delete all viewer relationships of one user, in one transaction."""
         user = f"leaver{next(self._numbers)}"
         await self._database.add_viewer(user, rows=round(_DELETED * self._scale))
         yield partial(self._command, "data", "delete", "--yes", f"document#viewer@user:{user}")
@@ -115,7 +118,7 @@ class Jobs:
 
     @asynccontextmanager
     async def deleting_watched(self) -> AsyncIterator[Work]:
-        """Delete, until a watcher has printed all of it."""
+        """Delete as ``deleting`` does, and wait until a watcher has printed all changes."""
         log = self._folder / "watch.log"
 
         async def work() -> None:
@@ -147,7 +150,10 @@ class Jobs:
 
     @asynccontextmanager
     async def merging(self) -> AsyncIterator[Work]:
-        """Add rows until a merge has ended. A tenant that is too small to be packed has none."""
+        """Add rows until the node has merged its index.
+
+        A tenant that is too small to be packed never merges, so the job also ends after ``imported_rows`` rows.
+        """
         merges = partial(self._running.metric_total, "ringward_index_merges_total")
 
         async def work() -> None:
@@ -163,7 +169,7 @@ class Jobs:
 
     @asynccontextmanager
     async def collecting(self) -> AsyncIterator[Work]:
-        """Have a further node collect deleted rows."""
+        """Have an additional node garbage-collect deleted rows."""
 
         async def work() -> None:
             async with asyncio.timeout(MAX_S):
@@ -240,4 +246,4 @@ JOBS: Mapping[str, Callable[[Jobs], AbstractAsyncContextManager[Work]]] = {
     "garbage-collection": Jobs.collecting,
     "load-other-tenant": Jobs.loading_other_tenant,  # last, because its rows stay in the database and in the index
 }
-"""By name, in the order in which they run."""
+"""The jobs by name, in the order in which they run."""

@@ -92,13 +92,21 @@ CHECKPOINT;
 
 @dataclass(frozen=True, slots=True)
 class LargeDatabase:
-    """A running server with the data. To a node its changes look like those of another node. They raise NotStarted."""
+    """A running server that holds the large tenant.
+
+    Its methods change the data by SQL, which to a node looks like the writes of another node. They raise NotStarted if
+    the script fails.
+    """
 
     server: PostgresServer
     data: LargeData
 
     async def delete(self, rows: int, *, offset: int) -> None:
-        """Delete evenly spaced rows in one transaction. offset: of the first, less than the space between two."""
+        """Delete evenly spaced rows in one transaction.
+
+        Args:
+            offset: The position of the first row; less than the distance between two deleted rows.
+        """
         ids = f"SELECT 1 + {offset} + {self.data.size // rows} * generate_series(0, {rows - 1})"
         where = f"tenant = '{TENANT}' AND id = ANY (ARRAY({ids}))"
         await _run(
@@ -106,7 +114,11 @@ class LargeDatabase:
         )
 
     async def insert(self, rows: int, *, offset: int) -> None:
-        """Add rows of copies with negative numbers in one transaction. offset: how many were added before."""
+        """Add rows in one transaction, from copies of the drive with negative numbers.
+
+        Args:
+            offset: How many rows were added before.
+        """
         copy, first = divmod(offset, self.data.drive.size)
         statement = f"""INSERT INTO ringward.tuples (tenant, {_COLUMNS}) SELECT '{TENANT}', {_VALUES}
             FROM drive, CAST({-1 - copy} AS int) AS copy WHERE place >= {first} AND place < {first + rows}"""
@@ -138,11 +150,13 @@ class LargeDatabase:
 
 @asynccontextmanager
 async def large_database(parent: Path, data: LargeData) -> AsyncIterator[LargeDatabase]:
-    """Run the server in the subfolder for this size. A new one is filled; in a kept one, earlier changes are undone.
+    """Run the server in the subfolder of ``parent`` for this size.
 
-    Raises NotStarted, PostgresMissing and OSError.
+    A new database is filled. In one that was kept, the changes of earlier runs are undone. Raises NotStarted,
+    PostgresMissing and OSError.
     """
     server = PostgresServer(parent.absolute() / str(data.size), free_port())  # noqa: ASYNC240 - no I/O
+    # A killed server leaves its pid file behind, so check that the process still exists.
     if server.is_running and resident_bytes([server.pid]):
         raise NotStarted(f"the database in {server.folder} is in use by process {server.pid}; stop it first")
     if not server.folder.exists():

@@ -30,7 +30,10 @@ _CLOSED_LOOP = Schedule(MAX_S, callers=16)
 
 
 class MeasuredNode:
-    """A node over a filled database. Each measurement returns its figures by name; ``load`` comes first."""
+    """A node over a filled database.
+
+    Each measurement returns its figures by name. Call ``load`` before the others.
+    """
 
     def __init__(self, running: RunningSystem, database: LargeDatabase) -> None:
         self._running = running
@@ -48,7 +51,11 @@ class MeasuredNode:
     async def start(
         cls, system: RingwardSystem, database: LargeDatabase, *, options: Sequence[str], folder: Path
     ) -> AsyncIterator[MeasuredNode]:
-        """Run a node while the context lasts. options: of ``serve``; those of the system override them."""
+        """Run a node while the context lasts.
+
+        Args:
+            options: Options of ``ringward serve``; the system's own options override them.
+        """
         async with replace(system, options=(*options, *system.options)).start_on(database.server, folder) as running:
             yield cls(running, database)
 
@@ -58,7 +65,10 @@ class MeasuredNode:
         return peak_bytes([self._pid])
 
     async def load(self) -> Mapping[str, float]:
-        """Start the load, wait for its end, and warm up. Time and memory are reported only for a complete tenant."""
+        """Make the node load the tenant, wait until it has finished, and warm up.
+
+        Time and memory are reported only if the node holds the whole tenant.
+        """
         first = self._next_checks(1)
         began_s = time.monotonic()
         await self._send(first)
@@ -83,9 +93,14 @@ class MeasuredNode:
             raise IndexNotLoaded(f"the node does not hold the whole tenant with {budget:.0f} bytes a relationship")
 
     async def compare(self, reference: MeasuredNode, *, kind: str, runs: int, against: str) -> Mapping[str, float]:
-        """Send the same questions to both nodes in turns. The first turn is a warm-up.
+        """Send the same requests to this node and the reference in turns, and compare their CPU time.
 
-        Each node goes first for half of a turn, since the second finds the rows in the cache of a shared database.
+        The first turn is a warm-up. Each node goes first for half of a turn, since the second finds the rows in the
+        cache of a shared database.
+
+        Args:
+            kind: ``check``, ``bulk check`` or ``lookup``.
+            against: What the names of the figures call the reference.
         """
         count = reference._batch // 8 if kind == "check" else reference._batch // max(200, 2 * (runs + 1))
         turns = []
@@ -99,7 +114,7 @@ class MeasuredNode:
         return _cpu_figures(f"CPU of a {kind}", turns[1:], against=against)
 
     async def sample(self, kind: str, count: int) -> float:
-        """The CPU time for each of the next requests of a kind, in microseconds."""
+        """Send the next ``count`` requests of a kind, and return their mean CPU time in microseconds."""
         operations = self._checks if kind == "check" else self._others[kind]
         return await self._cpu_us(list(self._calls(islice(operations, count))))
 
@@ -109,19 +124,24 @@ class MeasuredNode:
         turns = []
         for turn in range(runs):
             usual_us = await self.sample("check", self._batch)
-            calls = self._next_checks(self._batch)  # encoded first, or the node could catch up unmeasured
+            # Encode the checks before the delete, or the node could catch up with it unmeasured.
+            calls = self._next_checks(self._batch)
             await self._database.delete(3 * self._batch, offset=turn)
             turns.append((await self._cpu_us(calls), usual_us))
             await wait_until_loaded(self._running)
         return _cpu_figures("CPU of a check after a delete", turns, against="usual")
 
     async def merge(self, rows: int) -> Mapping[str, float]:
-        """Add the rows, and wait until a merge has ended. Without a merge, only failures are reported."""
+        """Add the rows, and wait until the node has merged its index.
+
+        If no merge happens, only the count of merges and any failures are reported.
+        """
         before = await self._metric("merges_total")
         added = 0
         reset_peak(self._pid)
         deadline_s = math.inf
         merges = 0.0
+        # After the last rows, wait for a merge only until the deadline: there may never be one.
         while await self._is_complete() and (added < rows or (not merges and time.monotonic() < deadline_s)):
             if batch := min(self._batch, rows - added):
                 await self._database.insert(batch, offset=added)
@@ -135,7 +155,8 @@ class MeasuredNode:
         merges = await self._metric("merges_total") - before
         failures = await self._completeness("a merge")
         peak: dict[str, float] = {}
-        if merges and await self._is_complete():  # only now, since the small types merge first
+        # Read the peak only now, not after the first merge: the small types merge first.
+        if merges and await self._is_complete():
             peak["peak bytes a relationship in a merge"] = await self._per_relationship(self.peak_bytes)
         return {"merges": merges, **peak, **(failures if merges or any(failures.values()) else {})}
 
@@ -172,7 +193,8 @@ class MeasuredNode:
             result = await generate_load(self._endpoint, connection, iter(calls), schedule)
         if not result.sent:
             raise RequestFailed("NOT_SENT", "no new requests are left; raise --tuples or lower --runs")
-        failed = result.sent - result.completed  # an open loop can overload a node, which is a result
+        failed = result.sent - result.completed
+        # An open loop can overload a node, so its failures are a result, unless answers were wrong or none came.
         if failed and (schedule.rate_per_s is None or result.errors[WRONG] or not result.completed):
             raise RequestFailed(", ".join(result.errors) or "NOT_SENT", f"{failed} of {result.sent} requests failed")
         return result

@@ -33,7 +33,8 @@ BUDGETS_OF_4_GIB = {
 }
 """The defaults of a node whose memory limit is 4 GiB. The limit itself is not a setting."""
 
-_WHOLE_BYTES = 110  # budgets of the index, for each relationship
+# Budgets of the index in bytes for each relationship: to hold the whole tenant, and only a part of it.
+_WHOLE_BYTES = 110
 _PARTIAL_BYTES = 20
 _BASELINE_PARTS = {f"baseline-{budget}": budget for budget in (_PARTIAL_BYTES, _WHOLE_BYTES, 200)}
 _ON_ONE_NODE = ("load", "check", "lookup", "delete")
@@ -47,9 +48,13 @@ _Figures: TypeAlias = AsyncGenerator[tuple[RingwardSystem, Mapping[str, float]],
 
 
 class LargeTenantRunner:
-    """Measures the selected parts of each size. The smallest size is only the reference for checks and lookups.
+    """Measures the selected parts at each size, except the smallest, which is the reference for checks and lookups.
 
-    Raises ValueError for options that select nothing, or another system than one node over PostgreSQL.
+    The constructor raises ValueError if the options select nothing, or a system other than one node over PostgreSQL.
+
+    Attributes:
+        parts: The selected parts, by size.
+        listed: Each part with its size, as ``--list`` prints them.
     """
 
     def __init__(self, options: BenchOptions) -> None:
@@ -66,13 +71,18 @@ class LargeTenantRunner:
         self.listed = [f"{part} tuples={size}" for size, parts in self.parts.items() for part in parts]
 
     async def run(self, results: BenchRun, problems: list[str], progress: RunProgress, folder: Path) -> None:
-        """Add measures to the results, and failures to the problems. folder: empty, for files."""
+        """Run the parts, and add measures to the results and failures to the problems.
+
+        Args:
+            folder: An empty folder for files.
+        """
         progress.set_total(len(self.parts))
         for size, parts in self.parts.items():
             progress.describe(f"filling and measuring {size} tuples")
             together = [part for part in parts if part in _ON_ONE_NODE]
             with ExitStack() as stack:
                 parent = self._options.keep or stack.enter_context(server_folder())
+                # The parts that share a node form one group, and each other part is a group of its own.
                 for group in filter(None, (together, *([part] for part in parts if part not in together))):
                     try:
                         async with (
@@ -93,6 +103,8 @@ class LargeTenantRunner:
 
 
 def _choose_parts(sizes: Sequence[int], patterns: Sequence[str], *, has_baseline: bool) -> Mapping[int, Sequence[str]]:
+    """Return the parts that match a pattern, by size; raise ValueError for a pattern that matches none."""
+
     def fits(size: int, part: str, pattern: str) -> bool:
         absent = ("memory-limit",) if size <= _MEDIUM_SIZE else ("delete", "import")
         exists = part not in absent and (has_baseline or part not in _BASELINE_PARTS)
@@ -107,7 +119,11 @@ def _choose_parts(sizes: Sequence[int], patterns: Sequence[str], *, has_baseline
 
 @dataclass(frozen=True, slots=True)
 class _LargeSuite:
-    """The parts over one running database. systems: the measured one, then its baseline, if there is one."""
+    """The parts over one running database.
+
+    Attributes:
+        systems: The measured system, followed by its baseline if there is one.
+    """
 
     options: BenchOptions
     systems: Sequence[RingwardSystem]
@@ -214,7 +230,7 @@ class _LargeSuite:
 
 
 def _ample(data: LargeData) -> Sequence[str]:
-    """A budget in which any build holds the whole tenant, also a small one."""
+    """Return the option for an index budget in which any build holds the whole tenant, even a small tenant."""
     return _index_size(300 * (data.size + 1_000_000))
 
 
