@@ -30,6 +30,7 @@ PEERS = ("permify", "spicedb", "openfga")
 _STALE_SPICEDB = "spicedb-stale"
 _SINGLE_NODES = RINGWARD[:3]
 _ADDRESS = re.compile(r"[^/\s]+:[0-9]+")
+_RINGS: dict[str, Literal["all", "costly", "none"]] = {"ringward-no-ring": "none", "ringward-cluster-costly": "costly"}
 
 
 def choose_systems(options: BenchOptions) -> Sequence[BenchSystem]:
@@ -59,7 +60,7 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
         RingwardSystem(
             has_postgres=kind != "ringward",
             cluster_size=nodes,
-            ring="none" if kind.endswith("-no-ring") else "costly" if kind.endswith("-costly") else "all",
+            ring=_RINGS.get(kind, "all"),
             database_delay_ms=options.database_delay if kind.endswith("-away") else 0.0,
             baseline=options.baseline.absolute() if options.baseline and kind != name else None,
             options=(*transport, *options.serve_options),

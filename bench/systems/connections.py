@@ -149,7 +149,8 @@ class _RestConnection:
 
     async def _socket(self, address: str) -> _HttpSocket:
         while self._idle[address]:
-            if not (socket := self._idle[address].pop()).transport.is_closing():
+            socket = self._idle[address].pop()
+            if not socket.transport.is_closing():
                 return socket
         host, _, port = address.rpartition(":")
         return (await asyncio.get_running_loop().create_connection(_HttpSocket, host.strip("[]"), int(port)))[1]

@@ -49,7 +49,8 @@ async def run_proxy(port: int, target: int, delay_s: float) -> AsyncIterator[asy
                     client.send(None)
             elif client in servers:
                 await timer.wait_until(due_s)
-                (servers[client] if data else servers.pop(client)).send(data)
+                server = servers[client] if data else servers.pop(client)
+                server.send(data)
 
     with PreciseTimer.open() as timer:
         async with await loop.create_server(partial(_Side, delay), _HOST, port) as proxy, asyncio.TaskGroup() as group:

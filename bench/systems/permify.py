@@ -323,7 +323,9 @@ class _PagingConnection:
         request_type, response_type = _LOOKUPS[request.method]
         message = request_type.FromString(request.body)
         while token := response_type.FromString(pages[-1]).continuous_token:
-            if len(pages) % _PAGES_PER_WRITE == 1 and (write := next(self._writes, None)):
+            is_write_due = len(pages) % _PAGES_PER_WRITE == 1
+            write = next(self._writes, None) if is_write_due else None
+            if write:
                 await self._connection.call(write)
             message.continuous_token = token
             pages += await self._connection.call(request._replace(body=message.SerializeToString()))

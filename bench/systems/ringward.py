@@ -60,7 +60,10 @@ class RingwardSystem:
     @property
     def name(self) -> str:
         """Such as ``ringward-postgres-away-baseline``."""
-        kind = _RINGS[self.ring] if self.cluster_size else "-postgres" if self.has_postgres else ""
+        if self.cluster_size:
+            kind = _RINGS[self.ring]
+        else:
+            kind = "-postgres" if self.has_postgres else ""
         away = "-away" if self.database_delay_ms else ""
         baseline = "-baseline" if self.baseline else ""
         return f"ringward{kind}{away}{baseline}"
@@ -155,11 +158,10 @@ class RingwardSystem:
         features: frozenset[Feature] = frozenset(
             {"permify-api", "rest", "authzen", "restart", "index", "times", "changes"}
         )
-        return (
-            features
-            if _INDEX_SIZE in (folder / "help.log").read_text(encoding="utf-8")
-            else features - {"authzen", "index", "times", "changes"}
-        )
+        if _INDEX_SIZE in (folder / "help.log").read_text(encoding="utf-8"):
+            return features
+        # A build from before the index would refuse its option, and lacks the later features too.
+        return features - {"authzen", "index", "times", "changes"}
 
     @property
     def _program(self) -> Path:

@@ -312,7 +312,9 @@ class PeerProgram:
             async with self.connect(self.where, None) as load:
                 yield RunningSystem("unknown", f"at {self.where}, with unknown settings", load, features=self.features)
             return
-        server, port, metrics_port = start_postgres(), free_port(), free_port()
+        server = start_postgres()
+        port = free_port()
+        metrics_port = free_port()
         with new_database(server, self.name) as database:
 
             def fill(template: str) -> str:
