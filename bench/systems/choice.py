@@ -34,11 +34,16 @@ _RINGS: dict[str, Literal["all", "costly", "none"]] = {"ringward-no-ring": "none
 
 
 def choose_systems(options: BenchOptions) -> Sequence[BenchSystem]:
-    """The systems that the options name, and each peer whose program or address they have; by default one node of
-    Ringward over either store. Raises ValueError for a name that doesn't exist, or a system without its program.
+    """Return the systems that the options name, and each peer whose program or address is given.
+
+    If the options name none, Ringward runs as a single node over each of the two stores.
+
+    Raises:
+        ValueError: A name is unknown, or a system lacks its program.
     """
     peers = [name for name in PEERS if getattr(options, name)]
     names = list(dict.fromkeys((*(options.systems or RINGWARD[:2]), *peers)))
+    # Pair systems with their baselines, unless the user has named the baselines to measure.
     if options.baseline is not None and not any(name.endswith("-baseline") for name in names):
         paired = RINGWARD if options.overload or options.writes else _SINGLE_NODES
         names = [each for name in names for each in ((name, f"{name}-baseline") if name in paired else (name,))]
@@ -46,6 +51,7 @@ def choose_systems(options: BenchOptions) -> Sequence[BenchSystem]:
 
 
 def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
+    """Return the systems for one name: one for each cluster size, or else a single one."""
     if name in (*PEERS, _STALE_SPICEDB):
         return (_peer(name, options),)
     kind = name.removesuffix("-baseline")
@@ -53,6 +59,7 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
         raise ValueError(f"there is no system {name!r}; there are {', '.join((*RINGWARD, *PEERS, _STALE_SPICEDB))}")
     if kind != name and options.baseline is None:
         raise ValueError(f"{name} needs the program of another build: --baseline")
+    # With --writes the runner puts a delay proxy before the shared server, so an -away system would be delayed twice.
     if options.writes and kind.endswith("-away"):
         raise ValueError(f"with --writes the database of every system is away; use {name.replace('-away', '')}")
     transport = (f"--grpc-transport={options.transport}",) if options.transport else ()
@@ -70,7 +77,7 @@ def _systems(name: str, options: BenchOptions) -> Sequence[BenchSystem]:
 
 
 def _peer(name: str, options: BenchOptions) -> BenchSystem:
-    """Their clients are imported only if needed: they may not be installed."""
+    """Return a peer, importing its client only now, since that may not be installed."""
     if not (given := getattr(options, name.removesuffix("-stale"))):
         raise ValueError(f"{name} is measured if its program or its address is given")
     where = given if _ADDRESS.fullmatch(given) else Path(given)

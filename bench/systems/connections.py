@@ -37,7 +37,11 @@ _BOUNDS = TransportLimits(
 async def connect_grpc(
     addresses: Sequence[str], connections: int, headers: Mapping[str, str], access: NodeAccess | None = None
 ) -> AsyncIterator[BenchConnection]:
-    """Open this many connections to each address, which are used in turn. access: says how to encrypt them."""
+    """Open this many connections to each address, and use them in rotation.
+
+    Args:
+        access: The TLS settings; None for plain text.
+    """
     targets = [address for _ in range(connections) for address in addresses]
     if find_spec("ringward._native") is not None and not (access and access.is_encrypted):
         from ringward.transport.native import NativeTransport  # noqa: PLC0415 - it may not be built
@@ -67,6 +71,7 @@ async def connect_http(addresses: Sequence[str], headers: Mapping[str, str]) -> 
 
 
 def _channel(target: str, access: NodeAccess) -> grpc.aio.Channel:
+    # Without a pool of its own, channels to the same address would share one connection.
     options = [("grpc.use_local_subchannel_pool", 1), *channel_options(access)]
     if not access.is_encrypted:
         return grpc.aio.insecure_channel(target, options)
@@ -148,6 +153,7 @@ class _RestConnection:
                 socket.transport.close()
 
     async def _socket(self, address: str) -> _HttpSocket:
+        # The server may have closed an idle connection.
         while self._idle[address]:
             socket = self._idle[address].pop()
             if not socket.transport.is_closing():
@@ -175,6 +181,7 @@ class _HttpSocket(asyncio.Protocol):
         try:
             return await self._response
         except asyncio.CancelledError:
+            # The response may still arrive, so the connection cannot be used for another request.
             self.transport.abort()
             raise
 

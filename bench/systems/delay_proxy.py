@@ -40,6 +40,7 @@ async def run_proxy(port: int, target: int, delay_s: float) -> AsyncIterator[asy
     async def deliver(timer: PreciseTimer) -> None:
         while True:
             due_s, client, data = await delayed.get()
+            # Empty bytes mean that a client has connected, and None that it has closed.
             if data == b"":
                 try:
                     _, servers[client] = await loop.create_connection(
@@ -64,7 +65,11 @@ async def run_proxy(port: int, target: int, delay_s: float) -> AsyncIterator[asy
 
 
 class _Side(asyncio.Protocol):
-    """One socket. receive: gets empty bytes when it opens, then its data, and None when it closes."""
+    """One socket of the proxy, to a client or to the server.
+
+    Args:
+        receive: Called with empty bytes when the socket opens, then with its data, and with None when it closes.
+    """
 
     def __init__(self, receive: Callable[[_Side, bytes | None], None]) -> None:
         self._receive = receive

@@ -1,4 +1,4 @@
-"""Runs PostgreSQL as across availability zones: some way from its clients, with a synchronous standby further away."""
+"""Runs PostgreSQL as if across availability zones, with delays to its clients and to a synchronous standby."""
 
 from __future__ import annotations
 
@@ -23,9 +23,13 @@ END $$"""
 
 @asynccontextmanager
 async def distant_database(folder: Path, delay_ms: float) -> AsyncIterator[tuple[PostgresServer, Mapping[str, int]]]:
-    """The primary at its delayed address, and the ids of the other processes. Raises NotStarted and PostgresMissing.
+    """Run a primary and a standby; yield the primary at its delayed address, and the other processes' ids by name.
 
-    A commit returns when both servers have flushed it. folder: for logs. delay_ms: of a client's round trip.
+    A commit returns when both servers have flushed it. Raises NotStarted and PostgresMissing.
+
+    Args:
+        folder: A folder for logs.
+        delay_ms: The time that is added to each round trip of a client.
     """
     async with AsyncExitStack() as stack:
         primary = stack.enter_context(durable_server())

@@ -63,7 +63,7 @@ _SETTINGS = {
 
 
 def openfga(where: Path | str) -> PeerProgram:
-    """OpenFGA, by program or address."""
+    """Return the system for OpenFGA, given its program or the address of a running server."""
     return PeerProgram(
         name="openfga",
         where=where,
@@ -121,7 +121,7 @@ class OpenFgaEndpoint:
         return {"content-type": "application/json"}
 
     def connect(self, connections: int) -> AbstractAsyncContextManager[BenchConnection]:  # noqa: ARG002
-        """HTTP/1.1 needs a connection for each concurrent request."""
+        """Connect by HTTP/1.1, which ignores ``connections``: it needs one for each concurrent request."""
         return connect_http(self.addresses, self.headers)
 
     def request(self, operation: Operation) -> Request:
@@ -131,7 +131,7 @@ class OpenFgaEndpoint:
         return Request(f"/stores/{self.store}/{path}", encoded)
 
     def answer(self, operation: Operation, reply: Reply) -> Answer:
-        """Decode the reply to an operation. Raises ValueError if it is malformed."""
+        """Decode the reply to an operation; raise ValueError if it is malformed."""
         found = json.loads(only_message(reply))
         try:
             match operation:
@@ -167,7 +167,11 @@ def _key(row: RelationTuple) -> dict[str, str]:
 
 
 def openfga_model(schema: str) -> dict[str, Any]:
-    """Translate a schema. Relations and permissions are both relations there. Raises ValueError for attributes."""
+    """Translate a schema to an OpenFGA model, in which both relations and permissions are relations.
+
+    Raises:
+        ValueError: A permission uses attributes.
+    """
     entities = compile_schema(schema).entities.values()
     return {"schema_version": "1.1", "type_definitions": [_type(entity) for entity in entities]}
 
@@ -205,7 +209,7 @@ def _userset(rewrite: Rewrite) -> dict[str, Any]:
 
 
 def _operands(rewrite: Rewrite, operator: RewriteOperator) -> Sequence[Rewrite]:
-    """The operands of a chain of one operator: OpenFGA limits the depth of its expressions."""
+    """Flatten a chain of one operator into its operands, since OpenFGA limits the depth of expressions."""
     if isinstance(rewrite, SetOperation) and rewrite.operator is operator:
         return [part for operand in rewrite.operands for part in _operands(operand, operator)]
     return (rewrite,)

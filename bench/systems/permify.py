@@ -46,7 +46,7 @@ CACHE_OPTIONS = (
     "--service-permission-cache-max-cost=256MiB",
     "--service-permission-cache-number-of-counters=1000000",
 )
-"""Large enough for all answers of a workload. Ringward has the same options."""
+"""Options for a cache that holds all answers of a workload. Ringward accepts the same options."""
 
 _DEPTH = 100  # more than any workload needs
 _PAGE = 10_000_000  # all results of a lookup
@@ -69,7 +69,7 @@ M = TypeVar("M", bound=Message)
 
 
 def permify(where: Path | str) -> PeerProgram:
-    """Permify, by program or address."""
+    """Return the system for Permify, given its program or the address of a running server."""
     return PeerProgram(
         name="permify",
         where=where,
@@ -97,13 +97,14 @@ async def connect_permify(address: str, database: BenchDatabase | None) -> Async
 
 
 async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: BenchDatabase | None) -> PermifyEndpoint:
-    """Store a dataset in new tenants through the first address. Raises RequestFailed."""
+    """Store a dataset in new tenants through the first address, or raise RequestFailed."""
     endpoint = PermifyEndpoint(addresses, f"bench-{time.time_ns()}")
     versions: list[str] = []
     tokens: dict[tuple[int, EntityRef | None], str] = {}
     ordered: list[Write] = []  # the writes of each tenant from its first creation on
 
     def imports(writes: Iterator[Write]) -> Iterator[Write]:
+        """Yield the writes that may be sent concurrently, and add the others to ``ordered``."""
         for write in writes:
             if write.creates is None and not (ordered and ordered[-1].tenant == write.tenant):
                 yield write
@@ -121,7 +122,8 @@ async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: Benc
                 await send_writes(connection, map(endpoint.request, writes), database)
         else:
             await store(endpoint, connection, dataset, database)
-        for write in ordered:  # one at a time, so that a token stands for the same data in each system
+        # Send these one at a time, so that a token stands for the same data in each system.
+        for write in ordered:
             reply = await connection.call(endpoint.request(write))
             token = pb.DataWriteResponse.FromString(only_message(reply)).snap_token
             tokens[write.tenant, write.creates] = tokens[write.tenant, None] = token
@@ -132,8 +134,11 @@ async def load_tenant(addresses: Sequence[str], dataset: Dataset, database: Benc
 class PermifyEndpoint:
     """The tenants of one dataset in Permify or Ringward.
 
-    tenant: the id of the first. versions: the schema version of each. tokens: by tenant and created entity, and under
-    None that of the tenant's last write. access: the key and certificates of a cluster that needs them.
+    Attributes:
+        tenant: The id of the first tenant.
+        versions: The schema version of each tenant.
+        tokens: Snap tokens by tenant and created entity. The entity None has that of the tenant's last write.
+        access: The key and certificates for a cluster that needs them.
     """
 
     addresses: Sequence[str]
@@ -146,7 +151,7 @@ class PermifyEndpoint:
 
     @property
     def transport(self) -> Literal["grpc", "http"]:
-        """That of the style."""
+        """The transport of the request style."""
         return self.style.transport
 
     @property
@@ -156,13 +161,13 @@ class PermifyEndpoint:
         return {**key, "content-type": "application/json"} if self.transport == "http" else key
 
     def with_style(self, style: RequestStyle) -> PermifyEndpoint:
-        """An endpoint for the same data that sends requests in this style."""
+        """Return an endpoint for the same data that sends requests in this style."""
         return replace(
             self, style=style, addresses=self.rest_addresses if style.transport == "http" else self.addresses
         )
 
     def tenant_id(self, number: int) -> str:
-        """The id of one of the tenants."""
+        """Return the id of the tenant with this number."""
         return f"{self.tenant}-{number}" if number else self.tenant
 
     def connect(self, connections: int) -> AbstractAsyncContextManager[BenchConnection]:
@@ -178,6 +183,7 @@ class PermifyEndpoint:
         """Encode an operation."""
         if self.style.is_authzen and isinstance(operation, Check):
             return Request(f"/{self.tenant_id(operation.tenant)}/access/v1/evaluation", _evaluation(operation))
+        # Permify's API has neither expiry nor preconditions, so these writes use Ringward's own RPC.
         if isinstance(operation, Write) and operation.lasts_s:
             return self._timed_write(operation)
         if isinstance(operation, Write) and operation.is_conditional:
@@ -190,7 +196,7 @@ class PermifyEndpoint:
         return Request(path, json.dumps(body).encode())
 
     def answer(self, operation: Operation, reply: Reply) -> Answer:
-        """Decode the reply to an operation. Raises ValueError if it is malformed."""
+        """Decode the reply to an operation; raise ValueError if it is malformed."""
         match operation:
             case Check() if self.style.is_authzen:
                 return _decision(only_message(reply))
@@ -239,6 +245,7 @@ class PermifyEndpoint:
             raise ValueError(f"expected a {kind.__name__}: {body[:40]!r}") from error
 
     def _message(self, operation: Operation) -> tuple[str, Message]:
+        """Return the ``Service/Method`` and the request message for an operation."""
         tenant = self.tenant_id(operation.tenant)
         match operation:
             case Check(question):
@@ -278,6 +285,7 @@ class PermifyEndpoint:
                     subject_reference={"type": subject_type},
                     page_size=self.style.page_size or _PAGE,
                 )
+            # A Write also stands for a delete, so this case must come before the general one.
             case Write(deletes=row, deletes_type=entity_type) if row or entity_type:
                 matching = _filter(row) if row else base.TupleFilter(entity={"type": entity_type})
                 return "Data/Delete", pb.DataDeleteRequest(tenant_id=tenant, tuple_filter=matching, attribute_filter={})
@@ -302,7 +310,10 @@ class PermifyEndpoint:
 
 
 class _PagingConnection:
-    """Follows the continuous tokens of lookups. Their pages are concatenated, which protobuf decodes as one message."""
+    """A connection that fetches all pages of a lookup, by following its continuous tokens.
+
+    The pages are concatenated, which protobuf decodes as one message.
+    """
 
     def __init__(self, connection: BenchConnection, writes: Sequence[Request]) -> None:
         self._connection = connection
@@ -359,7 +370,11 @@ def _evaluation(check: Check) -> bytes:
 
 
 def _decision(body: bytes) -> bool:
-    """Raises ValueError also for a denial with a context, which tells of a failure."""
+    """Return the decision of an AuthZEN response.
+
+    Raises:
+        ValueError: The body is not a bare decision. That includes a denial with a context, which reports a failure.
+    """
     answer = json.loads(body)
     if answer not in ({"decision": True}, {"decision": False}):
         raise ValueError(f"expected a decision: {body[:200]!r}")

@@ -43,11 +43,14 @@ _AMPLE_INDEX = f"{_INDEX_SIZE}=8GiB"  # holds all datasets of a run, also one of
 
 @dataclass(frozen=True, slots=True)
 class RingwardSystem:
-    """Ringward in one of the ways it can run.
+    """One configuration of Ringward.
 
-    cluster_size: the number of nodes that form a cluster; 0 for a single node. ring: what they forward.
-    database_delay_ms: added to each round trip to PostgreSQL. baseline: another build of the program, to run instead of
-    this one. options: of ``serve``.
+    Attributes:
+        cluster_size: The number of nodes that form a cluster; 0 for a single node.
+        database_delay_ms: The time that is added to each round trip to PostgreSQL.
+        baseline: The program of another build, to run instead of this one.
+        options: Additional options for ``ringward serve``.
+        ring: Which checks the nodes of a cluster forward. With ``none`` they form no ring.
     """
 
     has_postgres: bool = False
@@ -59,7 +62,7 @@ class RingwardSystem:
 
     @property
     def name(self) -> str:
-        """Such as ``ringward-postgres-away-baseline``."""
+        """The system's name, such as ``ringward-postgres-away-baseline``."""
         if self.cluster_size:
             kind = _RINGS[self.ring]
         else:
@@ -75,7 +78,7 @@ class RingwardSystem:
 
     @asynccontextmanager
     async def start(self, folder: Path, start_postgres: StartPostgres) -> AsyncIterator[RunningSystem]:
-        """Run the nodes with an empty store. Raises NotStarted."""
+        """Run the nodes with an empty store, or raise NotStarted."""
         async with AsyncExitStack() as stack:
             processes: dict[str, int] = {}
             database = None
@@ -93,14 +96,14 @@ class RingwardSystem:
             yield await stack.enter_async_context(self._nodes(folder, store, database, processes))
 
     def start_on(self, server: PostgresServer, folder: Path) -> AbstractAsyncContextManager[RunningSystem]:
-        """Run the nodes over the existing tables of a server. Raises NotStarted."""
+        """Run the nodes over the existing tables of a server, or raise NotStarted."""
         return self._nodes(folder, f"--database-uri={server.uri()}", None, {"database": server.pid})
 
     @asynccontextmanager
     async def _nodes(
         self, folder: Path, store: str, database: BenchDatabase | None, processes: dict[str, int]
     ) -> AsyncIterator[RunningSystem]:
-        """Run the nodes over a store, and add them to the processes."""
+        """Run the nodes over a store, and add their ids to ``processes``."""
         features = await self._features(folder)
         # Loading ten million tuples outlasts the default age of a connection, and the loader does not reconnect.
         ageless = [f"{_MAX_AGE}=0s"] if _MAX_AGE in (folder / "help.log").read_text(encoding="utf-8") else []
@@ -112,6 +115,8 @@ class RingwardSystem:
             await nodes.aclose()
             for number in range(count):
                 port, rest_port, metrics_port, _ = ports[4 * number : 4 * number + 4]
+                # Later options override earlier ones: the user's override the defaults, and a workload's limits
+                # override both.
                 options = (
                     *(store, f"--http-port={rest_port}", f"--metrics-port={metrics_port}"),
                     *self._peer_options(peers, number),
@@ -153,7 +158,7 @@ class RingwardSystem:
             )
 
     async def _features(self, folder: Path) -> frozenset[Feature]:
-        """A build without the option of the index, which it would refuse, lacks the later features too."""
+        """Return the features of the build, judging by the help text of ``serve``, which is saved as ``help.log``."""
         await run_program((self._program, "serve", "--help"), log=folder / "help.log")
         features: frozenset[Feature] = frozenset(
             {"permify-api", "rest", "authzen", "restart", "index", "times", "changes"}
@@ -197,7 +202,7 @@ class RingwardSystem:
 
 
 async def _wait_for_cluster(metrics: list[str]) -> None:
-    """Wait until each node has all nodes in its ring. Raises NotStarted."""
+    """Wait until each node has all nodes in its ring, or raise NotStarted."""
     try:
         async with asyncio.timeout(_CLUSTER_START_S):
             for address in metrics:

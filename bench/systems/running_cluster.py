@@ -1,4 +1,4 @@
-"""Loads a cluster that is already running, in a tenant that is created for the run and deleted after it."""
+"""Puts load on a cluster that is already running, in a tenant that is created for the run and deleted after it."""
 
 from __future__ import annotations
 
@@ -22,10 +22,13 @@ _ABSENT = (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNIMPLEMENTED)
 
 @dataclass(frozen=True, slots=True, eq=False)
 class RunningCluster:
-    """A cluster behind a client. more_addresses: further nodes that get their share of the load.
+    """A running cluster, reached through a client.
 
-    problems: gets a line if the tenant cannot be deleted. The calls that create and delete it block, so that
-    cancellation cannot interrupt them.
+    The calls that create and delete the tenant block, so that cancellation cannot interrupt them.
+
+    Attributes:
+        more_addresses: Additional nodes that get their share of the load.
+        problems: Receives a line if the tenant cannot be deleted.
     """
 
     node: NodeClient
@@ -37,7 +40,7 @@ class RunningCluster:
 
     @asynccontextmanager
     async def start(self, folder: Path, start_postgres: StartPostgres) -> AsyncIterator[RunningSystem]:  # noqa: ARG002
-        """Create the tenant, and delete it at the end of the context. Raises NotStarted if it exists."""
+        """Create the tenant, and delete it at the end of the context; raise NotStarted if it exists already."""
         addresses = (self.node.address, *self.more_addresses)
         endpoint = PermifyEndpoint(addresses, self.tenant, access=self.node.access)
 
@@ -60,6 +63,8 @@ class RunningCluster:
     def _create_tenant(self) -> None:
         refusal = f"tenant {self.tenant!r} exists and is left as it is; name a new one, or leave out --tenant"
         try:
+            # Creating is not enough of a test: a tenant can hold data without having been created, and the run would
+            # delete it.
             if self._has_content():
                 raise NotStarted(refusal)
             request = pb.TenantCreateRequest(id=self.tenant, name="ringward bench")
@@ -69,7 +74,7 @@ class RunningCluster:
             raise NotStarted(refusal if exists else f"cannot create tenant {self.tenant!r}: {error}") from error
 
     def _has_content(self) -> bool:
-        """A tenant can have schemas, data and bundles without having been created. Data needs a schema."""
+        """Return whether the tenant has schemas or bundles; it cannot have data without a schema."""
         schemas = pb.SchemaListRequest(tenant_id=self.tenant, page_size=1)
         bundles = bundles_pb2.BundleListRequest(tenant_id=self.tenant, page_size=1)
         for method, request, response, items in (

@@ -51,7 +51,12 @@ _SIGNS = {RewriteOperator.UNION: "+", RewriteOperator.INTERSECTION: "&", Rewrite
 
 
 def spicedb(where: Path | str, key: str = "", *, is_exact: bool = True) -> PeerProgram:
-    """SpiceDB, by program or address. key: its preshared key. is_exact: False for its default, ``minimize_latency``."""
+    """Return the system for SpiceDB, given its program or the address of a running server.
+
+    Args:
+        key: Its preshared key.
+        is_exact: Whether answers are fully consistent. False selects SpiceDB's default, ``minimize_latency``.
+    """
     key = key or KEY
     consistency = "every answer fully consistent" if is_exact else f"answers may be {_MAX_STALENESS_S:.0f} s old"
     store_options = ("--datastore-engine=postgres", "--datastore-conn-uri={uri}")
@@ -100,12 +105,14 @@ async def _connect(key: str, is_exact: bool, address: str, database: BenchDataba
             await connection.call(Request("/authzed.api.v1.SchemaService/WriteSchema", schema.SerializeToString()))
             stored.extend(compile_schema(dataset.schema).entities)
             await store(endpoint, connection, dataset, database)
-        await asyncio.sleep(0 if is_exact else _MAX_STALENESS_S + 1)  # until its answers have all of the data
+        # Wait until stale answers reflect all of the data, too.
+        await asyncio.sleep(0 if is_exact else _MAX_STALENESS_S + 1)
         return endpoint
 
     try:
         yield load
     finally:
+        # A server that was started here loses its whole database anyway.
         if database is None:
             await delete()
 
@@ -135,7 +142,7 @@ class SpiceDbEndpoint:
         return Request(f"{_PERMISSIONS}{method}", message.SerializeToString())
 
     def answer(self, operation: Operation, reply: Reply) -> Answer:
-        """Decode the reply to an operation. Raises ValueError if it is malformed."""
+        """Decode the reply to an operation; raise ValueError if it is malformed."""
         try:
             match operation:
                 case Check():
@@ -196,7 +203,7 @@ def _subject(subject: SubjectRef) -> v1.SubjectReference:
 
 
 def spicedb_schema(schema: str) -> str:
-    """Translate a schema. Raises ValueError for attributes and rules, which would have to be caveats."""
+    """Translate a schema; raise ValueError for attributes and rules, which would have to be caveats."""
     return "\n\n".join("\n".join(_definition(entity)) for entity in compile_schema(schema).entities.values())
 
 
@@ -210,7 +217,7 @@ def _definition(entity: EntityDefinition) -> Iterator[str]:
 
 
 def _expression(rewrite: Rewrite) -> str:
-    """Nested operations are in parentheses, so that precedence doesn't matter."""
+    """Translate a rewrite, with nested operations in parentheses so that precedence doesn't matter."""
     match rewrite:
         case ComputedUserset(name):
             return name

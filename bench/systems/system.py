@@ -1,4 +1,4 @@
-"""Defines what a system under measurement is, and starts the programs and databases of one."""
+"""Defines the interface of a measured system, and runs the programs and databases that systems consist of."""
 
 from __future__ import annotations
 
@@ -56,11 +56,11 @@ T = TypeVar("T")
 
 
 class NotStarted(Exception):
-    """A program failed to start. The message has the end of its output."""
+    """A program failed to start; the message includes the end of its output."""
 
 
 class Restart(Protocol):
-    """See ``RunningSystem``."""
+    """Restarts the nodes at the same addresses, with limits for their index and their cache if given."""
 
     async def __call__(self, index_bytes: int | None, /, cached_answers: int | None = None) -> None: ...  # noqa: D102
 
@@ -69,11 +69,16 @@ class Restart(Protocol):
 class RunningSystem:
     """A system that accepts requests.
 
-    note: its consistency, caches and other settings that matter for a comparison. load: stores a dataset in place of
-    the one before; raises CallFailed. processes: ids of server and database, empty if they run elsewhere. measures:
-    figures of its start. metrics: addresses of Ringward's metrics. restart: starts the nodes again at the same
-    addresses, with limits for their index and their cache if given, and updates ``processes``. peer_counts: reads the
-    counters of a peer. program: the ``ringward`` command of its build. addresses: of Ringward's gRPC ports.
+    Attributes:
+        note: Its consistency, caches and other settings that matter for a comparison.
+        load: Stores a dataset, which may replace the previous one, and returns its endpoint. Raises RequestFailed.
+        processes: The process ids of servers and database, by name; empty if they run elsewhere.
+        measures: Figures about its start.
+        metrics: The addresses of Ringward's metrics.
+        restart: Restarts the nodes, and updates ``processes``.
+        peer_counts: Reads the cache counters of a peer.
+        program: The ``ringward`` command of its build.
+        addresses: The addresses of Ringward's gRPC ports.
     """
 
     version: str
@@ -94,18 +99,26 @@ class RunningSystem:
         return [pid for name, pid in self.processes.items() if name != "database"]
 
     async def metric_total(self, name: str, **labels: str) -> float:
-        """The sum of a metric over all nodes. Raises MetricsUnavailable."""
+        """Return the sum of a metric over all nodes, or raise MetricsUnavailable."""
         return sum([await read_metric(address, name, **labels) for address in self.metrics])
 
     async def check_counts(self) -> CheckCounts | None:
-        """Its counters now; None if it has none. Raises MetricsUnavailable."""
+        """Return the current check counters, or None if the system has none.
+
+        Raises:
+            MetricsUnavailable: The counters could not be read.
+        """
         if self.peer_counts:
             return await self.peer_counts()
         return await read_check_counts(self.metrics) if self.metrics else None
 
 
 class BenchSystem(Protocol):
-    """A system that can be started. parameters: its size, if there is one."""
+    """A system that can be started.
+
+    Attributes:
+        parameters: Its size, if it has one.
+    """
 
     @property
     def name(self) -> str: ...  # noqa: D102
@@ -114,7 +127,11 @@ class BenchSystem(Protocol):
     def parameters(self) -> Mapping[str, Parameter]: ...  # noqa: D102
 
     def start(self, folder: Path, start_postgres: StartPostgres) -> AbstractAsyncContextManager[RunningSystem]:
-        """Run the system while the context lasts. folder: empty, for its files. Raises NotStarted."""
+        """Run the system while the context lasts, or raise NotStarted.
+
+        Args:
+            folder: An empty folder for its files.
+        """
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,11 +143,11 @@ class BenchDatabase:
 
     @property
     def uri(self) -> str:
-        """Its address."""
+        """Its connection URI."""
         return self.server.uri(self.name)
 
     async def analyse(self) -> None:
-        """Clean up and collect statistics after loading, so that none of it happens during a measurement."""
+        """Vacuum, analyse and checkpoint after loading, so that none of it happens during a measurement."""
         for statement in ("VACUUM ANALYZE", "CHECKPOINT"):
             await asyncio.to_thread(self.server.execute, statement, self.name)
 
@@ -151,7 +168,11 @@ def durable_server() -> AbstractContextManager[PostgresServer]:
 async def delayed_server(
     server: PostgresServer, delay_ms: float, *, folder: Path
 ) -> AsyncIterator[tuple[PostgresServer, int]]:
-    """The server behind a proxy that delays each round trip, and the proxy's process id. Raises NotStarted."""
+    """Run a proxy that delays each round trip, and yield the server at the proxy's port and the proxy's process id.
+
+    Raises:
+        NotStarted: The proxy failed to start.
+    """
     port = free_port()
     command = (sys.executable, "-m", "ringward.bench.systems.delay_proxy", *map(str, (port, server.port, delay_ms)))
     async with run_server(command, port=port, log=folder / f"delay-proxy-{port}.log") as pid:
@@ -173,15 +194,16 @@ def new_database(server: PostgresServer, name: str) -> Iterator[BenchDatabase]:
 async def store(
     endpoint: BenchEndpoint, connection: BenchConnection, dataset: Dataset, database: BenchDatabase | None
 ) -> None:
-    """Write the tuples of a dataset. Raises RequestFailed."""
+    """Write the tuples of a dataset, or raise RequestFailed."""
     await send_writes(connection, (endpoint.request(Write(batch)) for batch in batches(dataset.tuples())), database)
 
 
 async def send_writes(connection: BenchConnection, requests: Iterator[Request], database: BenchDatabase | None) -> None:
-    """Send the writes that load a dataset, several at a time. Raises RequestFailed.
+    """Send the writes that load a dataset, several at a time, or raise RequestFailed.
 
-    The database is analysed early, too. Peers prepare statements while the tables are empty, and without statistics
-    PostgreSQL keeps planning them for empty tables: each batch would take longer than the one before.
+    The database is analysed after the first few writes as well as at the end. Peers prepare statements while the tables
+    are empty, and without statistics PostgreSQL keeps planning them for empty tables: each batch would take longer
+    than the one before.
     """
     for some in (islice(requests, _BATCHES_BEFORE_ANALYSIS), requests):
         await send_all(connection, some)
@@ -190,14 +212,14 @@ async def send_writes(connection: BenchConnection, requests: Iterator[Request], 
 
 
 def batches(items: Iterable[T]) -> Iterator[tuple[T, ...]]:
-    """The items in order, ``BATCH`` at a time."""
+    """Yield the items in order, ``BATCH`` at a time."""
     remaining = iter(items)
     while batch := tuple(islice(remaining, BATCH)):
         yield batch
 
 
 async def send_all(connection: BenchConnection, requests: Iterator[Request]) -> None:
-    """Send the requests, several at a time. Raises RequestFailed."""
+    """Send the requests, several at a time, or raise RequestFailed."""
 
     async def send_some() -> None:
         for request in requests:
@@ -208,6 +230,7 @@ async def send_all(connection: BenchConnection, requests: Iterator[Request]) -> 
             for _ in range(_CALLERS):
                 group.create_task(send_some())
     except* RequestFailed as failed:
+        # Callers catch a plain RequestFailed, not an exception group.
         raise failed.exceptions[0] from None
 
 
@@ -215,12 +238,18 @@ async def send_all(connection: BenchConnection, requests: Iterator[Request]) -> 
 async def run_server(
     command: Command, *, port: int, log: Path, environment: Mapping[str, str] | None = None
 ) -> AsyncIterator[int]:
-    """Run a program while the context lasts, which begins when it listens on the port. Raises NotStarted.
+    """Run a program while the context lasts, and yield its process id once it listens on the port.
 
-    Its process id is returned. log: a file for its output. environment: variables beside those of this process.
+    Args:
+        log: A file for its output.
+        environment: Variables in addition to those of this process.
+
+    Raises:
+        NotStarted: The program is missing, has ended, or did not listen in time.
     """
     process = await _start(command, log, environment)
     try:
+        # Watch for its exit too, so that a program that crashes is reported at once instead of after the timeout.
         ended = asyncio.create_task(process.wait())
         listening = asyncio.create_task(port_open(port, within_s=_START_S))
         await asyncio.wait((ended, listening), return_when=asyncio.FIRST_COMPLETED)
@@ -235,7 +264,7 @@ async def run_server(
 async def run_program(
     command: Command, *, log: Path, environment: Mapping[str, str] | None = None, within_s: float = _START_S
 ) -> None:
-    """Run a program to its end. Raises NotStarted if it fails."""
+    """Run a program to its end; raise NotStarted if it fails or times out."""
     process = await _start(command, log, environment)
     try:
         async with asyncio.timeout(within_s):
@@ -285,12 +314,19 @@ def _last_output(log: Path) -> str:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class PeerProgram:
-    """A system written in Go: either a program to start over PostgreSQL, or a server that runs already.
+    """A peer written in Go: either a program to start over PostgreSQL, or a server that is already running.
 
-    where: the program, or the address ``host:port``. module: the Go module, whose version the program has in it.
-    migrate, serve: arguments, and environment: variables, in which ``{uri}`` is the database and ``{port}`` the port.
-    connect: the function that loads datasets through an address, while its context lasts. cache_metrics: the
-    names of the counters of lookups and hits that it serves on the port ``{metrics_port}``.
+    In ``serve``, ``migrate`` and ``environment``, ``{uri}`` stands for the database, ``{port}`` for the port of the
+    API, and ``{metrics_port}`` for that of the metrics.
+
+    Attributes:
+        where: The path of the program, or the ``host:port`` of the server.
+        module: The Go module whose version is embedded in the program.
+        serve: The arguments that start the server.
+        connect: Given an address and the database, returns a context that yields the function that loads datasets.
+        migrate: The arguments that create its tables, if that is a separate step.
+        environment: Environment variables for both commands.
+        cache_metrics: The names of its counters of cache lookups and of hits.
     """
 
     name: str
@@ -307,7 +343,11 @@ class PeerProgram:
 
     @asynccontextmanager
     async def start(self, folder: Path, start_postgres: StartPostgres) -> AsyncIterator[RunningSystem]:
-        """Run the program over a new database, or use the server at the address. Raises NotStarted."""
+        """Run the program over a new database, or use the server at the address.
+
+        Raises:
+            NotStarted: The program failed to migrate or to start.
+        """
         if isinstance(self.where, str):
             async with self.connect(self.where, None) as load:
                 yield RunningSystem("unknown", f"at {self.where}, with unknown settings", load, features=self.features)
@@ -339,7 +379,7 @@ class PeerProgram:
 
 
 def _go_version(program: Path, module: str) -> str:
-    """The version of a module in a program that Go has built, or ``unknown``."""
+    """Return the version of a module that is embedded in a Go program, or ``unknown``."""
     pattern = rb"\n(?:mod|dep)\t" + re.escape(module.encode()) + rb"\t(v[0-9][^\t\n]*)"
     with program.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
         found = re.search(pattern, content)
