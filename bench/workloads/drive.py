@@ -190,8 +190,10 @@ def _owners_and_parents(data: DriveData) -> tuple[Mapping[str, str], Mapping[str
     owners: dict[str, str] = {}
     parents: dict[str, str] = {}
     for row in data.tuples():
-        if row.relation in {"owner", "parent"}:
-            (owners if row.relation == "owner" else parents)[row.entity_id] = row.subject_id
+        if row.relation == "owner":
+            owners[row.entity_id] = row.subject_id
+        elif row.relation == "parent":
+            parents[row.entity_id] = row.subject_id
     return owners, parents
 
 

@@ -55,10 +55,11 @@ class DriveChecks:
                 yield self._grant(chance)
             elif chance.random() < self.cached:
                 yield repeated[next(picked)]
-            elif (check := next(new, None)) is not None:
-                yield check
             else:
-                return
+                check = next(new, None)
+                if check is None:
+                    return
+                yield check
 
     def sample(self) -> Iterator[Operation]:
         """Some of the checks that are, or could be, repeated."""

@@ -62,7 +62,8 @@ class NewQuestions:
             if not users or resource in other_than:
                 continue
             user = f"u{choice(users)}"
-            if (key := f"{tenant} {resource.id} {permission} {user}") not in self._asked:
+            key = f"{tenant} {resource.id} {permission} {user}"
+            if key not in self._asked:
                 self._asked.add(key)
                 return Question(resource, permission, SubjectRef("user", user))
         raise QuestionsExhausted

@@ -66,8 +66,10 @@ class Sessions:
                 asked.update((document, user) for document in new)
                 subject = SubjectRef("user", user)
                 yield [Check(Question(EntityRef("document", document), "view", subject)) for document in new]
-            elif (empty := empty + 1) > _MAX_EMPTY_SESSIONS:
-                return
+            else:
+                empty += 1
+                if empty > _MAX_EMPTY_SESSIONS:
+                    return
 
 
 class _Folders:
