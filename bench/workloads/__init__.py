@@ -1,1 +1,12 @@
-"""The workloads of the benchmark: generated data, and the operations that clients send."""
+"""Generates the datasets of the benchmark, and the operations that are sent to them.
+
+All randomness is seeded, so every system gets the same data and the same sequence of operations. Workloads that share
+a dataset draw their new questions from different *parts* of it, so that none finds another's answers in a cache.
+Start at workload.py, which defines a workload, then catalogue.py, which lists and selects them.
+
+    the drive       drive.py generates a document store; drive_operations.py and sessions.py send requests to it
+    its variants    expiring.py adds grants that expire; large.py copies it into a tenant of any size
+    request shapes  applications.py has three schemas with data; requests.py and questions.py send requests to them
+    extreme shapes  shapes.py: deep nesting, wide groups and fan-out; company.py: nested groups of 20 000 people;
+                    long_lists.py: lookups with thousands of results
+"""

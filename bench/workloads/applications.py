@@ -86,15 +86,20 @@ entity record {
 
 Fact: TypeAlias = RelationTuple | Attribute
 
-_CREATED_SINGLY = 2_000  # resources, of all tenants together
+_CREATED_SINGLY = 2_000  # the maximum of resources with a write of their own, shared among the tenants
 
 
 @dataclass(frozen=True)
 class Application(ABC):
-    """A schema with about ``size`` tuples in all tenants together.
+    """A schema and its data, with about ``size`` tuples in all tenants together.
 
-    permissions: of resources, each as often as it is checked; none reads context data. Each resource has a relation
-    ``viewer`` and a permission ``view``, and each entity of ``group_type`` a relation ``member``.
+    Each resource has a relation ``viewer`` and a permission ``view``.
+
+    Attributes:
+        resource_type: The entity type that is checked.
+        group_type: An entity type with the relation ``member``.
+        permissions: The permissions of resources, each listed in proportion to how often it is checked. None of them
+            reads context data.
     """
 
     size: int
@@ -140,7 +145,7 @@ class Application(ABC):
         return range(len(self.imported), self.resources)
 
     def resource(self, number: int) -> EntityRef:
-        """The resource with this number."""
+        """Return the resource with this number."""
         return EntityRef(self.resource_type, f"d{number}")
 
     def tuples(self, tenant: int = 0) -> Iterator[RelationTuple]:
@@ -151,6 +156,7 @@ class Application(ABC):
         """Generate the writes that store all data."""
         created = {self.resource(number).id: self.resource(number) for number in self.created}
         for tenant in range(self.tenants):
+            # The facts of a created resource form a group of their own. All others have the key None, and are batched.
             for resource, facts in groupby(self.facts(tenant), lambda fact: created.get(fact.entity_id)):
                 while batch := list(islice(facts, BATCH)):
                     yield Write(
@@ -172,12 +178,12 @@ class DriveApplication(Application):
 
     @property
     def users(self) -> int:
-        """One for 20 tuples."""
+        """The number of users: one for every 20 tuples."""
         return DriveData(self.size).users
 
     @property
     def groups(self) -> int:
-        """One for 250 tuples."""
+        """The number of groups: one for every 250 tuples."""
         return DriveData(self.size).groups
 
     @property
@@ -207,12 +213,12 @@ class ProjectsApplication(Application):
 
     @property
     def users(self) -> int:
-        """One for 20 tuples."""
+        """The number of users: one for every 20 tuples."""
         return max(10, self.size // 20)
 
     @property
     def groups(self) -> int:
-        """Teams of about 15 users. They form binary trees of 15 teams, four deep."""
+        """The number of teams, which have about 15 users each and form binary trees of 15 teams, four deep."""
         return max(5, self.size // 100)
 
     @property
@@ -229,6 +235,7 @@ class ProjectsApplication(Application):
         for team in range(teams):
             for user in chance.sample(range(users), min(users // 4, chance.randrange(10, 20))):
                 yield RelationTuple("team", f"g{team}", "member", "user", f"u{user}")
+            # Each run of 15 teams is a binary tree in heap order, whose root has place 0.
             if place := team % 15:
                 parent = team - place + (place - 1) // 2
                 yield RelationTuple("team", f"g{parent}", "member", "team", f"g{team}", "member")
@@ -249,7 +256,7 @@ class ProjectsApplication(Application):
 
 
 class RolesApplication(Application):
-    """Small tenants, each an organization with three roles. Half of the users have a role."""
+    """Many small tenants, each an organization with three roles that half of its users have one of."""
 
     name = "roles"
     schema = ROLES_SCHEMA
@@ -262,7 +269,7 @@ class RolesApplication(Application):
 
     @property
     def tenants(self) -> int:
-        """One for 100 tuples."""
+        """The number of tenants: one for every 100 tuples."""
         return max(1, self.size // 100)
 
     def facts(self, tenant: int) -> Iterator[Fact]:

@@ -42,19 +42,23 @@ from ringward.bench.workloads.workload import OperationSource, Repeats, Workload
 
 PEAK = "cached-peak"
 
-_SESSIONS_SEED = 2  # data of its own: no answers are cached for it
+_SESSIONS_SEED = 2  # gives the sessions their own dataset, for which no answers are cached yet
 _BATCH = 500
 _WIDTH = 300  # groups that an expensive check visits
-_SATURATING_CALLERS = 64  # for each node: they must last for a period of its CPU limit, also while peers are throttled
+# Callers for each node. They must keep it busy for a period of its CPU limit, even while other nodes are throttled.
+_SATURATING_CALLERS = 64
 _OFFERED = (0.5, 0.9, 1.3, 2, 3)
 _FLOOD = 2
 _QUIET = 0.05
 
 
 def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
-    """The workloads that fit a pattern of the options, or all. Raises ValueError for a pattern that fits none.
+    """Return the workloads that match a pattern of the options, or all if there is no pattern.
 
     Where repeated checks are measured, h2load measures their highest rate, too, once for each dataset.
+
+    Raises:
+        ValueError: A pattern matches no workload.
     """
     workloads = list(_with_peaks(options))
     for pattern in options.workloads:
@@ -63,12 +67,13 @@ def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
     chosen: dict[str, Workload] = {}
     for workload, origin in workloads:
         if any(_fits(workload, pattern) or _fits(origin, pattern) for pattern in options.workloads or ("*",)):
+            # Both ``cached`` workloads of a dataset bring the same peak, which is kept once.
             chosen.setdefault(str(workload), workload)
     return list(chosen.values())
 
 
 def all_workloads(options: BenchOptions) -> Iterator[Workload]:
-    """All workloads in the sizes of the options. Those that write to a dataset come after the others on it."""
+    """Yield all workloads of the chosen benchmark, in the sizes of the options."""
     if options.scale_out:
         yield from _scale_out_workloads(min(options.tuples), _SATURATING_CALLERS if options.cpu_limit else 16)
         return
@@ -82,6 +87,8 @@ def all_workloads(options: BenchOptions) -> Iterator[Workload]:
         yield from _company_workloads()
         yield from _paging_workloads()
         return
+    # The order matters. The runner loads a dataset once for consecutive workloads, and those that write to it come
+    # after those that only read.
     for size in options.tuples:
         yield from _drive_workloads(size)
     for size in options.tuples:
@@ -103,9 +110,13 @@ def all_workloads(options: BenchOptions) -> Iterator[Workload]:
 
 
 def cluster_workloads(size: int, names: Sequence[str]) -> Sequence[Workload]:
-    """The named workloads for a running cluster, or all. They share one tenant, and their answers are known."""
+    """Return the named workloads for a running cluster, or all if none is named.
+
+    They share one tenant, and their correct answers are known.
+    """
     data = DriveData(size)
-    supply = data.documents // PARTS * data.users // 4  # half of the new checks there are: the last are slow to find
+    # Use only half of the available new checks: the last ones are slow to find.
+    supply = data.documents // PARTS * data.users // 4
     workloads = (
         Workload("cached", {"tuples": size}, data, DriveChecks(data, cached=1, is_verified=True)),
         Workload("never-seen", {"tuples": size}, data, DriveChecks(data, is_verified=True), supply=supply),
@@ -184,7 +195,8 @@ def _company_workloads() -> Iterator[Workload]:
     yield from pair("company-no-index", company, index_share=0)  # after its restart all questions are new again
     yield from pair("company-tokens", changed, style=RequestStyle(snapshot="entity"))
     yield from pair("company-changes", changed, part=2, writes=0.01)
-    style = RequestStyle()  # leaves out OpenFGA and SpiceDB
+    # A workload with a style needs Permify's API, which leaves out OpenFGA and SpiceDB.
+    style = RequestStyle()
     yield from pair("company-tenfold", tenfold, style=style)
     for groups, source in ((1, CompanyChecks(tenfold, "team", 2)), (5_000, ManyGroupsChecks(tenfold, "team"))):
         yield replace(checks("company-many-groups", source, style=style), parameters={"groups": groups})
@@ -236,7 +248,7 @@ def _request_shapes(data: Application) -> Iterator[Workload]:
 
 
 def _with_peaks(options: BenchOptions) -> Iterator[tuple[Workload, Workload]]:
-    """All workloads and peaks, each with the workload whose requests it sends."""
+    """Yield each workload and each peak, paired with the workload whose requests it sends."""
     for workload in all_workloads(options):
         yield workload, workload
         if workload.name == "cached" and options.peaks:
@@ -272,5 +284,5 @@ def _expiring_workloads(size: int) -> Iterator[Workload]:
 
 
 def _fits(workload: Workload, pattern: str) -> bool:
-    """Match the name, or the name with all sizes."""
+    """Return whether the pattern matches the workload's name, alone or with all its sizes."""
     return fnmatchcase(workload.name, pattern) or fnmatchcase(str(workload), pattern)

@@ -1,8 +1,8 @@
 """Generates a company of nested groups, and new checks of folders that are shared with few or many of them.
 
 Ten people form a team, 20 teams a department, ten departments a division, and all divisions the group ``all``.
-Outsiders have a company of their own. Each workload takes its askers from its own 500 teams in either company, and each
-of them asks once. So no system can answer a check or a sub-check from its cache.
+Outsiders have a company of their own. Each workload checks the people of its own 500 teams in either company, and each
+of them only once. So no system can answer a check or a sub-check from its cache.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class CompanyData:
 
 
 class TenfoldCompanyData(CompanyData):
-    """Ten times the company. One further person is in 5 000 of its teams, and one outsider in 5 000 other groups."""
+    """Ten times the company, plus one person who is in 5 000 of its teams and one outsider in 5 000 other groups."""
 
     teams = 10 * _TEAMS
 
@@ -78,8 +78,8 @@ class TenfoldCompanyData(CompanyData):
 class ChangedCompanyData(CompanyData):
     """The company with snap tokens for the folders of ``team`` in part 0 and of ``all`` in part 1.
 
-    After the last token, 100 askers of these parts leave their teams, and outsiders take their places. Their checks
-    have the expected results only at the tokens.
+    After the last token, 100 of the people checked in these parts leave their teams, and outsiders take their places.
+    Their checks have the expected results only at the tokens.
     """
 
     tenants = 1
@@ -99,10 +99,11 @@ class ChangedCompanyData(CompanyData):
 
 @dataclass(frozen=True)
 class CompanyChecks:
-    """Checks of folders, in turn by a person who can view the folder and by an outsider.
+    """Checks of folders, alternately by a person who can view the folder and by an outsider.
 
-    part: from 0 to 3, a different one for each workload on the data. writes: the share of operations that add a member
-    to one of the askers' teams, or remove that member again.
+    Attributes:
+        part: Selects the 500 teams, from 0 to 3. Each workload on the same data needs a different one.
+        writes: The share of operations that add a member to one of these teams, or remove that member again.
     """
 
     data: CompanyData
@@ -113,11 +114,11 @@ class CompanyChecks:
     supply: ClassVar[int] = 2 * _ASKING_TEAMS * _TEAM_SIZE - _SAMPLE
 
     def warm_up(self) -> Iterator[Operation]:
-        """Nothing."""
+        """Yield nothing, since no answer is meant to be cached."""
         return iter(())
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """Ends after ``supply`` checks of all processes together."""
+        """Yield this process's share of the ``supply`` checks, with writes in between."""
         changes = self._changes(process)
         for number, check in enumerate(self._checks(_SAMPLE // 2 + process, processes), 1):
             yield check
@@ -125,7 +126,7 @@ class CompanyChecks:
                 yield next(changes)
 
     def sample(self) -> Iterator[Operation]:
-        """The first checks, which ``operations`` leaves out."""
+        """Yield the first checks, which ``operations`` leaves out."""
         return islice(self._checks(0, 1), _SAMPLE)
 
     def _checks(self, start: int, step: int) -> Iterator[Check]:
@@ -134,11 +135,12 @@ class CompanyChecks:
                 yield Check(Question(_folder(self.audience, team), "view", SubjectRef("user", user)), expected)
 
     def _askers(self) -> Iterator[tuple[int, str, str]]:
-        """A team, one of its members, and an outsider without the prefix."""
+        """Yield a team's number, one of its members, and the id of an outsider without the prefix."""
         inside = _part(self.data.teams, self.part)
         outside = _part(_TEAMS, self.part)
         for seat, number in product(range(_TEAM_SIZE), range(_ASKING_TEAMS)):
-            place = number * 191 % _ASKING_TEAMS  # spreads even the few checks of a slow system over the company
+            # The stride spreads even the few checks of a slow system over the whole company.
+            place = number * 191 % _ASKING_TEAMS
             yield inside[place], _person(inside[place], seat), _person(outside[place], seat)
 
     def _changes(self, process: int) -> Iterator[Write]:
@@ -170,13 +172,13 @@ def _company(teams: int, prefix: str = "") -> Iterator[RelationTuple]:
 
 
 def _part(teams: int, number: int) -> range:
-    """500 evenly spaced teams, among them the one with this number."""
+    """Return 500 evenly spaced teams, among them the one with this number."""
     step = teams // _ASKING_TEAMS
     return range(number % step, teams, step)
 
 
 def _folder(audience: Audience, team: int) -> EntityRef:
-    """A folder that the team can view."""
+    """Return a folder that the team can view."""
     return EntityRef("folder", f"{audience}-{team % _WIDE_FOLDERS if audience == '500-teams' else team}")
 
 

@@ -57,7 +57,7 @@ class DriveData:
 
     @property
     def schema(self) -> str:
-        """In Ringward's language."""
+        """The schema, in Ringward's language."""
         return DRIVE_SCHEMA
 
     @property
@@ -87,10 +87,13 @@ class DriveData:
             yield from dict.fromkeys(entity_rows)  # a group may get the same member twice
 
     def questions(self, part: int = 0, parts: int = 1) -> Iterator[Question]:
-        """Random questions about documents, never two about the same document and user, until half of them were asked.
+        """Yield random questions about documents, until half of all pairs of document and user have been used.
 
-        Users often ask about their own documents: half of the questions come from an owner of the document or of a
-        folder above it. part: only every ``parts``-th document, so that no two parts have a question in common.
+        No pair is used twice. Users often ask about their own documents: half of the questions come from an owner of
+        the document or of a folder above it.
+
+        Args:
+            part: Ask only about every ``parts``-th document, starting at this one, so that parts share no question.
         """
         chance = random.Random(self.seed + 1 + part)
         documents = range(part, self.documents, parts)
@@ -109,11 +112,12 @@ class DriveData:
                 yield Question(EntityRef("document", document), chance.choice(PERMISSIONS), SubjectRef("user", user))
 
     def is_allowed(self, question: Question) -> bool:
-        """The answer to one of the questions, computed from the tuples without the engine."""
+        """Return the answer to one of ``questions``, computed from the tuples without the engine."""
         subjects = _subjects(self)
 
         def has(entity: str, relation: str) -> bool:
             found = subjects.get((entity, relation), ())
+            # Ids that start with "g" are groups, whose members count too.
             return any(each == question.subject.id or (each[0] == "g" and has(each, "member")) for each in found)
 
         def inherits(entity: str, *relations: str) -> bool:
@@ -134,14 +138,20 @@ class DriveData:
             yield self._document(chance, document)
 
     def _group(self, chance: random.Random, group: int) -> Iterator[RelationTuple]:
-        """About 25 users each. Every third group is a member of an earlier one, so that they nest up to six deep."""
+        """Yield a group's members: about 25 users.
+
+        Every third group is a member of an earlier one, so that groups nest up to six deep.
+        """
         for _ in range(chance.randrange(10, 40)):
             yield RelationTuple("group", f"g{group}", "member", "user", self._user(chance))
         if group and chance.random() < 0.33:
             yield RelationTuple("group", f"g{chance.randrange(group)}", "member", "group", f"g{group}", "member")
 
     def _folder(self, chance: random.Random, folder: int) -> Iterator[RelationTuple]:
-        """All but one in 50 are in an earlier folder, so that documents are about four folders deep."""
+        """Yield a folder's tuples.
+
+        All but one in 50 folders are in an earlier folder, so that documents are about four folders deep.
+        """
         if folder and chance.random() < 0.98:
             yield RelationTuple("folder", f"f{folder}", "parent", "folder", f"f{folder // chance.randrange(4, 12)}")
         yield RelationTuple("folder", f"f{folder}", "owner", "user", self._user(chance))
@@ -171,14 +181,14 @@ class DriveData:
 
 
 def folder_chain(depth: int, name: str = "deep") -> Iterator[RelationTuple]:
-    """Nested folders, ``<name>0`` to ``<name><depth>``; ``user:top`` owns the outermost."""
+    """Yield nested folders, ``<name>0`` to ``<name><depth>``; ``user:top`` owns the outermost."""
     yield RelationTuple("folder", f"{name}0", "owner", "user", "top")
     for level in range(1, depth + 1):
         yield RelationTuple("folder", f"{name}{level}", "parent", "folder", f"{name}{level - 1}")
 
 
 def wide_group(members: int) -> Iterator[RelationTuple]:
-    """``group:wide`` with direct members ``m0``, ``m1`` …, who may view ``document:wide``."""
+    """Yield ``group:wide`` with direct members ``m0``, ``m1`` …, who may view ``document:wide``."""
     yield RelationTuple("document", "wide", "viewer", "group", "wide", "member")
     for member in range(members):
         yield RelationTuple("group", "wide", "member", "user", f"m{member}")
@@ -186,7 +196,10 @@ def wide_group(members: int) -> Iterator[RelationTuple]:
 
 @lru_cache(maxsize=2)
 def _owners_and_parents(data: DriveData) -> tuple[Mapping[str, str], Mapping[str, str]]:
-    """The owner of each document and folder, and the folder it is in. Ids of documents and folders are distinct."""
+    """Return the owner and the parent folder of each document and folder, by id.
+
+    No document has the same id as a folder.
+    """
     owners: dict[str, str] = {}
     parents: dict[str, str] = {}
     for row in data.tuples():
@@ -199,7 +212,10 @@ def _owners_and_parents(data: DriveData) -> tuple[Mapping[str, str], Mapping[str
 
 @lru_cache(maxsize=2)
 def _subjects(data: DriveData) -> Mapping[tuple[str, str], list[str]]:
-    """The ids of the subjects of each entity id and relation. The first letter of an id is that of its type."""
+    """Return the ids of the subjects, by entity id and relation.
+
+    An id starts with the first letter of its type.
+    """
     subjects: dict[tuple[str, str], list[str]] = {}
     for row in data.tuples():
         subjects.setdefault((row.entity_id, row.relation), []).append(row.subject_id)

@@ -17,20 +17,22 @@ CACHED_CHECKS = 500
 """The number of different checks that are repeated."""
 
 PARTS = 5
-"""Workloads that share a dataset ask about different documents, so that none finds the other's answers in a cache."""
+"""The documents are divided into this many parts, so that no workload finds another's answers in a cache."""
 
 _SAMPLE = 100
 _LOOKUP_SAMPLE = 20
-_WRITTEN_PART = 5_000  # tuples: each few batches have groups, folders and documents
+_WRITTEN_PART = 5_000  # tuples of each generated drive; small, so that a few batches have groups, folders and documents
 
 
 @dataclass(frozen=True, slots=True)
 class DriveChecks:
     """Checks of documents, some of them repeated, the others new each time.
 
-    part: of the documents, from 1 to ``PARTS`` - 1, for new checks; part 0 is for repeated ones. cached: the share of
-    checks that are repeated. writes: the share of all operations that are writes in the background. is_verified:
-    each check has its expected result, for a system that has no other to be compared with.
+    Attributes:
+        part: The part of the documents for new checks, from 1 to ``PARTS`` - 1. Part 0 is for repeated checks.
+        cached: The share of checks that are repeated.
+        writes: The share of all operations that are background writes.
+        is_verified: Whether each check carries its expected result, for a run without a second system to compare with.
     """
 
     data: DriveData
@@ -41,11 +43,11 @@ class DriveChecks:
     is_verified: bool = False
 
     def warm_up(self) -> Iterator[Operation]:
-        """The checks that will be repeated."""
+        """Yield the checks that will be repeated."""
         return iter(self._repeated()) if self.cached else iter(())
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """Ends when there are no new checks left."""
+        """Yield a random mix of writes, repeated checks and new checks, until no new check is left."""
         chance = random.Random(process)
         repeated = self._repeated()
         picked = pick(len(repeated), self.popularity, chance)
@@ -62,7 +64,7 @@ class DriveChecks:
                 yield check
 
     def sample(self) -> Iterator[Operation]:
-        """Some of the checks that are, or could be, repeated."""
+        """Yield some checks of part 0, which no workload uses as new checks."""
         return iter(self._repeated()[:_SAMPLE])
 
     def _repeated(self) -> list[Check]:
@@ -72,7 +74,7 @@ class DriveChecks:
         return Check(question, self.data.is_allowed(question) if self.is_verified else None)
 
     def _grant(self, chance: random.Random) -> Write:
-        """Give access to a user who never asks, so that no answer changes.
+        """Return a write that gives access to a user who is never checked, so that no answer changes.
 
         Like the tuples stored, one in ten is about a group and one in ten about a folder. They therefore invalidate
         cached answers as often as real writes do.
@@ -96,15 +98,15 @@ class DriveLookups:
     data: DriveData
 
     def warm_up(self) -> Iterator[Operation]:
-        """Nothing."""
+        """Yield nothing, since no answer is meant to be cached."""
         return iter(())
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """Endless."""
+        """Yield lookups for this process's share of the users, without end."""
         return cycle(self._lookups()[process::processes])
 
     def sample(self) -> Iterator[Operation]:
-        """Lookups for some users."""
+        """Yield lookups for some users."""
         return iter(self._lookups()[:_LOOKUP_SAMPLE])
 
     def _lookups(self) -> list[LookupEntities]:
@@ -114,9 +116,11 @@ class DriveLookups:
 
 @dataclass(frozen=True, slots=True)
 class DriveWrites:
-    """Writes of new tuples like those stored.
+    """Writes of new tuples that resemble the stored ones.
 
-    batch: the number of tuples in each. prefix: of their ids; workloads on one dataset differ in it or in the batch.
+    Attributes:
+        batch: The number of tuples in each write.
+        prefix: The start of their ids. Workloads on the same dataset must differ in the prefix or in the batch.
     """
 
     data: DriveData
@@ -124,17 +128,17 @@ class DriveWrites:
     prefix: str = "n"
 
     def warm_up(self) -> Iterator[Operation]:
-        """Nothing."""
+        """Yield nothing, since writes have no answers to cache."""
         return iter(())
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """Endless."""
+        """Yield writes without end."""
         rows = self._rows(process, processes)
         while True:
             yield Write(tuple(islice(rows, self.batch)))
 
     def sample(self) -> Iterator[Operation]:
-        """Nothing: writes have no results to compare."""
+        """Yield nothing, since writes have no results to compare."""
         return iter(())
 
     def _rows(self, process: int, processes: int) -> Iterator[RelationTuple]:
@@ -153,7 +157,7 @@ class DriveCreations(DriveWrites):
     batch: int = 1
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """Endless."""
+        """Yield conditional writes without end."""
         for number in count(process, processes):
             owner = RelationTuple("document", f"created{number}", "owner", "user", f"u{number % self.data.users}")
             yield Write((owner,), is_conditional=True)
@@ -161,12 +165,16 @@ class DriveCreations(DriveWrites):
 
 @dataclass(frozen=True, slots=True)
 class DriveDeletes(DriveWrites):
-    """Deletes of one stored tuple each. relation: ``owner`` or ``parent``, of which each document has one."""
+    """Deletes of one stored tuple each.
+
+    Attributes:
+        relation: ``owner`` or ``parent``, of which each document has exactly one.
+    """
 
     batch: int = 1
     relation: str = "owner"
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """Ends after the last document."""
+        """Yield a delete for each document in this process's share."""
         rows = [row for row in self.data.tuples() if (row.entity_type, row.relation) == ("document", self.relation)]
         return (Write((), deletes=row) for row in rows[process::processes])

@@ -16,19 +16,23 @@ _SPREAD_S = 3600
 
 @dataclass(frozen=True, slots=True)
 class ExpiringData:
-    """The grants name users who never ask, so no answer changes. expires: False stores them without ends."""
+    """The document store, plus grants to users who are never checked, so that no answer changes.
+
+    Attributes:
+        expires: Whether the grants expire. False stores them permanently.
+    """
 
     drive: DriveData
     expires: bool
 
     @property
     def schema(self) -> str:
-        """In Ringward's language."""
+        """The schema, in Ringward's language."""
         return self.drive.schema
 
     @property
     def tenants(self) -> int:
-        """One."""
+        """The number of tenants, which is always 1."""
         return 1
 
     def tuples(self) -> Iterator[RelationTuple]:
@@ -36,14 +40,14 @@ class ExpiringData:
         return chain(self.drive.tuples(), self._grants())
 
     def writes(self) -> Iterator[Write]:
-        """Generate the writes that store all data. The grants of each write end all over the hour."""
+        """Generate the writes that store all data, with the expiry times of each write spread over the hour."""
         chance = random.Random(self.drive.seed)
         for rows, expires in ((self.drive.tuples(), False), (self._grants(), self.expires)):
             while batch := tuple(islice(rows, BATCH)):
                 yield Write(batch, lasts_s=tuple(chance.randint(1, _SPREAD_S) for _ in batch if expires))
 
     def _grants(self) -> Iterator[RelationTuple]:
-        """Like the other tuples, one in ten is about a group and one in ten about a folder."""
+        """Yield the grants; as with the other tuples, one in ten is about a group and one in ten about a folder."""
         data = self.drive
         chance = random.Random(self.drive.seed)
         places = (

@@ -25,7 +25,7 @@ UUID_SQL = "md5(copy || {})::uuid::text"
 
 
 def uuid_of(copy: int, name: str) -> str:
-    """The id in one copy of an entity such as ``d17``."""
+    """Return the UUID that an entity such as ``d17`` has in one copy."""
     return str(UUID(bytes=hashlib.md5(f"{copy}{name}".encode(), usedforsecurity=False).digest()))
 
 
@@ -51,22 +51,23 @@ class LargeData:
         return self.copies * sum(1 for _ in self.drive.tuples())
 
     def new_tuples(self) -> Iterator[RelationTuple]:
-        """The tuples of further copies, without end."""
+        """Yield the tuples of additional copies, without end."""
         for copy in count(self.copies):
             for row in self.drive.tuples():
                 yield row._replace(entity_id=uuid_of(copy, row.entity_id), subject_id=uuid_of(copy, row.subject_id))
 
     def checks(self) -> Iterator[Check]:
-        """The drive's questions with their answers, each in a random copy. None is repeated."""
+        """Yield the drive's questions with their answers, each in a random copy and none twice."""
         chance = random.Random(1)
         drive = self.drive
         for question in drive.questions():
             yield Check(_in_copy(chance.randrange(self.copies), question), drive.is_allowed(question))
 
     def bulk_checks(self) -> Iterator[BulkCheck]:
-        """Whether one user may view each document of a list page, with the answers, each page in a random copy.
+        """Yield bulk checks with their answers: whether one user may view each document of a list page.
 
-        A page has the document of one of the drive's questions, so that some answers are "allowed", and random others.
+        Each page is in a random copy. It has the document of one of the drive's questions, so that some answers are
+        "allowed", and random others.
         """
         chance = random.Random(3)
         drive = self.drive
@@ -78,7 +79,7 @@ class LargeData:
             yield BulkCheck(tuple(_in_copy(copy, each) for each in page), expected=tuple(map(drive.is_allowed, page)))
 
     def lookups(self) -> Iterator[LookupEntities]:
-        """The documents of each user of the drive, in a random copy."""
+        """Yield a lookup of the viewable documents for each user of the drive, each in a random copy."""
         chance = random.Random(2)
         for number in range(self.drive.users):
             user = SubjectRef("user", uuid_of(chance.randrange(self.copies), f"u{number}"))
@@ -91,7 +92,7 @@ def _in_copy(copy: int, question: Question) -> Question:
 
 
 class _SparseDrive(DriveData):
-    """Has more users and documents: 0.46 distinct ids for each tuple."""
+    """A drive with more users and documents: 0.46 distinct ids for each tuple."""
 
     @property
     def users(self) -> int:

@@ -33,7 +33,12 @@ _CHILDREN = 5
 
 @dataclass(frozen=True, slots=True)
 class LongListData:
-    """The data of one list. size: the number of its ids."""
+    """The data for a lookup with a long list of results.
+
+    Attributes:
+        of: Whether the lookup lists the subjects of one room, or the entities of one guest.
+        size: The number of results.
+    """
 
     of: Literal["subjects", "entities"]
     size: int
@@ -52,7 +57,7 @@ class LongListData:
             yield RelationTuple("room", f"r{number}", "inside", "room", f"r{(number - 1) // _CHILDREN}")
 
     def lookup(self) -> Operation:
-        """The lookup of the whole list."""
+        """Return the lookup of the whole list, with its expected result."""
         numbers = range(self.size)
         if self.of == "subjects":
             return LookupSubjects(_ROOT, "enter", "person", expected=frozenset(f"p{each}" for each in numbers))
@@ -61,30 +66,34 @@ class LongListData:
 
 @dataclass(frozen=True, slots=True)
 class LongLookups:
-    """Lookups of a list. A write precedes each, so that it can't reuse what the one before has cached.
+    """Lookups of a long list, each preceded by a write so that it can't reuse what the previous one has cached.
 
-    part: a different one for each workload on the data.
+    Attributes:
+        part: A number that differs for each workload on the same data.
     """
 
     data: LongListData
     part: int
 
     def warm_up(self) -> Iterator[Operation]:
-        """Nothing."""
+        """Yield nothing, since no answer is meant to be cached."""
         return iter(())
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:  # noqa: ARG002
-        """Endless."""
+        """Yield a write and the lookup alternately, without end."""
         lookup = self.data.lookup()
         for write in cycle(root_changes(f"empty{self.part}-{process}")):
             yield from (write, lookup)
 
     def sample(self) -> Iterator[Operation]:
-        """The lookup."""
+        """Yield the lookup."""
         yield self.data.lookup()
 
 
 def root_changes(crew: str) -> tuple[Write, Write]:
-    """Writes that add an empty crew to the room on which the whole list depends, and remove it. The list stays."""
+    """Return two writes that add an empty crew to the root room, and remove it again.
+
+    The whole list depends on that room, but does not change.
+    """
     row = RelationTuple(*_ROOT, "guest", "crew", crew, "member")
     return Write((row,), in_background=True), Write((), in_background=True, deletes=row)

@@ -40,7 +40,8 @@ class NewQuestions:
         self._users = range(data.users)
         self._subjects = _subjects(data)
         self._chance = random.Random(part)
-        self._asked: set[str] = set()  # text, which the garbage collector does not track
+        # The keys are strings, since the garbage collector does not track those.
+        self._asked: set[str] = set()
         self._related: dict[tuple[int, str, int], tuple[int, ...]] = {}
 
     def exclude(self, tenant: int, question: Question) -> None:
@@ -48,15 +49,24 @@ class NewQuestions:
         self._asked.add(f"{tenant} {question.entity.id} {question.permission} {question.subject.id}")
 
     def draw(self, tenant: int, other_than: Container[EntityRef] = ()) -> Question:
-        """Return a new question. other_than: resources to avoid. Raises QuestionsExhausted."""
+        """Return a new question.
+
+        Args:
+            other_than: Resources to avoid.
+
+        Raises:
+            QuestionsExhausted: Many attempts in a row found no new question.
+        """
         choice = self._chance.choice
         is_related = self._chance.random() < 0.5
         permission = choice(self._permissions)
         for attempt in range(2 * _ATTEMPTS):
             number = choice(self._resources)
             resource = self._data.resource(number)
+            # A pair is in this part if the numbers of its resource and its user add up to the part, modulo ``parts``.
             residue = (self._part - number) % self._parts
             users: Sequence[int] = self._users[residue :: self._parts]
+            # The related users may be used up, so the second half of the attempts takes any user.
             if is_related and attempt < _ATTEMPTS:
                 users = self._related_users(tenant, resource.id, residue)
             if not users or resource in other_than:
@@ -69,7 +79,10 @@ class NewQuestions:
         raise QuestionsExhausted
 
     def _related_users(self, tenant: int, entity: str, residue: int) -> tuple[int, ...]:
-        """The users reachable from an entity whose number has this residue. The data has no cycles."""
+        """Return the users that are reachable from an entity and whose number has this residue modulo ``parts``.
+
+        The recursion ends because the data has no cycles.
+        """
         if (users := self._related.get((tenant, entity, residue))) is None:
             found: list[int] = []
             for subject in self._subjects[tenant].get(entity, ()):
@@ -83,7 +96,10 @@ class NewQuestions:
 
 @lru_cache(maxsize=1)
 def _subjects(data: Application) -> Sequence[Mapping[str, Sequence[int | str]]]:
-    """For each tenant, the subjects of each entity: users by number, others by id. Ids differ between types."""
+    """Return, for each tenant, the subjects of each entity: users by number, others by id.
+
+    Entities of different types never share an id.
+    """
     tenants = []
     for tenant in range(data.tenants):
         subjects: defaultdict[str, tuple[int | str, ...]] = defaultdict(tuple)

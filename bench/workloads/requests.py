@@ -25,15 +25,15 @@ from ringward.model.check import NO_CONTEXT, Context, Question
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
 BULK = 50
-"""Checks in a bulk check."""
+"""The number of checks in a bulk check."""
 
 PARTS = 8
-"""Parts of an application's questions. Part 0 is for repeated checks, samples and the warm-up."""
+"""The number of parts of an application's questions. Part 0 is for repeated checks, samples and the warm-up."""
 
 NewKind: TypeAlias = Literal["check", "created", "rule", "contextual-tuples", "bulk", "subject-permission"]
 
 _SAMPLE = 100
-_LARGE_SAMPLE = 10  # of requests with many results
+_LARGE_SAMPLE = 10  # the sample size for requests with many results
 _FIRST_CHECKS = 2_000
 
 
@@ -41,8 +41,10 @@ _FIRST_CHECKS = 2_000
 class NewRequests:
     """Requests whose questions were not asked before.
 
-    part: from 1 to ``PARTS`` - 1, a different one for each workload. ``created`` and ``rule`` need none, since no other
-    kind asks about their resources or permission. writes: the share of operations that are writes in the background.
+    Attributes:
+        part: From 1 to ``PARTS`` - 1, and different for each workload. The kinds ``created`` and ``rule`` need none,
+            since no other kind asks about their resources or permission.
+        writes: The share of operations that are background writes.
     """
 
     data: Application
@@ -51,13 +53,14 @@ class NewRequests:
     writes: float = 0.0
 
     def warm_up(self) -> Iterator[Operation]:
-        """Nothing."""
+        """Yield nothing, since no answer is meant to be cached."""
         return iter(())
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """Ends when there are no new questions left."""
+        """Yield requests, with writes in between, until no new question is left."""
         if self.part is None:
             questions = self._questions(process, processes)
+            # Without a part, these questions overlap those of the sample, whose answers may be cached by now.
             for check in self.sample():
                 assert isinstance(check, Check)
                 questions.exclude(check.tenant, check.question)
@@ -67,7 +70,7 @@ class NewRequests:
         return _with_writes(self._requests(questions, chance), self.data, self.writes, chance)
 
     def sample(self) -> Iterator[Operation]:
-        """Other requests of the same kind."""
+        """Yield other requests of the same kind."""
         requests = self._requests(self._questions(0, PARTS), random.Random(0))
         return islice(requests, _LARGE_SAMPLE if self.kind == "bulk" else _SAMPLE)
 
@@ -105,7 +108,11 @@ class NewRequests:
 
 @dataclass(frozen=True, slots=True)
 class UnevenChecks(NewRequests):
-    """New checks of the first tenant. quiet_share: the part of them that goes to the second instead."""
+    """New checks that go mostly to the first tenant.
+
+    Attributes:
+        quiet_share: The share of checks that go to the second tenant instead.
+    """
 
     quiet_share: float = 0.0
 
@@ -118,7 +125,9 @@ class UnevenChecks(NewRequests):
 class RepeatedChecks:
     """The same checks again and again.
 
-    has_context: each brings new context data, which its permission does not read. writes: as for ``NewRequests``.
+    Attributes:
+        has_context: Whether each check carries new context data, which its permission does not read.
+        writes: The share of operations that are background writes.
     """
 
     data: Application
@@ -126,16 +135,16 @@ class RepeatedChecks:
     writes: float = 0.0
 
     def warm_up(self) -> Iterator[Operation]:
-        """The checks that will be repeated."""
+        """Yield the checks that will be repeated."""
         return islice(first_checks(self.data), CACHED_CHECKS)
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:  # noqa: ARG002
-        """Endless."""
+        """Yield the checks in random order, with writes in between, without end."""
         chance = random.Random(f"{self} {process}")
         return _with_writes(self._checks(chance), self.data, self.writes, chance)
 
     def sample(self) -> Iterator[Operation]:
-        """Some of the checks."""
+        """Yield some of the checks."""
         return islice(self._checks(random.Random(0)), _SAMPLE)
 
     def _checks(self, chance: random.Random) -> Iterator[Check]:
@@ -153,15 +162,15 @@ class LookupRequests:
     of: Literal["entities", "subjects"]
 
     def warm_up(self) -> Iterator[Operation]:
-        """Nothing."""
+        """Yield nothing, since no answer is meant to be cached."""
         return iter(())
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """Endless; a lookup is repeated only after all others."""
+        """Yield lookups without end, repeating one only after all others."""
         return map(self._lookup, cycle(self._order()[process::processes]))
 
     def sample(self) -> Iterator[Operation]:
-        """The last lookups."""
+        """Yield the lookups that ``operations`` reaches last."""
         return map(self._lookup, self._order()[-2 * _LARGE_SAMPLE :])
 
     def _order(self) -> Sequence[int]:
@@ -182,22 +191,22 @@ class SingleWrites:
     data: Application
 
     def warm_up(self) -> Iterator[Operation]:
-        """Nothing."""
+        """Yield nothing, since writes have no answers to cache."""
         return iter(())
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:  # noqa: ARG002
-        """Endless."""
+        """Yield writes without end."""
         chance = random.Random(f"{self} {process}")
         while True:
             yield _grant(self.data, chance, in_background=False)
 
     def sample(self) -> Iterator[Operation]:
-        """Nothing: writes have no results to compare."""
+        """Yield nothing, since writes have no results to compare."""
         return iter(())
 
 
 def first_checks(data: Application, each_tenant: int = 1) -> Iterator[Check]:
-    """Checks that warm up a system: of all tenants in turn, and at least ``each_tenant`` of each."""
+    """Yield checks that warm up a system: for all tenants in rotation, and at least ``each_tenant`` for each."""
     questions = NewQuestions(data, resources=data.imported, permissions=data.permissions, part=0, parts=PARTS)
     with suppress(QuestionsExhausted):
         for tenant in islice(cycle(range(data.tenants)), max(_FIRST_CHECKS, each_tenant * data.tenants)):
@@ -211,7 +220,7 @@ def _amount(chance: random.Random) -> Context:
 def _with_writes(
     operations: Iterator[Operation], data: Application, share: float, chance: random.Random
 ) -> Iterator[Operation]:
-    """Writes are evenly spaced, so that even a short sample has its share of them."""
+    """Yield the operations with evenly spaced writes in between, so that even a short sample has its share."""
     for number, operation in enumerate(operations, 1):
         yield operation
         if share and number % (round(1 / share) - 1) == 0:
@@ -219,7 +228,10 @@ def _with_writes(
 
 
 def _grant(data: Application, chance: random.Random, *, in_background: bool) -> Write:
-    """Give access to a user who never asks, so that no check changes its answer; one time in five through a group."""
+    """Return a write that gives access to a user who is never checked, so that no check changes its answer.
+
+    One in five does so through a group.
+    """
     user = f"granted{chance.getrandbits(60)}"
     if chance.random() < 0.2:
         row = RelationTuple(data.group_type, f"g{chance.randrange(data.groups)}", "member", "user", user)

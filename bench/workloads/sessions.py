@@ -1,4 +1,4 @@
-"""Generates checks as applications send them that list a folder and show only the documents that the user can view.
+"""Generates the checks of an application that lists a folder and shows only the documents that the user can view.
 
 Each document of the folder is checked once, then those of a neighbouring folder. No check comes twice, but consecutive
 checks have most of their evaluation in common: the folders above, and the user's groups.
@@ -21,9 +21,9 @@ from ringward.model.tuples import EntityRef, SubjectRef
 
 CONCURRENT_USERS = 16
 
-_SAMPLE_SESSIONS = 10  # only the sample has these
-_VIEWABLE_RATIO = 0.9  # of the folders that users open
-_MAX_EMPTY_SESSIONS = 10_000  # in a row: after so many without a new check there are probably none left
+_SAMPLE_SESSIONS = 10  # the first sessions, which only ``sample`` yields
+_VIEWABLE_RATIO = 0.9  # the share of sessions that pick from the folders that the user can view
+_MAX_EMPTY_SESSIONS = 10_000  # after this many in a row without a new check, there are probably none left
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,11 +33,11 @@ class Sessions:
     data: DriveData
 
     def warm_up(self) -> Iterator[Operation]:
-        """Nothing."""
+        """Yield nothing, since no answer is meant to be cached."""
         return iter(())
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """The checks of some of the concurrent users in turn, until one of them has none left."""
+        """Yield the interleaved checks of this process's share of the concurrent users, until one has none left."""
         users = max(CONCURRENT_USERS, processes)
         sessions = (
             chain.from_iterable(islice(self._sessions(), _SAMPLE_SESSIONS + user, None, users))
@@ -46,11 +46,11 @@ class Sessions:
         return chain.from_iterable(zip(*sessions, strict=False))
 
     def sample(self) -> Iterator[Operation]:
-        """A few other sessions."""
+        """Yield the checks of the first sessions, which ``operations`` leaves out."""
         return chain.from_iterable(islice(self._sessions(), _SAMPLE_SESSIONS))
 
     def _sessions(self) -> Iterator[Sequence[Check]]:
-        """The checks of each session, always the same and never none."""
+        """Yield the checks of each session, always in the same order, and skip sessions without a new check."""
         folders = _folders(self.data)
         chance = random.Random(self.data.seed + 2)
         asked: set[tuple[str, str]] = set()
@@ -96,12 +96,12 @@ class _Folders:
         self._viewable: dict[str, Sequence[str]] = {}
 
     def neighbour(self, folder: str) -> str:
-        """The next folder with the same parent; the folder itself if there is no other."""
+        """Return the next folder with the same parent, or the folder itself if there is no other."""
         siblings = self._children[self._parent[folder]] if folder in self._parent else [folder]
         return siblings[(siblings.index(folder) + 1) % len(siblings)]
 
     def viewable_by(self, user: str) -> Sequence[str]:
-        """The folders granted to the user or their groups, with all folders in them."""
+        """Return the folders that are granted to the user or their groups, and all folders below those."""
         if (viewable := self._viewable.get(user)) is None:
             granted = chain.from_iterable(self._granted[subject] for subject in _reachable([user], self._groups))
             viewable = self._viewable[user] = _reachable(granted, self._children)
@@ -109,7 +109,7 @@ class _Folders:
 
 
 def _reachable(start: Iterable[str], edges: Mapping[str, Sequence[str]]) -> Sequence[str]:
-    """All nodes of a graph that can be reached, in breadth-first order."""
+    """Return all nodes of a graph that are reachable from ``start``, in breadth-first order."""
     found = dict.fromkeys(start)
     queue = list(found)
     for node in queue:

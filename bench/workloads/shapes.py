@@ -67,7 +67,7 @@ class ShapesData:
 
     @property
     def schema(self) -> str:
-        """In Ringward's language."""
+        """The schema, in Ringward's language."""
         return SHAPES_SCHEMA
 
     def tuples(self) -> Iterator[RelationTuple]:
@@ -88,7 +88,7 @@ class ShapesData:
                 yield from (_viewer(f"w{width}-{folder}", self.team(folder, width, n)) for n in range(width))
 
     def team(self, folder: int, width: int, number: int) -> str:
-        """One of the small teams that a folder is shared with."""
+        """Return the id of one of the small teams that a folder is shared with."""
         return f"s{(folder * width + number) % max(self.widths)}"
 
 
@@ -98,13 +98,16 @@ class OpenTeamsData(ShapesData):
     schema = OPEN_TEAMS_SCHEMA
 
     def tuples(self) -> Iterator[RelationTuple]:
-        """Folders name the teams themselves. No team is open."""
+        """Generate the tuples, in which folders name the teams themselves instead of their members.
+
+        No team is open.
+        """
         return (row._replace(subject_relation="") for row in super().tuples())
 
 
 @dataclass(frozen=True, slots=True)
 class ShapeChecks:
-    """Checks of folders of one shape and size, in turn by a user who can view the folder and one who cannot."""
+    """Checks of folders of one shape and size, alternately by a user who can view the folder and one who cannot."""
 
     data: ShapesData
     shape: Shape
@@ -121,15 +124,15 @@ class ShapeChecks:
         return 2 * viewers[self.shape] - _SAMPLE
 
     def warm_up(self) -> Iterator[Operation]:
-        """Nothing."""
+        """Yield nothing, since no answer is meant to be cached."""
         return iter(())
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """Each pair of user and folder once."""
+        """Yield this process's share of the checks, each pair of user and folder once."""
         return islice(self._checks(), _SAMPLE + process, None, processes)
 
     def sample(self) -> Iterator[Operation]:
-        """The first checks, which ``operations`` leaves out."""
+        """Yield the first checks, which ``operations`` leaves out."""
         return islice(self._checks(), _SAMPLE)
 
     def _checks(self) -> Iterator[Check]:
@@ -138,7 +141,10 @@ class ShapeChecks:
                 yield Check(Question(EntityRef("folder", folder), "view", SubjectRef("user", user)), expected)
 
     def _viewers(self) -> Iterator[tuple[str, str]]:
-        """Folders, and members of a team that can view them: all folders once, then all once more …"""
+        """Yield pairs of a folder and a member of a team that can view it.
+
+        All folders come once before any comes again with another member.
+        """
         size = self.size
         match self.shape:
             case "nesting":
@@ -146,6 +152,7 @@ class ShapeChecks:
                 return ((f"c{chain}-{size}", f"all-{member}") for chain, member in pairs)
             case "wide-group":
                 pairs = ((folder, turn) for turn in range(size) for folder in range(_FOLDERS_OF_GROUP))
+                # The offset by folder makes consecutive checks ask about different members of the one team.
                 return ((f"g{size}-{folder}", f"wide{size}-{(folder * 7_919 + turn) % size}") for folder, turn in pairs)
             case "fan-out":
                 pairs = (

@@ -17,32 +17,48 @@ _BATCH = 1_000
 
 
 class OperationSource(Protocol):
-    """Generates the operations of a workload. It can be pickled, and generates the same wherever it is."""
+    """Generates the operations of a workload.
+
+    It can be pickled, and generates the same operations in any process.
+    """
 
     def warm_up(self) -> Iterator[Operation]:
-        """What to send once before each measurement, so that its answers are cached."""
+        """Yield the operations to send once before each measurement, so that their answers are cached."""
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
-        """What one of several processes sends. It ends if it must not repeat itself and has nothing new."""
+        """Yield the operations for one of several processes.
+
+        A source that must not repeat itself ends when it has nothing new.
+        """
 
     def sample(self) -> Iterator[Operation]:
-        """Some operations without side effects, to which all systems must give the same answers."""
+        """Yield some operations without side effects, to which all systems must give the same answers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """Operations over a dataset. Name and parameters identify it.
+    """Operations over a dataset, identified by name and parameters.
 
-    items: how many tuples or checks each operation has. rate_per_s: for an open loop; None for a closed one with this
-    number of callers. requests: the length of a measurement, if all systems must get the same requests; else it is a
-    duration. uses_h2load: h2load sends the first operation of ``warm_up``, again and again. supply: the number of
-    operations, if a fast system could use them up. index_share: the part of the dataset that fits into a node's index.
-    measures_loading: the loading of the index is measured instead of the operations. has_times: relationships end.
-    callers_per_node: there are so many callers for each node instead. nodes: only systems of this size run it.
-    cached_answers: how many fit into a node's cache. beside: what four more callers send meanwhile, unmeasured.
-    alternates: it takes turns with its neighbours of the same name and dataset, whose nodes have the same limits.
-    neighbour: what another tenant does meanwhile. is_import: ``ringward import`` writes the first ``items`` tuples.
-    has_preconditions: its writes are conditional.
+    Attributes:
+        items: The number of tuples or checks in each operation.
+        rate_per_s: The rate of an open loop; None for a closed loop.
+        callers: The number of callers of a closed loop.
+        requests: The number of requests in a sample, if all systems must get the same ones. Otherwise a sample lasts
+            for a fixed time.
+        uses_h2load: Whether h2load generates the load, by repeating the first operation of ``warm_up``.
+        supply: The number of available operations, if a fast system could use them up.
+        index_share: The share of the dataset that fits into a node's index.
+        measures_loading: Whether to measure the loading of the index instead of the operations.
+        has_times: Whether the workload needs relationships that can expire.
+        callers_per_node: If not 0, this many callers for each node replace ``callers``.
+        nodes: If set, only systems with this many nodes run the workload.
+        cached_answers: The number of answers that fit into a node's cache.
+        beside: Operations that four additional callers send meanwhile, unmeasured.
+        alternates: Whether it takes turns with adjacent workloads of the same name and dataset. They must all set the
+            same limits for the nodes.
+        neighbour: What another tenant does meanwhile.
+        is_import: Whether ``ringward import`` writes the first ``items`` tuples, instead of a load generator.
+        has_preconditions: Whether its writes are conditional.
     """
 
     name: str
@@ -75,7 +91,7 @@ class Workload:
 
     @property
     def needs(self) -> frozenset[Feature]:
-        """The workload is skipped on systems that lack one of these."""
+        """The features that a system must have to run the workload."""
         needed: dict[Feature, bool] = {
             "permify-api": self.style is not None
             or isinstance(self.dataset, TenantDataset)
@@ -95,7 +111,11 @@ class Workload:
 
 @dataclass(frozen=True, slots=True)
 class Repeats:
-    """The first ``count`` operations of a source, again and again. The first ``warmed`` are sent beforehand."""
+    """The first ``count`` operations of a source, repeated at random.
+
+    Attributes:
+        warmed: How many of them are sent beforehand, so that their answers are cached.
+    """
 
     source: OperationSource
     count: int
@@ -103,21 +123,21 @@ class Repeats:
     warmed: int
 
     def warm_up(self) -> Iterator[Operation]:
-        """The most popular operations."""
+        """Yield the first ``warmed`` operations, which are the most popular under Zipf's law."""
         return islice(self.source.operations(0, 1), self.warmed)
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:  # noqa: ARG002
-        """Endless."""
+        """Yield the operations by their popularity, without end."""
         repeated = list(islice(self.source.operations(0, 1), self.count))
         return map(repeated.__getitem__, pick(len(repeated), self.popularity, random.Random(process)))
 
     def sample(self) -> Iterator[Operation]:
-        """That of the source."""
+        """Yield the sample of the source."""
         return self.source.sample()
 
 
 def pick(count: int, popularity: Popularity, chance: random.Random) -> Iterator[int]:
-    """Endless random numbers below count: all equally often, or number n with a weight of 1 / (n + 1) (Zipf's law)."""
+    """Yield random numbers below ``count`` without end: uniformly, or n with the weight 1 / (n + 1) (Zipf's law)."""
     weights = [1.0 if popularity == "uniform" else 1 / rank for rank in range(1, count + 1)]
     cumulative = list(accumulate(weights))
     while True:
