@@ -61,9 +61,10 @@ def _own_group(proc: Path) -> Path:
         _, _, _, root, mount_point, *_, kind, _, options = line.split(" ")
         is_v1 = kind == "cgroup" and "cpu" in options.split(",")
         path = paths.get("cpu" if is_v1 else "")
+        if path is None or not (is_v1 or kind == "cgroup2"):
+            continue
         # A mount may show only a subtree of its hierarchy, so the group must lie below the mount's root.
-        is_below_root = path is not None and path.is_relative_to(root) and ".." not in path.parts
-        if (is_v1 or kind == "cgroup2") and path and is_below_root:
+        if path.is_relative_to(root) and ".." not in path.parts:
             group = Path(mount_point, path.relative_to(root))
             # If a machine mounts both versions, the cpu controller belongs to only one of them.
             if is_v1 or "cpu" in (group / "cgroup.controllers").read_text().split():

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Literal
 
 from ringward.bench.options import BenchOptions
 from ringward.bench.systems.ringward import RingwardSystem

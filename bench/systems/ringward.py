@@ -63,10 +63,8 @@ class RingwardSystem:
     @property
     def name(self) -> str:
         """The system's name, such as ``ringward-postgres-away-baseline``."""
-        if self.cluster_size:
-            kind = _RINGS[self.ring]
-        else:
-            kind = "-postgres" if self.has_postgres else ""
+        store = "-postgres" if self.has_postgres else ""
+        kind = _RINGS[self.ring] if self.cluster_size else store
         away = "-away" if self.database_delay_ms else ""
         baseline = "-baseline" if self.baseline else ""
         return f"ringward{kind}{away}{baseline}"
