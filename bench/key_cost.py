@@ -57,7 +57,7 @@ def _admit_us(admission: AdmissionControl, calls: list[tuple[str, _FakeCall]]) -
         assert caller is not None
         admission.admit(_CHECK, caller)
         caller.require_tenant(tenant)
-        admission.calls.give_back()
+        admission.calls.release()
     return (time.thread_time() - began_s) / len(calls) * 1e6
 
 

@@ -61,8 +61,8 @@ def _one_of(*choices: str) -> Schema:
     return {"enum": list(choices)}
 
 
-def _integer(least: int, most: int) -> Schema:
-    return {"type": "integer", "minimum": least, "maximum": most}
+def _integer(minimum: int, maximum: int) -> Schema:
+    return {"type": "integer", "minimum": minimum, "maximum": maximum}
 
 
 def _object(required: Sequence[str] = (), **properties: Schema) -> Schema:
@@ -263,8 +263,8 @@ def _setting(setting: Setting) -> Schema:
         case ValueKind.SWITCH:
             return {"type": "boolean"}
         case ValueKind.INTEGER | ValueKind.NUMBER:
-            least = {} if setting.least is None else {"minimum": setting.least}
-            return {"type": "integer" if setting.kind is ValueKind.INTEGER else "number", **least}
+            minimum = {} if setting.minimum is None else {"minimum": setting.minimum}
+            return {"type": "integer" if setting.kind is ValueKind.INTEGER else "number", **minimum}
         case ValueKind.PORT:
             return dict(_PORT)
         case ValueKind.LIST:

@@ -53,18 +53,20 @@ class StatementBatcher(Generic[Q, A]):
 
     Args:
         at_once: How many statements may run at the same time. More use more of the database's cores, and combine less.
-        most: The largest size of one statement, unless a single caller's questions are larger.
+        max_size: The largest size of one statement, unless a single caller's questions are larger.
         size_of: Returns the size of some questions; by default their number.
     """
 
-    def __init__(self, ask: Ask[Q, A], *, at_once: int, most: int, size_of: Callable[[Sequence[Q]], int] = len) -> None:
+    def __init__(
+        self, ask: Ask[Q, A], *, at_once: int, max_size: int, size_of: Callable[[Sequence[Q]], int] = len
+    ) -> None:
         self._ask = ask
         self._size_of = size_of
         self._free = at_once
         # True while a leader waits for the other ready tasks to run. New callers then join its batch.
         self._is_leader_waiting = False
         self._at_once = at_once
-        self._max_size = most
+        self._max_size = max_size
         self._queue: list[_BatchWaiter[Q, A]] = []
 
     @property
@@ -180,12 +182,12 @@ class KeyedStatementBatcher(Generic[K, Q, A]):
         ask: Callable[[K, Sequence[Q]], Awaitable[Sequence[A] | None]],
         *,
         at_once: int,
-        most: int,
+        max_size: int,
         size_of: Callable[[Sequence[Q]], int] = len,
     ) -> None:
         self._ask = ask
         self._at_once = at_once
-        self._max_size = most
+        self._max_size = max_size
         self._size_of = size_of
         self._batchers: dict[tuple[K, bool], StatementBatcher[Q, A]] = {}
 
@@ -198,7 +200,7 @@ class KeyedStatementBatcher(Generic[K, Q, A]):
         batcher = self._batchers.get(place)
         if batcher is None:
             batcher = StatementBatcher(
-                partial(self._ask, key), at_once=self._at_once, most=self._max_size, size_of=self._size_of
+                partial(self._ask, key), at_once=self._at_once, max_size=self._max_size, size_of=self._size_of
             )
             self._batchers[place] = batcher
         try:

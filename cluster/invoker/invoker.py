@@ -22,7 +22,7 @@ from functools import partial
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key
 from ringward.cluster.invoker.evaluator import Evaluator, results_of, scope_for
 from ringward.cluster.invoker.lookups import Lookups
-from ringward.cluster.invoker.results import OF_THE_REQUEST, Checked, CheckResults, PendingResult, completed
+from ringward.cluster.invoker.results import REQUEST_ERRORS, Checked, CheckResults, PendingResult, completed
 from ringward.cluster.invoker.routing.router import Router
 from ringward.cluster.invoker.single_flight import SingleFlight
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest, SnapshotResolver
@@ -150,7 +150,7 @@ class Invoker:
         if isinstance(evaluated, PendingResult):
             return PendingResult(partial(self._await_evaluation, evaluated, keys, request.depth, cached, at))
         # An evaluation that never waits cannot overlap with another, so it skips single flight and is only counted.
-        self._flights.flown += 1
+        self._flights.evaluations += 1
         return self._keep(evaluated, keys, cached, at)
 
     def _keep(self, new: CheckResults, keys: Sequence[CacheKey], cached: _Cached, at: ResolvedRequest) -> CheckResults:
@@ -225,7 +225,7 @@ class Invoker:
             await give_way()
             results = await completed(here())
             # A bad request fails on any node, so it does not count against the owner.
-            if not any(isinstance(each.outcome, OF_THE_REQUEST) for each in results.answers):
+            if not any(isinstance(each.outcome, REQUEST_ERRORS) for each in results.answers):
                 router.counts.unanswered += 1
             return results
 

@@ -118,7 +118,7 @@ class NoAnswer(Exception):
     """A peer gave no answer: it is gone, refuses this node, is overloaded or too slow."""
 
 
-OF_THE_REQUEST = (InvalidRequest, NotFound)
+REQUEST_ERRORS = (InvalidRequest, NotFound)
 """The errors that any node would raise for a request.
 
 All other errors mean that this node could not answer, and another one may.

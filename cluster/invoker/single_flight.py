@@ -20,12 +20,12 @@ class SingleFlight(Generic[K, V]):
     from one event loop.
 
     Attributes:
-        flown: The number of evaluations.
+        evaluations: The number of evaluations.
         joined: The number of callers that found an evaluation in progress.
     """
 
     def __init__(self) -> None:
-        self.flown = self.joined = 0
+        self.evaluations = self.joined = 0
         self._flights: dict[K, asyncio.Future[V | None]] = {}
 
     async def join(self, key: K, evaluate: Callable[[], Awaitable[V]]) -> V:
@@ -43,7 +43,7 @@ class SingleFlight(Generic[K, V]):
         return await self._fly(key, evaluate)
 
     async def _fly(self, key: K, evaluate: Callable[[], Awaitable[V]]) -> V:
-        self.flown += 1
+        self.evaluations += 1
         flight = self._flights[key] = asyncio.get_running_loop().create_future()
         try:
             found = await evaluate()

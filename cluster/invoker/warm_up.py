@@ -11,7 +11,7 @@ from typing import NamedTuple
 from ringward.cluster.invoker.cache import AnswerCache, request_of
 from ringward.cluster.invoker.index.indexes import Indexes
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.results import OF_THE_REQUEST
+from ringward.cluster.invoker.results import REQUEST_ERRORS
 from ringward.cluster.invoker.state.state import StateRequest
 from ringward.cluster.task_group import all_results
 from ringward.model.check import CheckRequest
@@ -71,7 +71,7 @@ class WarmUp:
         Raises the errors of the store.
         """
         for name in tenants:
-            with suppress(*OF_THE_REQUEST):  # the tenant may have been deleted
+            with suppress(*REQUEST_ERRORS):  # the tenant may have been deleted
                 if (tenant := (await self._invoker.resolver.resolve(StateRequest(name))).tenant) is not None:
                     self._indexes.find(tenant)  # starts the load
         await self._indexes.settled()
@@ -87,6 +87,6 @@ class WarmUp:
             self._cache.answers.probation.clear()
 
     async def _evaluate(self, request: CheckRequest) -> None:
-        with suppress(*OF_THE_REQUEST):  # its schema version may be gone
+        with suppress(*REQUEST_ERRORS):  # its schema version may be gone
             await self._invoker.check(request)
             self.taken += 1

@@ -194,16 +194,16 @@ async def test_invalid_files_keep_the_old_certificate_and_are_logged_once(files:
     renewed = issue(ca)
     files.cert.write_bytes(chain_of(renewed))
     with capture_logs() as logs:
-        await tls.look()
-        await tls.look()
+        await tls.reload()
+        await tls.reload()
     (complaint,) = logs
     assert complaint["log_level"] == "error"
     assert str(files.key) in complaint["error"]
     assert (repr(tls), tls._identity) == before
     files.write(renewed)
     with capture_logs() as logs:
-        await tls.look()
-        await tls.look()
+        await tls.reload()
+        await tls.reload()
     assert [entry["event"] for entry in logs] == ["the certificate was renewed"]
 
 
@@ -273,7 +273,7 @@ async def test_http_shows_a_renewed_certificate_to_new_connections(
         assert await shown_by(address) == der_of(leaf)
         renewed = issue(ca)
         files.write(renewed)
-        await tls.look()
+        await tls.reload()
         assert await shown_by(address) == der_of(renewed)
         assert await greeting(address, ca) == b"hello"
 
@@ -294,5 +294,5 @@ async def test_http_verifies_clients_against_the_current_ca(files: Files, ca: tr
     async with handshake(tls) as address:
         assert [await greeting(address, ca, own) for own in clients] == [b"hello", b"", b""]
         files.client_ca.write_bytes(other_ca.cert_pem.bytes())
-        await tls.look()
+        await tls.reload()
         assert [await greeting(address, ca, own) for own in clients] == [b"", b"hello", b""]

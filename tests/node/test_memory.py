@@ -53,7 +53,7 @@ async def test_collector_scans_each_object_once() -> None:
 
 @pytest.mark.extended
 async def test_old_garbage_is_freed_after_enough_growth(monkeypatch) -> None:
-    monkeypatch.setattr("ringward.node.memory._LOOK_EVERY_S", 0.01)
+    monkeypatch.setattr("ringward.node.memory._POLL_INTERVAL_S", 0.01)
     async with ShortCollections() as collections:
         old = Ring()
         gc.collect()

@@ -96,7 +96,7 @@ async def test_a_renewed_certificate_is_used_for_calls_to_and_from_peers(
         for client, address in calls:
             with pytest.raises(NoAnswer):
                 await client.fetch_node_info(address)
-        await old.look()
+        await old.reload()
         for client, address in calls:
             assert (await client.fetch_node_info(address)).member.address == address
             async with client.open_stream(address) as (_stream, called):

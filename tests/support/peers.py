@@ -66,7 +66,7 @@ class Certificates:
     leaf: trustme.LeafCert | None
     accepted: trustme.CA
 
-    def hand_on(self, follower: Callable[[bytes, bytes, bytes | None], None]) -> None:
+    def subscribe(self, follower: Callable[[bytes, bytes, bytes | None], None]) -> None:
         assert self.leaf
         follower(chain_of(self.leaf), self.leaf.private_key_pem.bytes(), self.accepted.cert_pem.bytes())
 
@@ -178,7 +178,7 @@ async def serving(
     )
     listener = CARRIERS.serving.transport.listener(service.methods(), settings.bounds)
     if tls:
-        tls.hand_on(listener.use_certificates)
+        tls.subscribe(listener.use_certificates)
     await listener.listen(f"127.0.0.1:{port}")
     there = Serving(f"127.0.0.1:{port}", port, service, listener, farewells)
     try:
@@ -235,7 +235,7 @@ def client_with(tls: Certificates | None, settings: PeerSettings) -> TransportCl
         return client
     client = CARRIERS.asking.transport.client(settings.bounds)
     if tls:
-        tls.hand_on(client.use_certificates)
+        tls.subscribe(client.use_certificates)
     return client
 
 

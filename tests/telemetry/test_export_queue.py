@@ -11,14 +11,20 @@ from threading import Thread
 import pytest
 from structlog.testing import capture_logs
 
-from ringward.telemetry.export_queue import ExportQueue, ExportQueueCounts, ExportQueueSettings, NotTaken, RejectedItems
+from ringward.telemetry.export_queue import (
+    ExportFailed,
+    ExportQueue,
+    ExportQueueCounts,
+    ExportQueueSettings,
+    RejectedItems,
+)
 from tests.support.leaping_loop import leaping
 
-SETTINGS = ExportQueueSettings(max_waiting=10, max_per_batch=4, linger_s=1.0, patience_s=10.0, last_words_s=2.0)
+SETTINGS = ExportQueueSettings(max_waiting=10, max_per_batch=4, linger_s=1.0, send_timeout_s=10.0, flush_timeout_s=2.0)
 LONG_S = 1_000.0
 
-DOWN = NotTaken("nobody listens", may_come_again=True)
-WRONG = NotTaken("answered with status 400", may_come_again=False)
+DOWN = ExportFailed("nobody listens", can_retry=True)
+WRONG = ExportFailed("answered with status 400", can_retry=False)
 
 
 class FakeCollector:
@@ -175,7 +181,7 @@ def test_a_batch_is_dropped_after_a_bounded_number_of_tries_and_the_next_one_is_
 @pytest.mark.parametrize(("asked_s", "waited_s"), [(0.0, 1.0), (60.0, 60.0), (1e9, SETTINGS.longest_asked_pause_s)])
 def test_the_retry_delay_of_the_collector_is_honored(asked_s: float, waited_s: float) -> None:
     async def story() -> None:
-        collector = FakeCollector(NotTaken("too much", may_come_again=True, retry_after_s=asked_s))
+        collector = FakeCollector(ExportFailed("too much", can_retry=True, retry_after_s=asked_s))
         async with sending(collector) as export_queue:
             export_queue.put(1)
             await asyncio.sleep(LONG_S)
@@ -255,7 +261,7 @@ def test_shutdown_waits_no_longer_than_the_flush_timeout() -> None:
             stopped_at_s = loop.time()
         return loop.time() - stopped_at_s
 
-    assert leaping(story(FakeCollector(takes_s=3600.0))) <= SETTINGS.last_words_s
+    assert leaping(story(FakeCollector(takes_s=3600.0))) <= SETTINGS.flush_timeout_s
     assert leaping(story(FakeCollector(*[DOWN] * 1_000))) < 0.1, "one try tells that nobody is there"
 
 

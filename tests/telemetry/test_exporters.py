@@ -13,7 +13,13 @@ from opentelemetry.sdk import environment_variables as sdk_variables
 from structlog.testing import capture_logs
 
 from ringward.telemetry.destinations import Destination, ExporterValues, Signal
-from ringward.telemetry.export_queue import ExportQueue, ExportQueueCounts, ExportQueueSettings, NotTaken, RejectedItems
+from ringward.telemetry.export_queue import (
+    ExportFailed,
+    ExportQueue,
+    ExportQueueCounts,
+    ExportQueueSettings,
+    RejectedItems,
+)
 from ringward.telemetry.logs import LogTap
 from ringward.telemetry.pipelines import decision_sender, log_pipeline, trace_pipeline
 from ringward.telemetry.sampling import Sampled
@@ -105,18 +111,18 @@ async def test_limits_of_the_environment_do_not_cut_decisions(collector, monkeyp
 async def test_decisions_are_sent_once_and_failures_classified(collector, protocol, manner, is_retryable, wait_s):
     collector.manner = manner
     async with sender(towards(collector, protocol)) as send:
-        with pytest.raises(NotTaken) as raised:
+        with pytest.raises(ExportFailed) as raised:
             await send(["a"])
-    assert (raised.value.may_come_again, raised.value.retry_after_s) == (is_retryable, wait_s)
+    assert (raised.value.can_retry, raised.value.retry_after_s) == (is_retryable, wait_s)
     assert len(collector.paths) == 1
 
 
 @both_protocols
 async def test_oversized_batch_is_not_retryable(collector, protocol):
     async with sender(towards(collector, protocol)) as send:
-        with pytest.raises(NotTaken) as raised:
+        with pytest.raises(ExportFailed) as raised:
             await send(["x" * 3_000_000])
-    assert not raised.value.may_come_again
+    assert not raised.value.can_retry
 
 
 @both_protocols
@@ -155,7 +161,7 @@ async def test_redirect_is_a_failure_and_is_not_followed(collector, web_server):
     async with sender(
         Destination.of(Signal.LOGS, ExporterValues("otlp", await web_server(redirect), True, "", ()))
     ) as send:
-        with pytest.raises(NotTaken, match="status 307"):
+        with pytest.raises(ExportFailed, match="status 307"):
             await send(["a"])
     assert not collector.paths
 
@@ -240,7 +246,7 @@ async def test_grpc_combines_certificates_of_the_signal_with_general_ones(tmp_pa
     try:
         to = Destination.of(Signal.LOGS, ExporterValues("otlp", f"127.0.0.1:{port}", False, "", (), "grpc"))
         async with sender(to) as send:
-            with pytest.raises(NotTaken, match="UNIMPLEMENTED"):  # so the handshake succeeded
+            with pytest.raises(ExportFailed, match="UNIMPLEMENTED"):  # so the handshake succeeded
                 await send(["a"])
     finally:
         await server.stop(None)

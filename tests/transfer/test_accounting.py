@@ -56,7 +56,7 @@ def run_import(file: Path, options: FileOptions, writer: FakeWriter) -> ImportLo
     with patch.dict("os.environ", XDG_STATE_HOME=str(file.parent)), patch.object(importing, "BATCH_SIZE", 4):
         log = ImportLog([file], 1, file.with_name("rejected.csv"))
         log.resume()
-        importing.import_rows(source, RowRules(None), writer, log, calls=1, tell=lambda: None)
+        importing.import_rows(source, RowRules(None), writer, log, calls=1, on_progress=lambda: None)
     return log
 
 

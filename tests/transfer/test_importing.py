@@ -66,7 +66,7 @@ def _state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def run(source: Rows, store: Store, tmp_path: Path) -> ImportLog:
     log = ImportLog(["a"], 1, tmp_path / "rejected.csv")
     log.resume()
-    import_rows(source, RowRules(None), store, log, calls=3, tell=lambda: None)
+    import_rows(source, RowRules(None), store, log, calls=3, on_progress=lambda: None)
     log.finish()
     return log
 

@@ -63,7 +63,7 @@ class Replica(Protocol):
     def view(self) -> Snapshot | None:
         """The newest snapshot that the replica is known to show; None if it was never asked."""
 
-    async def look(self) -> None:
+    async def refresh(self) -> None:
         """Update ``view`` by querying the replica.
 
         Raises Unavailable or StorageFailed.
@@ -242,7 +242,7 @@ class HeadTracker:
         self._setbacks = 0  # how often a timeline may have lost commits without ending
         self._written_at = -inf  # for tenants that were not known when they were written
         self._applying: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._batcher = StatementBatcher(self._read_for_all, at_once=1, most=MAX_TENANTS // 10)
+        self._batcher = StatementBatcher(self._read_for_all, at_once=1, max_size=MAX_TENANTS // 10)
 
     def __repr__(self) -> str:
         return f"HeadTracker({len(self._tenants)} tenants)"
@@ -371,7 +371,7 @@ class HeadTracker:
 
     async def watch_writer(self) -> None:
         """Probe the writer and the replica whenever the writer is lost, until cancelled."""
-        await self.outage.probe(partial(self.read, []), self._replica.look if self._replica else None)
+        await self.outage.probe(partial(self.read, []), self._replica.refresh if self._replica else None)
 
     async def _read_for_all(self, names: Sequence[str]) -> Sequence[TenantHead]:
         """Read the heads for all waiting calls: in one statement, and a second if some tenants have changed."""

@@ -90,7 +90,7 @@ class GrpcHost:
         self._waiting_limits = TimeLimits()
         self._listener = transport.listener(tuple(self._methods()), bounds)
         if tls is not None:
-            tls.hand_on(self._listener.use_certificates)
+            tls.subscribe(self._listener.use_certificates)
         self._host = host
         self._wanted_port = port
         self._port = 0

@@ -62,7 +62,7 @@ class ListenerTls:
         """When the current certificate expires."""
         return self._identity.expires
 
-    def hand_on(self, follower: Follower) -> None:
+    def subscribe(self, follower: Follower) -> None:
         """Pass the certificates, the key and the client CA, if any, to a listener: now and whenever they change.
 
         The listener raises ValueError for what it cannot use. That becomes Misconfigured now, and a line in the log
@@ -92,12 +92,12 @@ class ListenerTls:
         while True:
             await asyncio.sleep(self._settings.check_interval_s)
             try:
-                await self.look()
+                await self.reload()
             except Exception as error:
                 # This task must survive; the listener keeps its current certificate.
                 log.exception("looking at the certificate files failed", exc_info=error)
 
-    async def look(self) -> None:
+    async def reload(self) -> None:
         """Use the files if they have changed, or log why they cannot be used, once for each reason."""
         try:
             identity, context = await asyncio.to_thread(self._load)

@@ -51,7 +51,7 @@ class Setting:
         flag: The long option without dashes, if it does not follow from the key.
         env: The variable's name after ``RINGWARD_``, if it does not follow from the flag.
         choices: The accepted texts in lower case; empty to accept any.
-        least: The smallest accepted number.
+        minimum: The smallest accepted number.
         maximum: The largest accepted number.
         has_effect: False if the setting is accepted only for compatibility.
     """
@@ -63,7 +63,7 @@ class Setting:
     flag: str = ""
     env: str = ""
     choices: tuple[str, ...] = ()
-    least: int | None = None
+    minimum: int | None = None
     maximum: int | None = None
     secrecy: Secrecy = Secrecy.OPEN
     has_effect: bool = True
@@ -102,8 +102,8 @@ class Setting:
         if self.choices:
             return self._choose(text)
         value = _PARSERS[self.kind](text)
-        if self.least is not None and isinstance(value, int | float) and value < self.least:
-            raise ValueError(f"expected at least {self.print(self.least)}")
+        if self.minimum is not None and isinstance(value, int | float) and value < self.minimum:
+            raise ValueError(f"expected at least {self.print(self.minimum)}")
         if self.maximum is not None and isinstance(value, int | float) and value > self.maximum:
             raise ValueError(f"expected at most {self.print(self.maximum)}")
         return value

@@ -39,7 +39,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Memory budget for requests in progress. The default is lowered if the caches and the tenant index leave less.",
         ValueKind.SIZE,
         "384MiB",
-        least=2**20,
+        minimum=2**20,
     ),
     Setting(
         "server.max_concurrent_streams",
@@ -230,7 +230,7 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.INTEGER,
         "5",
         env="AUTHN_OIDC_BACKOFF_RETRIES",
-        least=0,
+        minimum=0,
     ),
     Setting(
         "authn.oidc.backoff_frequency",
@@ -264,9 +264,9 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting("decisions.path", "File of the decision log; each node needs its own.", default="decisions.jsonl"),
     Setting(
-        "decisions.max_size_mb", "Size at which the file is rotated, in megabytes.", ValueKind.INTEGER, "100", least=1
+        "decisions.max_size_mb", "Size at which the file is rotated, in megabytes.", ValueKind.INTEGER, "100", minimum=1
     ),
-    Setting("decisions.max_files", "Maximum number of files that are kept.", ValueKind.INTEGER, "10", least=1),
+    Setting("decisions.max_files", "Maximum number of files that are kept.", ValueKind.INTEGER, "10", minimum=1),
     Setting(
         "decisions.keep", "How long records are kept if decisions.sink is postgres.", ValueKind.DURATION, "720h0m0s"
     ),
@@ -295,7 +295,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Maximum number of records that wait to be written.",
         ValueKind.INTEGER,
         "10000",
-        least=1,
+        minimum=1,
     ),
     Setting(
         "decisions.when_full",
@@ -339,7 +339,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("meter.insecure", "Send metrics unencrypted.", ValueKind.SWITCH, "false"),
     Setting("meter.urlpath", "Path at the metrics collector.", env="METER_URL_PATH"),
     Setting("meter.headers", "Headers sent with metrics, name:value each.", ValueKind.LIST, secrecy=Secrecy.WHOLE),
-    Setting("meter.interval", "Seconds between two exports of metrics.", ValueKind.INTEGER, "300", least=1),
+    Setting("meter.interval", "Seconds between two exports of metrics.", ValueKind.INTEGER, "300", minimum=1),
     Setting("meter.protocol", "Protocol to the metrics collector: http or grpc.", default="http"),
     Setting("meter.service_name", "Name of this service in metrics.", default="ringward"),
     # service
@@ -361,14 +361,14 @@ SETTINGS: tuple[Setting, ...] = (
         "How long a watch stream may be silent before it gets an empty message.",
         ValueKind.DURATION,
         "30s",
-        least=1,
+        minimum=1,
     ),
     Setting(
         "service.watch.stall_timeout",
         "How long a client may leave a message of its watch stream unread before the stream is ended.",
         ValueKind.DURATION,
         "30s",
-        least=1,
+        minimum=1,
     ),
     Setting(
         "service.schema.max_size",
@@ -376,7 +376,7 @@ SETTINGS: tuple[Setting, ...] = (
         "are already stored.",
         ValueKind.SIZE,
         "512KiB",
-        least=1024,
+        minimum=1024,
         maximum=MAX_SCHEMA_BYTES,
     ),
     Setting(
@@ -384,7 +384,7 @@ SETTINGS: tuple[Setting, ...] = (
         "How many schema versions stay compiled in memory.",
         ValueKind.INTEGER,
         "1000",
-        least=1,
+        minimum=1,
     ),
     Setting(
         "service.schema.cache.max_size",
@@ -401,7 +401,7 @@ SETTINGS: tuple[Setting, ...] = (
         "How many checks of a bulk request run at once.",
         ValueKind.INTEGER,
         "100",
-        least=1,
+        minimum=1,
         has_effect=False,
     ),
     Setting(
@@ -409,7 +409,7 @@ SETTINGS: tuple[Setting, ...] = (
         "How many reads of one check run at once.",
         ValueKind.INTEGER,
         "100",
-        least=2,
+        minimum=2,
         has_effect=False,
     ),
     Setting(
@@ -417,7 +417,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Maximum number of cached answers to checks. Cached intermediate results (sub-checks) are not counted.",
         ValueKind.INTEGER,
         "1000000",
-        least=1,
+        minimum=1,
     ),
     Setting(
         "service.permission.cache.max_cost",
@@ -445,14 +445,14 @@ SETTINGS: tuple[Setting, ...] = (
         "means never stale.",
         ValueKind.DURATION,
         "0s",
-        least=0,
+        minimum=0,
     ),
     Setting(
         "service.max_outage_staleness",
         "How old an answer may be while the writable database cannot be reached; 0s means that calls fail.",
         ValueKind.DURATION,
         "0s",
-        least=0,
+        minimum=0,
     ),
     # database
     Setting(
@@ -485,21 +485,21 @@ SETTINGS: tuple[Setting, ...] = (
         "Maximum number of connections to each PostgreSQL server; 0 means database.max_open_connections.",
         ValueKind.INTEGER,
         "0",
-        least=0,
+        minimum=0,
     ),
     Setting(
         "database.max_open_connections",
         "Older name of database.max_connections; 0 means 20.",
         ValueKind.INTEGER,
         "20",
-        least=0,
+        minimum=0,
     ),
     Setting(
         "database.max_idle_connections",
         "Minimum number of connections kept open if database.min_connections is 0.",
         ValueKind.INTEGER,
         "1",
-        least=0,
+        minimum=0,
     ),
     Setting(
         "database.max_connection_lifetime",
@@ -513,13 +513,13 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.DURATION,
         "1m0s",
     ),
-    Setting("database.min_connections", "Minimum number of connections kept open.", ValueKind.INTEGER, "0", least=0),
+    Setting("database.min_connections", "Minimum number of connections kept open.", ValueKind.INTEGER, "0", minimum=0),
     Setting(
         "database.min_idle_connections",
         "Another name of database.min_connections; the larger value counts.",
         ValueKind.INTEGER,
         "1",
-        least=0,
+        minimum=0,
     ),
     Setting(
         "database.health_check_period",
@@ -541,14 +541,14 @@ SETTINGS: tuple[Setting, ...] = (
         "Maximum number of relationships and attributes in one write.",
         ValueKind.INTEGER,
         "1000",
-        least=1,
+        minimum=1,
     ),
     Setting(
         "database.max_retries",
         "How many times a write that conflicts with another is retried.",
         ValueKind.INTEGER,
         "10",
-        least=0,
+        minimum=0,
     ),
     Setting(
         "database.group_commit",
@@ -561,7 +561,7 @@ SETTINGS: tuple[Setting, ...] = (
         "How many recent transactions of each watched tenant are kept in memory.",
         ValueKind.INTEGER,
         "100",
-        least=1,
+        minimum=1,
     ),
     Setting(
         "database.garbage_collection.enabled",
@@ -608,7 +608,7 @@ SETTINGS: tuple[Setting, ...] = (
         "This node's share of the cluster's work, relative to the other nodes' weights: 1 to 100.",
         ValueKind.INTEGER,
         "1",
-        least=1,
+        minimum=1,
     ),
     Setting(
         "distributed.scope",
@@ -644,7 +644,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Number of partitions of the keys; 0 means 271.",
         ValueKind.INTEGER,
         "0",
-        least=0,
+        minimum=0,
         has_effect=False,
     ),
     Setting(
@@ -652,7 +652,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Ring positions per node; 0 means 20.",
         ValueKind.INTEGER,
         "0",
-        least=0,
+        minimum=0,
         has_effect=False,
     ),
     Setting(
@@ -660,7 +660,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Highest load of a node relative to the mean; 0 means 1.25.",
         ValueKind.NUMBER,
         "0",
-        least=0,
+        minimum=0,
         has_effect=False,
     ),
     Setting(
@@ -668,7 +668,7 @@ SETTINGS: tuple[Setting, ...] = (
         "How many owners a key may have; 0 means 1.",
         ValueKind.INTEGER,
         "0",
-        least=0,
+        minimum=0,
         has_effect=False,
     ),
 )

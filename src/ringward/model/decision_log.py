@@ -43,7 +43,7 @@ class DecisionQuery:
         only_failed: Select only checks that could not be decided.
         entity: An entity, or a type alone to match all of that type.
         subject: A subject, or likewise a type.
-        most: Return only this many records, the newest ones; 0 for all.
+        limit: Return only this many records, the newest ones; 0 for all.
         follows: Whether to continue with new records as they arrive.
     """
 
@@ -57,7 +57,7 @@ class DecisionQuery:
     entity: str = ""
     subject: str = ""
     request_id: str = ""
-    most: int = 0
+    limit: int = 0
     follows: bool = False
 
 

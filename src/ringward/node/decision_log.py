@@ -168,7 +168,7 @@ def _queue_settings(decisions: DecisionLogSettings) -> ExportQueueSettings:
         max_per_batch=min(_PER_BATCH[decisions.sink], decisions.queue_size),
         linger_s=_LINGER_S,
         max_tries=sys.maxsize if decisions.when_full is WhenFull.WAIT else _MAX_TRIES,
-        last_words_s=_FLUSH_TIMEOUT_S,
+        flush_timeout_s=_FLUSH_TIMEOUT_S,
     )
 
 

@@ -15,7 +15,7 @@ _THREAD_TURN_S = 0.0002
 
 _YOUNG_OBJECTS = 3_000  # scanned in under a millisecond; Python's default of 700 is reached by a single walk
 
-_LOOK_EVERY_S = 0.1
+_POLL_INTERVAL_S = 0.1
 """How often new objects are collected by timer.
 
 A full cache frees an object for each new one, so Python's count of new objects stands still while they pile up.
@@ -113,7 +113,7 @@ class ShortCollections:
     async def _watch(self) -> None:
         while True:
             for _ in range(_LOOKS_PER_COUNT):
-                await asyncio.sleep(_LOOK_EVERY_S)
+                await asyncio.sleep(_POLL_INTERVAL_S)
                 gc.collect(0)
             # The estimate includes objects that have since been freed or untracked. Count them first, which takes a
             # tenth of the time of collecting.

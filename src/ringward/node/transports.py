@@ -80,12 +80,12 @@ class Transports:
         """
         client = self._transport.client(settings.bounds, cluster.server_name)
         if tls is not None:
-            tls.hand_on(client.use_certificates)
+            tls.subscribe(client.use_certificates)
 
         def listener(methods: Sequence[Method]) -> GrpcListener:
             made = self._transport.listener(methods, settings.bounds)
             if tls is not None:
-                tls.hand_on(made.use_certificates)
+                tls.subscribe(made.use_certificates)
             return made
 
         return PeerTransport(address, listener, client)

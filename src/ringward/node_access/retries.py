@@ -28,12 +28,12 @@ class RetryingCaller:
     It is thread-safe.
 
     Args:
-        waits_for: The status codes that are retried.
+        retried_codes: The status codes that are retried.
     """
 
-    def __init__(self, node: NodeClient, *, waits_for: frozenset[grpc.StatusCode] = TRANSIENT) -> None:
+    def __init__(self, node: NodeClient, *, retried_codes: frozenset[grpc.StatusCode] = TRANSIENT) -> None:
         self._node = node
-        self._retried_codes = waits_for
+        self._retried_codes = retried_codes
         self._stopped = Event()
 
     def call(self, method: str, request: Message, response: type[_M]) -> _M:

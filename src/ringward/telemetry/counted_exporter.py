@@ -8,7 +8,7 @@ from typing import Any
 
 import structlog
 
-from ringward.telemetry.export_queue import ExportQueueCounts, NotTaken
+from ringward.telemetry.export_queue import ExportFailed, ExportQueueCounts
 from ringward.telemetry.exporters import Exporter
 
 log = structlog.get_logger(__name__)
@@ -62,7 +62,7 @@ class CountedExporter:
         lost = items
         try:
             rejected = self._exporter.send(batch)
-        except NotTaken as failure:
+        except ExportFailed as failure:
             self._log_failure(str(failure))
         else:
             lost = min(rejected.items, items) if rejected else 0

@@ -28,17 +28,17 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 
-class NotTaken(Exception):
+class ExportFailed(Exception):
     """The collector did not accept a batch.
 
     Attributes:
-        may_come_again: Whether the same batch may be retried.
+        can_retry: Whether the same batch may be retried.
         retry_after_s: How long the collector asks to wait.
     """
 
-    def __init__(self, reason: str, *, may_come_again: bool, retry_after_s: float | None = None) -> None:
+    def __init__(self, reason: str, *, can_retry: bool, retry_after_s: float | None = None) -> None:
         super().__init__(reason)
-        self.may_come_again = may_come_again
+        self.can_retry = can_retry
         self.retry_after_s = retry_after_s
 
 
@@ -57,23 +57,23 @@ class ExportQueueSettings:
         max_waiting: The number of queued items beyond which the oldest are lost.
         max_per_batch: The most items in one batch.
         linger_s: How long an item waits for a batch to fill.
-        patience_s: The timeout of one attempt.
+        send_timeout_s: The timeout of one attempt.
         max_tries: How often a batch is sent before it is dropped.
         first_pause_s: The pause after the first failure. Each further one doubles it.
         longest_pause_s: The limit of that doubling.
         longest_asked_pause_s: The longest wait that a collector can ask for.
-        last_words_s: How long a stopping node keeps sending.
+        flush_timeout_s: How long a stopping node keeps sending.
     """
 
     max_waiting: int = 4_096
     max_per_batch: int = 512
     linger_s: float = 1.0
-    patience_s: float = 10.0
+    send_timeout_s: float = 10.0
     max_tries: int = 10
     first_pause_s: float = 1.0
     longest_pause_s: float = 30.0
     longest_asked_pause_s: float = 300.0
-    last_words_s: float = 1.0
+    flush_timeout_s: float = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +107,7 @@ class ExportQueue(Generic[T]):
     Args:
         what: The queue's name, for logs.
         place: The destination, for logs.
-        send: Sends a batch, and returns the part that the collector rejected. Raises NotTaken if the batch failed.
+        send: Sends a batch, and returns the part that the collector rejected. Raises ExportFailed if the batch failed.
         noun: What the items are called in logs.
     """
 
@@ -194,7 +194,7 @@ class ExportQueue(Generic[T]):
         """Send what is left, for a bounded time; the caller then cancels ``run``."""
         self._ending.set()
         self._enough.set()
-        await _wait_for(self._is_done, self._settings.last_words_s)
+        await _wait_for(self._is_done, self._settings.flush_timeout_s)
 
     async def _send_waiting(self) -> None:
         while self._waiting:
@@ -215,11 +215,11 @@ class ExportQueue(Generic[T]):
         for _ in range(self._settings.max_tries):
             await _wait_for(self._ending, self._not_before_s - self._loop.time())
             outcome = await self._try_send(batch)
-            if not isinstance(outcome, NotTaken):
+            if not isinstance(outcome, ExportFailed):
                 self._on_accepted(batch, outcome)
                 return True
             self._log_failure(str(outcome))
-            if not outcome.may_come_again:
+            if not outcome.can_retry:
                 break
             self._back_off(outcome.retry_after_s)
             if self._ending.is_set():
@@ -227,17 +227,17 @@ class ExportQueue(Generic[T]):
         self._lost += len(batch)
         return False
 
-    async def _try_send(self, batch: Sequence[T]) -> RejectedItems | NotTaken | None:
+    async def _try_send(self, batch: Sequence[T]) -> RejectedItems | ExportFailed | None:
         try:
-            async with asyncio.timeout(self._settings.patience_s):
+            async with asyncio.timeout(self._settings.send_timeout_s):
                 return await self._send(batch)
-        except NotTaken as failure:
+        except ExportFailed as failure:
             return failure
         except TimeoutError:
-            return NotTaken(f"no answer within {self._settings.patience_s:.3g} s", may_come_again=True)
+            return ExportFailed(f"no answer within {self._settings.send_timeout_s:.3g} s", can_retry=True)
         except Exception as error:  # a batch that cannot be encoded must not stop the later ones
             log.exception(f"{self._noun} could not be encoded", signal=self._what, exc_info=error)
-            return NotTaken("it could not be encoded", may_come_again=False)
+            return ExportFailed("it could not be encoded", can_retry=False)
 
     def _back_off(self, asked_s: float | None) -> None:
         """Back off before the next attempt, of this batch or the next, for longer if the collector asks for it."""

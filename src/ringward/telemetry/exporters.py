@@ -23,7 +23,7 @@ import structlog
 
 from ringward.model.errors import Misconfigured
 from ringward.telemetry.destinations import Destination, Signal, Wire
-from ringward.telemetry.export_queue import NotTaken, RejectedItems
+from ringward.telemetry.export_queue import ExportFailed, RejectedItems
 from ringward.telemetry.otel_environment import OtelEnvironment
 from ringward.telemetry.replies import CollectorSession, LastReply, read_grpc_replies
 
@@ -81,17 +81,17 @@ class Exporter:
         """Send a batch, blocking, and return the part that the collector rejected.
 
         Raises:
-            NotTaken: The batch was not accepted.
+            ExportFailed: The batch was not accepted.
         """
         if self._is_closed:
-            raise NotTaken("the node has stopped", may_come_again=False)
+            raise ExportFailed("the node has stopped", can_retry=False)
         self._reply.clear()
         try:
             is_sent = self._exporter.export(batch).name == "SUCCESS"
-        except (NotTaken, OSError, ValueError) as error:  # Zipkin's exporter raises; so does a closed gRPC channel
-            raise self._reply.failure or NotTaken(str(error), may_come_again=False) from error
+        except (ExportFailed, OSError, ValueError) as error:  # Zipkin's exporter raises; so does a closed gRPC channel
+            raise self._reply.failure or ExportFailed(str(error), can_retry=False) from error
         if not is_sent:
-            raise self._reply.failure or NotTaken("it could not be encoded", may_come_again=False)
+            raise self._reply.failure or ExportFailed("it could not be encoded", can_retry=False)
         return self._reply.rejected
 
     def close(self) -> None:

@@ -145,7 +145,7 @@ async def metric_pipeline(
 async def decision_sender(
     settings: LogSettings, release: str, event_of: Callable[[T], Mapping[str, object]]
 ) -> AsyncIterator[Callable[[Sequence[T]], Awaitable[RejectedItems | None]]]:
-    """Yield a function that sends a batch as log records, once, and raises NotTaken if that fails.
+    """Yield a function that sends a batch as log records, once, and raises ExportFailed if that fails.
 
     The decision log queues and retries by its own rules, and ``OTEL_*`` limits do not cut its records.
     """

@@ -24,7 +24,7 @@ from urllib3.exceptions import InvalidHeader
 from urllib3.util import Retry
 
 from ringward.telemetry.destinations import Signal
-from ringward.telemetry.export_queue import NotTaken, RejectedItems
+from ringward.telemetry.export_queue import ExportFailed, RejectedItems
 
 _MAX_BYTES = 64 * 1024  # of a reply over HTTP
 _RETRYABLE_HTTP = frozenset({429, 502, 503, 504})
@@ -46,7 +46,7 @@ class LastReply:
     def __init__(self, signal: Signal, *, allows_retries: bool) -> None:
         self.response_type, self._rejected_field = _RESPONSES[signal]
         self._allows_retries = allows_retries
-        self.failure: NotTaken | None = None
+        self.failure: ExportFailed | None = None
         self.rejected: RejectedItems | None = None
 
     def clear(self) -> None:
@@ -59,8 +59,8 @@ class LastReply:
             self.rejected = RejectedItems(items, response.partial_success.error_message[:200])
 
     def fail(self, reason: str, *, is_retryable: bool, retry_after_s: float | None = None) -> None:
-        """Record a failure, and end the export by raising it as NotTaken unless the exporter is to retry."""
-        self.failure = NotTaken(reason, may_come_again=is_retryable, retry_after_s=retry_after_s)
+        """Record a failure, and end the export by raising it as ExportFailed unless the exporter is to retry."""
+        self.failure = ExportFailed(reason, can_retry=is_retryable, retry_after_s=retry_after_s)
         if not (is_retryable and self._allows_retries):
             raise self.failure
 

@@ -71,7 +71,13 @@ class _ImportBatch:
 
 
 def import_rows(
-    source: ImportSource, rules: RowRules, writer: Writer, log: ProgressLog, *, calls: int, tell: Callable[[], None]
+    source: ImportSource,
+    rules: RowRules,
+    writer: Writer,
+    log: ProgressLog,
+    *,
+    calls: int,
+    on_progress: Callable[[], None],
 ) -> None:
     """Import the rows after the log's position.
 
@@ -81,7 +87,7 @@ def import_rows(
 
     Args:
         calls: The number of concurrent writes.
-        tell: Called whenever the log has advanced.
+        on_progress: Called whenever the log has advanced.
     """
     pending: deque[tuple[_ImportBatch, Future[Mapping[Writable, str]]]] = deque()
 
@@ -94,7 +100,7 @@ def import_rows(
         log.settle(batch.end, len(batch.items) - len(failed), rejected, source.columns)
         log.progress.read += batch.read
         log.progress.skipped += batch.skipped
-        tell()
+        on_progress()
 
     with ThreadPoolExecutor(calls) as pool:
         last_attributes: Future[Mapping[Writable, str]] | None = None

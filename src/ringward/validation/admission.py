@@ -35,7 +35,7 @@ def admit_data(file: ValidationFile) -> CompiledSchema:
     return schema
 
 
-def traps_in(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
+def file_warnings(file: ValidationFile, schema: CompiledSchema) -> Iterator[str]:
     """Yield warnings about the schema, unknown subject types, ignored context, and each ``*`` that is a plain id."""
     yield from map(str, file.composed.warnings(schema)) if file.composed else schema_warnings(schema)
     cases = [case for scenario in file.scenarios for case in scenario.cases]

@@ -23,7 +23,7 @@ from ringward.node.settings import NodeSettings
 from ringward.node_access.change_request import PatternChange
 from ringward.proto.ringward.v1 import playground_pb2 as pb
 from ringward.text.documents import SourceDocument, UnusableFile
-from ringward.validation.admission import admit_data, traps_in
+from ringward.validation.admission import admit_data, file_warnings
 from ringward.validation.clients import InProcessClient
 from ringward.validation.explaining import explain_check
 from ringward.validation.file import (
@@ -101,7 +101,9 @@ async def _run(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
     assertions = assertions_of(file)
     if len(assertions) > MAX_ASSERTIONS:
         raise too_much(f"has {len(assertions)} assertions, more than {MAX_ASSERTIONS}")
-    response = pb.PlaygroundResponse(warnings=map(_remark, [*file.warnings, *traps_in(file, schema)][:_MAX_LISTED]))
+    response = pb.PlaygroundResponse(
+        warnings=map(_remark, [*file.warnings, *file_warnings(file, schema)][:_MAX_LISTED])
+    )
     async with open_services(NodeSettings()) as services:
         server = InProcessClient(services)
         times = await load(server, file)

@@ -47,7 +47,7 @@ class PoolCounts:
     Attributes:
         used: The connections in use now.
         idle: The connections idle now.
-        most: How many connections the pool may have.
+        max_connections: How many connections the pool may have.
         waiting: The requests that wait for a connection now.
         opened: How many connections were opened so far.
         uses: How often a connection was handed out.
@@ -58,7 +58,7 @@ class PoolCounts:
 
     used: int
     idle: int
-    most: int
+    max_connections: int
     waiting: int
     opened: int
     uses: int
@@ -200,7 +200,7 @@ class Pool:
         return PoolCounts(
             used=connections.taken,
             idle=connections.idle,
-            most=self._settings.max_connections,
+            max_connections=self._settings.max_connections,
             waiting=self._waiting,
             opened=connections.opened,
             uses=self._uses,

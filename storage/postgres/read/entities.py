@@ -92,7 +92,7 @@ class PostgresEntityReader:
     def __init__(self, reads: SnapshotReads) -> None:
         self._reads = reads
         self._batcher = KeyedStatementBatcher(
-            self._answer_at_once, at_once=_STATEMENTS_AT_ONCE, most=READS_PER_STATEMENT
+            self._answer_at_once, at_once=_STATEMENTS_AT_ONCE, max_size=READS_PER_STATEMENT
         )
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:

@@ -74,7 +74,7 @@ class HeadReader:
         self.reads = 0
         self.reads_s = 0.0
         self._writer = writer
-        self._batcher = StatementBatcher(self._read_tenants, at_once=1, most=_MAX_QUESTIONS)
+        self._batcher = StatementBatcher(self._read_tenants, at_once=1, max_size=_MAX_QUESTIONS)
         self._read_at = -inf  # when the writer was last found usable
         self._head: StoreHead | None = None  # the last one that read_head returned
         self._unchanged: dict[str, TenantUpdate] = {}  # the updates to return while that head is current

@@ -157,7 +157,7 @@ class PostgresListReader:
     def __init__(self, reads: SnapshotReads) -> None:
         self._reads = reads
         self._batcher = KeyedStatementBatcher(
-            self._read, at_once=_STATEMENTS_AT_ONCE, most=_MAX_IDS_PER_BATCH, size_of=_size_of
+            self._read, at_once=_STATEMENTS_AT_ONCE, max_size=_MAX_IDS_PER_BATCH, size_of=_size_of
         )
 
     async def list_ids(

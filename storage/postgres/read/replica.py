@@ -135,7 +135,7 @@ class ReplicaReader:
         ensure_readable(query.snapshot, view=result.view, horizon=result.horizon)
         return result.rows
 
-    async def look(self) -> None:
+    async def refresh(self) -> None:
         """Update ``view``.
 
         Raises as ``Pool.fetch``.

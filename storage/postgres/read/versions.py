@@ -134,7 +134,7 @@ class PostgresVersionReader:
         self._writer = writer
         self._reads = reads
         self._heads = heads
-        self._batcher = KeyedStatementBatcher(self._read_entities, at_once=1, most=_ENTITIES_PER_STATEMENT)
+        self._batcher = KeyedStatementBatcher(self._read_entities, at_once=1, max_size=_ENTITIES_PER_STATEMENT)
 
     async def count(self, tenant: str, limit: int, types: TypeRange = ALL_TYPES) -> Mapping[str, int]:
         """See ``VersionReader.count_versions``."""

@@ -22,7 +22,7 @@ _FLUSH_COMMIT = (
 )
 _READ = """
 SELECT decided_at, id, record FROM ringward.decisions
-WHERE {conditions} ORDER BY decided_at {order}, id {order} LIMIT {most}
+WHERE {conditions} ORDER BY decided_at {order}, id {order} LIMIT {limit}
 """
 _REMOVE = """
 DELETE FROM ringward.decisions WHERE (tenant, decided_at, id) IN (
@@ -50,14 +50,14 @@ class PostgresDecisions:
             await connection.execute(_ADD, *columns)
 
     async def read(
-        self, query: DecisionQuery, after: RecordPlace | None, most: int
+        self, query: DecisionQuery, after: RecordPlace | None, limit: int
     ) -> Sequence[tuple[RecordPlace, str]]:
-        """Return up to ``most`` records that match a query, oldest first, beginning after a place."""
-        return await self._read(query, after, most, "ASC")
+        """Return up to ``limit`` records that match a query, oldest first, beginning after a place."""
+        return await self._read(query, after, limit, "ASC")
 
     async def read_newest(self, query: DecisionQuery) -> Sequence[tuple[RecordPlace, str]]:
-        """Return the newest ``query.most`` records that match a query, oldest first."""
-        return (await self._read(query, None, query.most, "DESC"))[::-1]
+        """Return the newest ``query.limit`` records that match a query, oldest first."""
+        return (await self._read(query, None, query.limit, "DESC"))[::-1]
 
     async def remove(self, before: datetime) -> int:
         """Remove the records from before a time; return how many there were."""
@@ -71,10 +71,10 @@ class PostgresDecisions:
                 return removed
 
     async def _read(
-        self, query: DecisionQuery, after: RecordPlace | None, most: int, order: str
+        self, query: DecisionQuery, after: RecordPlace | None, limit: int, order: str
     ) -> list[tuple[RecordPlace, str]]:
         conditions, arguments = _conditions(query, after)
-        statement = _READ.format(conditions=" AND ".join(conditions), order=order, most=most)
+        statement = _READ.format(conditions=" AND ".join(conditions), order=order, limit=limit)
         rows: list[asyncpg.Record] = await self._pool.fetch(statement, *arguments)
         return [((row["decided_at"], row["id"]), row["record"]) for row in rows]
 

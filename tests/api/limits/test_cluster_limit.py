@@ -114,7 +114,7 @@ async def kept(limit: ClusterLimit) -> AsyncIterator[ClusterLimit]:
 async def limit_over(tokens: SharedTokens, per_s: int = 100) -> AsyncIterator[ClusterLimit]:
     clock = asyncio.get_running_loop().time
     async with kept(ClusterLimit(tokens, per_s, clock=clock, pause_s=0.01)) as limit:
-        await wait_until(lambda: not limit.is_away)
+        await wait_until(lambda: not limit.is_unreachable)
         yield limit
 
 
@@ -128,7 +128,7 @@ async def node_of(
         server.connected(PATIENCE_S) as client,
         kept(ClusterLimit(RedisTokens(server, client, per_s), per_s, trip_s=trip_s)) as limit,
     ):
-        await wait_until(lambda: not limit.is_away)
+        await wait_until(lambda: not limit.is_unreachable)
         yield limit
 
 
@@ -302,7 +302,7 @@ async def test_calls_bypass_the_shared_limit_without_waiting_during_an_outage(re
             await wait_until(lambda: len(events) == 1)
             assert all(passes_at_once(one) for _ in range(1_000))
             redis.start()
-            await wait_until(lambda: not one.is_away)
+            await wait_until(lambda: not one.is_unreachable)
             await assert_burst(one, 3)
     assert [event["log_level"] for event in events] == ["warning", "info"]
     assert "each node keeps it alone" in events[0]["event"]
@@ -333,7 +333,7 @@ async def test_an_outage_is_logged_once_however_long_and_one_slow_trip_not_at_al
                 tokens.failures = failures
                 await asyncio.sleep(LEASE_S)
                 await limit.take(RPC)
-                await wait_until(lambda: not (tokens.failures or limit.is_away))
+                await wait_until(lambda: not (tokens.failures or limit.is_unreachable))
                 assert len(events) == words
 
 
@@ -460,14 +460,14 @@ async def test_the_limit_is_shared_from_the_first_call(redis: OwnRedis, monkeypa
     monkeypatch.setattr(ringward.api.limits.cluster_limit, "_CONNECT_S", PATIENCE_S)
     async with opened_cluster_limit(LimitSettings(4, shared_in=RedisServer.of(redis.url()))) as limit:
         assert limit is not None
-        assert not limit.is_away
+        assert not limit.is_unreachable
 
 
 async def test_a_node_starts_while_redis_is_down(redis: OwnRedis) -> None:
     redis.stop()
     async with opened_cluster_limit(LimitSettings(4, shared_in=RedisServer.of(redis.url()))) as limit:
         assert limit is not None
-        assert limit.is_away
+        assert limit.is_unreachable
         assert passes_at_once(limit)
 
 

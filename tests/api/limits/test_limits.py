@@ -95,7 +95,7 @@ def test_places_are_acquired_and_released() -> None:
     with pytest.raises(LimitExceeded, match="2 streams in progress") as refused:
         places.take(RPC)
     assert refused.value.retry_after_s == 1.0
-    places.give_back()
+    places.release()
     places.take(RPC)
     assert places.taken == 2
     assert repr(places) == "<ConcurrencyLimit 2 of 2 streams>"

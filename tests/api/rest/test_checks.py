@@ -117,7 +117,7 @@ async def test_limits_apply() -> None:
     async with connected(limits=LimitSettings(calls_at_once=1)) as client:
         client.admission.calls.take("another call")
         assert (await client.ask(post())).headers["retry-after"] == "1"
-        client.admission.calls.give_back()
+        client.admission.calls.release()
 
 
 @pytest.mark.usefixtures("no_half_close")

@@ -349,7 +349,7 @@ async def test_stopping_answers_connections_that_wait_to_be_accepted() -> None:
 @on_both_loops
 async def test_stopping_does_not_wait_for_idle_clients(is_encrypted: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "LAST_REQUEST_S", 0.01)
-    monkeypatch.setattr(server, "_LAST_WORDS_S", 0.01)
+    monkeypatch.setattr(server, "_FINAL_DRAIN_S", 0.01)
     async with connected(is_encrypted=is_encrypted) as peer:
         await peer.ask(request())
         peer.writer.transport.pause_reading()  # as in a pool: the end of TLS is not confirmed

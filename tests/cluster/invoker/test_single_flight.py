@@ -108,4 +108,4 @@ async def test_leaders_and_waiters_are_counted() -> None:
     looking.found("yes")
     await asyncio.gather(*tasks)
     await flights.join("another", looking.look)
-    assert (flights.flown, flights.joined) == (2, 4)
+    assert (flights.evaluations, flights.joined) == (2, 4)

@@ -12,7 +12,7 @@ import pytest
 from ringward.insight.decision_log.file import DecisionFile
 from ringward.model.decision_log import DecisionQuery
 from ringward.model.errors import InvalidRequest, Misconfigured
-from ringward.telemetry.export_queue import NotTaken
+from ringward.telemetry.export_queue import ExportFailed
 
 ALL = DecisionQuery("t1")
 
@@ -42,8 +42,8 @@ async def test_records_are_found_in_order_across_files_and_the_oldest_are_remove
     assert sizes(tmp_path).keys() == {"log", "log.1", "log.2"}
     assert max(sizes(tmp_path).values()) <= 250
     assert await found(log) == ["7", "8", "9"]
-    assert await found(log, DecisionQuery("t1", most=2)) == ["8", "9"]
-    assert await found(log, DecisionQuery("t1", most=20)) == ["7", "8", "9"]
+    assert await found(log, DecisionQuery("t1", limit=2)) == ["8", "9"]
+    assert await found(log, DecisionQuery("t1", limit=20)) == ["7", "8", "9"]
     assert await found(log, DecisionQuery("t1", entity="a:8")) == ["8"]
 
 
@@ -77,7 +77,7 @@ async def test_a_truncated_line_does_not_affect_other_records(tmp_path: Path) ->
 
 async def test_a_full_disk_fails_writes_and_a_pipe_is_write_only(tmp_path: Path) -> None:
     full = log_at(Path("/dev/full"))
-    with pytest.raises(NotTaken, match="no space left"):
+    with pytest.raises(ExportFailed, match="no space left"):
         await full.write([line(1)])
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)

@@ -10,7 +10,7 @@ import pytest
 from ringward.cluster.task_group import kept_running
 from ringward.insight.decision_log.group_commit import GroupCommit
 from ringward.model.errors import Unavailable
-from ringward.telemetry.export_queue import ExportQueueCounts, ExportQueueSettings, NotTaken
+from ringward.telemetry.export_queue import ExportFailed, ExportQueueCounts, ExportQueueSettings
 from tests.support.leaping_loop import leaping
 
 
@@ -44,7 +44,7 @@ def test_records_that_arrive_during_a_commit_share_the_next(room: int, groups: l
 def test_a_failed_commit_fails_its_callers_only(fault: str) -> None:
     async def write(records: Sequence[str]) -> None:
         if "fails" in records:
-            raise NotTaken("full", may_come_again=True)
+            raise ExportFailed("full", can_retry=True)
         if "hangs" in records:
             await asyncio.Event().wait()
 

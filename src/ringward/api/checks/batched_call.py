@@ -386,7 +386,7 @@ class ClientCheck(BatchedCall):
         """
         self._is_open = False
         admission = self._route.admission
-        admission.calls.give_back()
+        admission.calls.release()
         if self._entered is None:
             # The call never waited. An increment is cheaper than adding its zero wait to the histogram now.
             admission.overload.unentered += 1

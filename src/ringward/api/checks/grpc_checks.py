@@ -248,7 +248,7 @@ class _ReplayedCalls:
                     )
                     requests.append(request)
         if requests:
-            route.admission.calls.give_back(len(requests))
+            route.admission.calls.release(len(requests))
             if perf_counter() - self._record.began_s < NOTED_WAIT_S:
                 self._record.answered(len(requests))
             else:

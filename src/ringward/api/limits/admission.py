@@ -139,7 +139,7 @@ class AdmissionControl:
             return False
         if self.bucket.take_all(calls):
             return True
-        self.calls.give_back(calls)
+        self.calls.release(calls)
         return False
 
     def known_caller(self, call: CallHead) -> Caller | None:
@@ -188,7 +188,7 @@ class Admission:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._places.give_back()
+        self._places.release()
         if self._flow is not None:
             is_given_up = isinstance(error, asyncio.CancelledError)
             self._control.overload.leave(self._flow, self._began_s, 0.0 if is_given_up else self._deadline_s)
@@ -201,7 +201,7 @@ class Admission:
         try:
             await limit.take(self._call.rpc)
         except BaseException:
-            self._control.bucket.give_back()
+            self._control.bucket.release()
             raise
 
 
@@ -285,7 +285,7 @@ class TokenBucket:
         self._tokens -= tokens
         return True
 
-    def give_back(self) -> None:
+    def release(self) -> None:
         """Return the token of a call that another limit has refused."""
         self._tokens = min(self.per_s, self._tokens + 1)
 
@@ -301,22 +301,22 @@ class ConcurrencyLimit:
     """Limits the number of concurrent calls; each takes a slot, and must release it.
 
     Args:
-        most: The number of slots; 0 or less means no limit.
+        max_calls: The number of slots; 0 or less means no limit.
         what: What is limited, as a plural for messages.
 
     Attributes:
         refused: How many calls found no slot.
     """
 
-    def __init__(self, most: int, what: str) -> None:
-        self.most = most
+    def __init__(self, max_calls: int, what: str) -> None:
+        self.max_calls = max_calls
         self.refused = 0
         self._what = what
         self._taken = 0
         self._contenders = _Contenders()
 
     def __repr__(self) -> str:
-        return f"<ConcurrencyLimit {self._taken} of {self.most} {self._what}>"
+        return f"<ConcurrencyLimit {self._taken} of {self.max_calls} {self._what}>"
 
     @property
     def taken(self) -> int:
@@ -328,21 +328,21 @@ class ConcurrencyLimit:
 
         Raises LimitExceeded at once if all are in use.
         """
-        if 0 < self.most <= self._taken:
-            allowance = self._contenders.allowance(rpc, tenant, self.most)
-            if self._taken - self.most >= allowance:
+        if 0 < self.max_calls <= self._taken:
+            allowance = self._contenders.allowance(rpc, tenant, self.max_calls)
+            if self._taken - self.max_calls >= allowance:
                 self.refused += 1
-                text = f"{rpc} is rejected: this node has {self.most} {self._what} in progress, please retry later"
+                text = f"{rpc} is rejected: this node has {self.max_calls} {self._what} in progress, please retry later"
                 raise LimitExceeded(text, retry_after_s=PLACE_RETRY_S)
         self._taken += 1
 
     def take_all(self, places: int) -> bool:
         """Take this many slots, either all or none, and return whether they were taken."""
-        if 0 < self.most < self._taken + places:
+        if 0 < self.max_calls < self._taken + places:
             return False
         self._taken += places
         return True
 
-    def give_back(self, places: int = 1) -> None:
+    def release(self, places: int = 1) -> None:
         """Release slots."""
         self._taken -= places

@@ -112,7 +112,7 @@ class ClusterLimit:
         return f"<ClusterLimit {'away' if self._is_unreachable else self._lease}>"
 
     @property
-    def is_away(self) -> bool:
+    def is_unreachable(self) -> bool:
         """Whether the shared bucket is unreachable, so that each node limits calls by itself."""
         return self._is_unreachable
 

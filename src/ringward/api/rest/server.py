@@ -24,7 +24,7 @@ from ringward.transport.open_files import max_open_files
 LAST_REQUEST_S = 0.5
 """During shutdown, how long after its last use a connection waits for one more request, which may be on its way."""
 
-_LAST_WORDS_S = 2
+_FINAL_DRAIN_S = 2
 """How long the calls that are cancelled after the grace period get to send their errors."""
 
 _OPERATORS_CONNECTIONS = 100
@@ -114,12 +114,12 @@ class HttpServer:
         for connection in self._established():
             connection.close_when_answered()
         end_requests()
-        await self._drain(_LAST_WORDS_S)
+        await self._drain(_FINAL_DRAIN_S)
         for connection in self._established():
             connection.transport.abort()  # a client that does not take its answer
         for task in self._tasks:
             task.cancel()
-        await self._drain(_LAST_WORDS_S)
+        await self._drain(_FINAL_DRAIN_S)
 
     def _established(self) -> list[HttpConnection]:
         """Return all connections; valid only once the listener has closed those that were in their handshake."""

@@ -25,7 +25,7 @@ from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.reads import ReadHandler
 from ringward.api.services import MAX_CACHED_REQUEST_BYTES, MAX_CACHED_REQUESTS
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.cluster.invoker.results import OF_THE_REQUEST, CheckResults
+from ringward.cluster.invoker.results import REQUEST_ERRORS, CheckResults
 from ringward.cluster.invoker.state.state import State, has_reached
 from ringward.cluster.peers.request_handler import Reply
 from ringward.cluster.peers.wire import decode_terms
@@ -223,7 +223,7 @@ class _IncomingCall(BatchedCall):
         refusal = error_text(error).encode(errors="replace").decode() or "an error"
         details = pb.AnswerDetails(refusal=refusal)
         if not isinstance(error, LimitExceeded):
-            details.cause = details.CAUSE_REQUEST if isinstance(error, OF_THE_REQUEST) else details.CAUSE_FAILURE
+            details.cause = details.CAUSE_REQUEST if isinstance(error, REQUEST_ERRORS) else details.CAUSE_FAILURE
         self._end(b"", details)
 
     def _end(self, response: bytes, details: pb.AnswerDetails | None) -> None:

@@ -221,8 +221,8 @@ def _import_one(
         elif log.resume():
             say(f"going on behind line {log.progress.position}; --from-start begins anew", is_error=True)
         done = "would be written" if dry_run else "written"
-        with progress_shown(lambda: log.progress.written, done=done, share=source.share_read) as tell:
-            import_rows(source, rules, NoWriter() if dry_run else writer, log, calls=calls, tell=tell)
+        with progress_shown(lambda: log.progress.written, done=done, share=source.share_read) as on_progress:
+            import_rows(source, rules, NoWriter() if dry_run else writer, log, calls=calls, on_progress=on_progress)
     except UnusableFile as error:
         if log and log.progress.written and not dry_run:
             warn("the import stopped midway; the earlier rows that it has written stay")

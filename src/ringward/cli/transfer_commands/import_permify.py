@@ -18,7 +18,7 @@ from ringward.node_access.connection import CallFailed, NodeClient
 from ringward.node_access.retries import PAUSES_S, TRANSIENT
 from ringward.text.documents import UnusableFile
 from ringward.transfer.comparing import SetComparison
-from ringward.transfer.permify.database import PermifyAway, PermifyDatabase, PermifySnapshot
+from ringward.transfer.permify.database import PermifyDatabase, PermifySnapshot, PermifyUnavailable
 from ringward.transfer.permify.mirror import Mirror, MirrorOptions, TenantReport
 
 __all__ = ("MirrorOptions", "import_permify")
@@ -58,7 +58,7 @@ def import_permify(node: NodeClient, address: str, options: MirrorOptions, *, fo
                 _print_changes(mirror)
     except UnusableFile as error:
         give_up(*error.problems, code=FAILED)
-    except PermifyAway as error:
+    except PermifyUnavailable as error:
         give_up(str(error), code=FAILED)
     _conclude(mirror, reports)
 
@@ -93,14 +93,14 @@ class _Retrier:
         """Run the work on a new snapshot, and retry after transient errors.
 
         Raises:
-            UnusableFile, PermifyAway, CallFailed: The error is permanent, or the retries are used up or stopped.
+            UnusableFile, PermifyUnavailable, CallFailed: The error is permanent, or the retries are used up or stopped.
         """
         failures = 0
         while True:
             try:
                 with self._database.snapshot() as snapshot:
                     work(snapshot)
-            except (PermifyAway, CallFailed) as error:
+            except (PermifyUnavailable, CallFailed) as error:
                 if isinstance(error, CallFailed) and error.code not in TRANSIENT:
                     raise
                 if failures >= len(PAUSES_S) and not self.retries_forever:

@@ -19,7 +19,7 @@ from ringward.schema.source import MAX_SCHEMA_BYTES
 from ringward.text.documents import UnusableFile, read_document
 from ringward.transfer.store_validation import read_store
 from ringward.transfer.validation_folder import validation_files_in
-from ringward.validation.admission import admit_data, traps_in
+from ringward.validation.admission import admit_data, file_warnings
 from ringward.validation.clients import InProcessClient, ServiceClient
 from ringward.validation.file import ValidationFile
 from ringward.validation.reader import read_validation_file
@@ -76,7 +76,7 @@ async def outcomes_of(file: ValidationFile, *, is_reported: bool = True) -> list
     for warning in file.warnings:
         warn(str(warning))
     schema = admit_data(file)
-    for warning in traps_in(file, schema):
+    for warning in file_warnings(file, schema):
         warn(warning)
     async with open_services(NodeSettings(max_schema_bytes=MAX_SCHEMA_BYTES)) as services:
         server = InProcessClient(services)

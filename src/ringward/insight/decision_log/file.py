@@ -29,7 +29,7 @@ from ringward.model.erasure import Erasure
 from ringward.model.errors import InvalidRequest, Misconfigured, StorageFailed
 from ringward.model.turns import give_way
 from ringward.proto.ringward.v1.insight_pb2 import Decision
-from ringward.telemetry.export_queue import NotTaken
+from ringward.telemetry.export_queue import ExportFailed
 
 log = structlog.get_logger(__name__)
 
@@ -115,7 +115,7 @@ class DecisionFile:
         write, instead of repeating it.
 
         Raises:
-            NotTaken: The write failed.
+            ExportFailed: The write failed.
         """
         writing = self._writing
         if writing is None or writing.records is not records:
@@ -128,7 +128,7 @@ class DecisionFile:
             await asyncio.shield(writing.end)
         except OSError as error:
             self._writing = None
-            raise NotTaken((error.strerror or str(error)).lower(), may_come_again=True) from error
+            raise ExportFailed((error.strerror or str(error)).lower(), can_retry=True) from error
         self._writing = None
 
     async def erase(self, erasure: Erasure, node: str) -> None:
@@ -177,8 +177,8 @@ class DecisionFile:
         """
         wanted = LineFilter(query)
         files += await _on_thread(lambda: self._open_for_search(query))
-        if query.most:
-            if newest := await _newest(files, wanted, query.most):
+        if query.limit:
+            if newest := await _newest(files, wanted, query.limit):
                 yield newest
         else:
             for file in files:
@@ -378,15 +378,15 @@ class _ReadFile:
         return found, False
 
 
-async def _newest(files: Sequence[_ReadFile], wanted: LineFilter, most: int) -> Sequence[bytes]:
+async def _newest(files: Sequence[_ReadFile], wanted: LineFilter, limit: int) -> Sequence[bytes]:
     """Return the last matching lines, reading from the newest file backwards until there are enough."""
     newest: list[bytes] = []
     for file in reversed(files):
-        found: deque[bytes] = deque(maxlen=most - len(newest))
+        found: deque[bytes] = deque(maxlen=limit - len(newest))
         async for lines in file.found(wanted):
             found.extend(lines)
         newest[:0] = found
-        if len(newest) == most:
+        if len(newest) == limit:
             break
     return newest
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from ringward.model.errors import Unavailable
-from ringward.telemetry.export_queue import ExportQueueCounts, ExportQueueSettings, NotTaken
+from ringward.telemetry.export_queue import ExportFailed, ExportQueueCounts, ExportQueueSettings
 
 log = structlog.get_logger(__name__)
 
@@ -31,8 +31,8 @@ class GroupCommit:
 
     Args:
         place: The name of the sink, for log messages.
-        write: Returns once the records are on stable storage, or raises NotTaken.
-        settings: Only ``max_waiting``, ``max_per_batch`` and ``patience_s`` apply. The records of one call are never
+        write: Returns once the records are on stable storage, or raises ExportFailed.
+        settings: Only ``max_waiting``, ``max_per_batch`` and ``send_timeout_s`` apply. The records of one call are never
             split, so they may exceed the first two.
     """
 
@@ -98,11 +98,11 @@ class GroupCommit:
 
     async def _try_write(self, records: Sequence[str]) -> bool:
         try:
-            async with asyncio.timeout(self._settings.patience_s):
+            async with asyncio.timeout(self._settings.send_timeout_s):
                 await self._write(records)
         except Exception as error:  # even a bug must fail only this group, and not end ``run``
             if not self._is_failing:
-                reason = str(error) if isinstance(error, NotTaken) else repr(error)
+                reason = str(error) if isinstance(error, ExportFailed) else repr(error)
                 log.warning("the decision log cannot be written; recorded checks fail", to=self._place, reason=reason)
             self._is_failing = True
             return False

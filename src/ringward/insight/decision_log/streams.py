@@ -92,6 +92,6 @@ def _query(request: DecisionsRequest) -> DecisionQuery:
         entity=request.entity,
         subject=request.subject,
         request_id=request.request_id,
-        most=request.limit,
+        limit=request.limit,
         follows=request.follow,
     )

@@ -14,7 +14,7 @@ from ringward.insight.decision_log.search import RESULT_NAMES, as_decision
 from ringward.model.decision_log import DecisionQuery, RecordPlace, StoredDecision
 from ringward.model.errors import AuthzError
 from ringward.proto.ringward.v1.insight_pb2 import Decision
-from ringward.telemetry.export_queue import NotTaken
+from ringward.telemetry.export_queue import ExportFailed
 
 log = structlog.get_logger(__name__)
 
@@ -36,7 +36,7 @@ class DecisionRows(Protocol):
         """Add records, and skip those that are already stored."""
 
     async def read(
-        self, query: DecisionQuery, after: RecordPlace | None, most: int
+        self, query: DecisionQuery, after: RecordPlace | None, limit: int
     ) -> Sequence[tuple[RecordPlace, str]]:
         """Return a page of matching records with their positions, oldest first."""
 
@@ -62,7 +62,7 @@ class DecisionTable:
         """Add records to the table.
 
         Raises:
-            NotTaken: The database failed.
+            ExportFailed: The database failed.
         """
         rows = []
         for number, record in enumerate(records, 1):
@@ -73,13 +73,13 @@ class DecisionTable:
         try:
             await self._rows.add(rows)
         except AuthzError as error:
-            raise NotTaken(str(error), may_come_again=True) from error
+            raise ExportFailed(str(error), can_retry=True) from error
 
     async def search(self, query: DecisionQuery) -> AsyncGenerator[Decision | None]:
         """Yield the matching records, as ``DecisionSearch`` describes."""
         place: RecordPlace | None = None  # the time and id of the last record read
         recent: dict[str, datetime] = {}  # the time of each record sent, by id
-        if query.most:
+        if query.limit:
             rows = await self._rows.read_newest(query)
             for place, text in rows:
                 recent[place[1]] = place[0]

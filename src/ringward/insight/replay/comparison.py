@@ -129,9 +129,9 @@ class ReplayComparison:
     ) -> None:
         self._nodes = (asked, original)
         # A timeout is not retried as it is: ``_answers`` splits the batch instead.
-        waits_for = TRANSIENT - {grpc.StatusCode.DEADLINE_EXCEEDED}
-        self._asked = RetryingCaller(asked, waits_for=waits_for)
-        self._original = self._asked if asked is original else RetryingCaller(original, waits_for=waits_for)
+        retried_codes = TRANSIENT - {grpc.StatusCode.DEADLINE_EXCEEDED}
+        self._asked = RetryingCaller(asked, retried_codes=retried_codes)
+        self._original = self._asked if asked is original else RetryingCaller(original, retried_codes=retried_codes)
         self._schema = schema
         self._wants_reason = wants_reason
 

@@ -82,7 +82,7 @@ def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
         "ringward_concurrency_limit",
         "The limit of calls and streams in progress; 0 for no limit.",
         ("kind",),
-        lambda: {kind: max(0, some.most) for kind, some in places.items()},
+        lambda: {kind: max(0, some.max_calls) for kind, some in places.items()},
     )
     if admission.cluster_limit is not None:
         _declare_cluster_limit(metrics, admission.cluster_limit)
@@ -92,7 +92,7 @@ def _declare_cluster_limit(metrics: Metrics, limit: ClusterLimit) -> None:
     metrics.gauge(
         "ringward_cluster_rate_limit_kept",
         "1 while the rate limit is shared through Redis, 0 while Redis is unreachable.",
-        lambda: not limit.is_away,
+        lambda: not limit.is_unreachable,
     )
 
 
@@ -187,7 +187,7 @@ def _declare_sharing(metrics: Metrics, answering: CheckStack) -> None:
     flights = answering.flights
     heads = answering.resolver
     catalog = answering.catalog
-    metrics.counter("ringward_flights_total", "Single-flight evaluations started.", lambda: flights.flown)
+    metrics.counter("ringward_flights_total", "Single-flight evaluations started.", lambda: flights.evaluations)
     metrics.counter(
         "ringward_flights_joined_total", "Checks that joined an evaluation in progress.", lambda: flights.joined
     )

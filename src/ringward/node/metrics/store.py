@@ -84,7 +84,7 @@ def _declare_pools(metrics: Metrics, store: PostgresStorage) -> None:
 
     metrics.gauges("ringward_pool_connections", "Open connections.", ("pool", "state"), connections)
     for name, meaning, read in (
-        ("ringward_pool_connections_limit", "The most there may be.", lambda pool: pool.most),
+        ("ringward_pool_connections_limit", "The most there may be.", lambda pool: pool.max_connections),
         ("ringward_pool_waiting", "Requests that wait for a free connection.", lambda pool: pool.waiting),
     ):
         metrics.gauges(name, meaning, ("pool",), of_each(read))

@@ -53,7 +53,7 @@ RELATIONSHIPS = PermifyTable(
 ATTRIBUTES = PermifyTable("attributes", ("entity_type", "entity_id", "attribute"), ("value",))
 
 
-class PermifyAway(Exception):
+class PermifyUnavailable(Exception):
     """The database cannot be reached, or has broken the connection; a further attempt may succeed."""
 
 
@@ -88,7 +88,7 @@ class PermifyDatabase:
         Each read from it may raise the same errors.
 
         Raises:
-            PermifyAway: The database is unreachable; a retry may succeed.
+            PermifyUnavailable: The database is unreachable; a retry may succeed.
             UnusableFile: A retry would fail too.
         """
         self.connect()
@@ -121,7 +121,7 @@ class PermifyDatabase:
         except DRIVER_ERRORS as error:
             ours = translated(error, place=self.place, code=ErrorCode.DATASTORE)
             if isinstance(ours, Unavailable):
-                raise PermifyAway(str(ours)) from error
+                raise PermifyUnavailable(str(ours)) from error
             raise UnusableFile(str(ours)) from error
 
 

@@ -206,10 +206,10 @@ class Mirror:
             return min(sum(log.progress.written + log.progress.rejected for log in logs) / max(total, 1), 1.0)
 
         done = "would be written" if self._options.is_dry_run else "written"
-        with self._progress(lambda: sum(log.progress.written for log in logs), done=done, share=share) as tell:
+        with self._progress(lambda: sum(log.progress.written for log in logs), done=done, share=share) as on_progress:
             for mirror in mirrors:
                 self._node.tenant = mirror.tenant
-                mirror.copy(snapshot, tell)
+                mirror.copy(snapshot, on_progress)
 
     def _selected(self, there: Collection[str]) -> Sequence[str]:
         """Return the tenants to import, sorted, or raise UnusableFile if the chosen one is not among them."""
@@ -306,10 +306,10 @@ class TenantMirror:
         log = _ChangeLog(self.log)
         source = PermifyRows.written(snapshot, self.tenant, since)
         writer = BatchWriter(self._node, self._rules.version_for)
-        import_rows(source, self._rules, writer, log, calls=self._options.calls, tell=lambda: None)
+        import_rows(source, self._rules, writer, log, calls=self._options.calls, on_progress=lambda: None)
         self.written += log.progress.written
 
-    def copy(self, snapshot: PermifySnapshot, tell: Callable[[], None]) -> None:
+    def copy(self, snapshot: PermifySnapshot, on_progress: Callable[[], None]) -> None:
         """Copy the rows that are not yet copied."""
         if self._rules is None:
             return
@@ -321,7 +321,7 @@ class TenantMirror:
         if self._former:
             writer = _LateWriter(writer, self._former)
         source = PermifyRows.live(snapshot, self.tenant)
-        import_rows(source, self._rules, writer, self.log, calls=self._options.calls, tell=tell)
+        import_rows(source, self._rules, writer, self.log, calls=self._options.calls, on_progress=on_progress)
         self._former = None
         self.log.progress.position = COPIED
         self.log.save()

@@ -65,7 +65,7 @@ def test_the_estimated_size_is_close_to_the_allocated_memory(shape):
 async def test_the_garbage_collector_does_not_scan_the_index(shape, monkeypatch):
     monkeypatch.setattr("ringward.node.memory._YOUNG_OBJECTS", 1_000)
     monkeypatch.setattr("ringward.node.memory._MIN_GROWTH", ROWS // 10)
-    monkeypatch.setattr("ringward.node.memory._LOOK_EVERY_S", 0)
+    monkeypatch.setattr("ringward.node.memory._POLL_INTERVAL_S", 0)
     versions = shape()
     async with ShortCollections() as collections:
         before = gc.get_freeze_count()

@@ -68,7 +68,7 @@ class Replica:
         self._store = store
         self.view: Snapshot | None = None
 
-    async def look(self) -> None:
+    async def refresh(self) -> None:
         self.view = Snapshot.at_commit(len(self._store.acknowledged_at) - 1)
 
 
@@ -385,7 +385,7 @@ async def play_steps(store: Store, steps: list[Step]) -> None:
             if kind == "write":
                 store.write()
             elif kind == "look":
-                await replica.look()
+                await replica.refresh()
             elif kind == "restart":
                 store.timeline += "'"
             elif kind in ("lost", "hangs", "back"):

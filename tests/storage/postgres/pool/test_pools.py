@@ -423,7 +423,7 @@ async def test_uses_waits_and_refusals_are_counted(pool: Pool) -> None:
             await pool.fetch("SELECT 1")
         during = pool.counts
         let_go.set()
-    assert (during.used, during.idle, during.most, during.waiting) == (5, 0, 5, 3)
+    assert (during.used, during.idle, during.max_connections, during.waiting) == (5, 0, 5, 3)
     assert (during.uses, during.waits, during.refused, during.opened) == (5, 3, 1, 5)
     after = pool.counts
     assert (after.used, after.idle, after.waiting, after.uses, after.opened) == (0, 5, 0, 8, 5)
