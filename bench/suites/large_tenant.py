@@ -140,6 +140,7 @@ class _LargeSuite:
         return others[parts[0]]()
 
     async def _whole(self, parts: Sequence[str]) -> _Figures:
+        """Measure the load, and the other selected parts, on one node that holds the whole tenant."""
         system, *others = self.systems
         runs = self.options.runs
         baseline: Mapping[str, float] = {}
@@ -163,6 +164,7 @@ class _LargeSuite:
                 yield system, await node.after_delete(runs)
 
     async def _partial(self) -> _Figures:
+        """Compare a node that holds only a part of the tenant with one that holds all of it."""
         system = self.systems[0]
         async with (
             self._loaded(system, _ample(self.database.data)) as whole,
@@ -174,6 +176,7 @@ class _LargeSuite:
                 yield system, _of_part("partial", figures)
 
     async def _against_baseline(self, part: str) -> _Figures:
+        """Compare this build with the baseline, both with the budget of the part."""
         system = self.systems[0]
         budget = self._budget(_BASELINE_PARTS[part])
         async with self._loaded(self.systems[-1], budget) as baseline, self._loaded(system, budget) as node:
@@ -182,6 +185,7 @@ class _LargeSuite:
                 yield system, _of_part(part, figures)
 
     async def _limited(self) -> _Figures:
+        """Measure checks and peak memory with the default budgets of a node of 4 GiB."""
         system = self.systems[0]
         budgets = [f"--{key.replace('.', '-').replace('_', '-')}={size}B" for key, size in BUDGETS_OF_4_GIB.items()]
         async with self._loaded(system, budgets) as node, self._smallest() as reference:
@@ -205,6 +209,7 @@ class _LargeSuite:
             yield system, await node.beside_import(rows, file=file, rate_per_s=rate_per_s)
 
     def _budget(self, bytes_each: int, *, added: int = 0) -> Sequence[str]:
+        """Return the option for an index of ``bytes_each`` for each relationship, counting ``added`` new ones too."""
         return _index_size(bytes_each * (self.database.data.relationships + added))
 
     def _start(self, system: RingwardSystem, options: Sequence[str]) -> AbstractAsyncContextManager[MeasuredNode]:

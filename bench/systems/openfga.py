@@ -170,7 +170,7 @@ def openfga_model(schema: str) -> dict[str, Any]:
     """Translate a schema to an OpenFGA model, in which both relations and permissions are relations.
 
     Raises:
-        ValueError: A permission uses attributes.
+        ValueError: A permission uses attributes or rules.
     """
     entities = compile_schema(schema).entities.values()
     return {"schema_version": "1.1", "type_definitions": [_type(entity) for entity in entities]}

@@ -63,8 +63,8 @@ class RunningCluster:
     def _create_tenant(self) -> None:
         refusal = f"tenant {self.tenant!r} exists and is left as it is; name a new one, or leave out --tenant"
         try:
-            # Creating is not enough of a test: a tenant can hold data without having been created, and the run would
-            # delete it.
+            # A tenant can hold data without having been created. Creating it would then succeed, and the run would
+            # delete that data at its end.
             if self._has_content():
                 raise NotStarted(refusal)
             request = pb.TenantCreateRequest(id=self.tenant, name="ringward bench")

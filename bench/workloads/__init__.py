@@ -1,7 +1,7 @@
 """Generates the datasets of the benchmark, and the operations that are sent to them.
 
 All randomness is seeded, so every system gets the same data and the same sequence of operations. Workloads that share
-a dataset draw their new questions from different *parts* of it, so that none finds another's answers in a cache.
+a dataset usually draw their new questions from different *parts* of it, so that none finds another's answers cached.
 Start at workload.py, which defines a workload, then catalogue.py, which lists and selects them.
 
     the drive       drive.py generates a document store; drive_operations.py and sessions.py send requests to it

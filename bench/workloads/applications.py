@@ -256,7 +256,7 @@ class ProjectsApplication(Application):
 
 
 class RolesApplication(Application):
-    """Many small tenants, each an organization with three roles that half of its users have one of."""
+    """Many small tenants, each an organization with three roles; half of the users have a role."""
 
     name = "roles"
     schema = ROLES_SCHEMA

@@ -87,8 +87,8 @@ def all_workloads(options: BenchOptions) -> Iterator[Workload]:
         yield from _company_workloads()
         yield from _paging_workloads()
         return
-    # The order matters. The runner loads a dataset once for consecutive workloads, and those that write to it come
-    # after those that only read.
+    # The order matters: the runner loads a dataset once for consecutive workloads. So those that write to a dataset
+    # come after the others on it.
     for size in options.tuples:
         yield from _drive_workloads(size)
     for size in options.tuples:
