@@ -74,8 +74,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--tuples", type=int, default=TUPLES, help=f"to load (default {TUPLES})")
     parser.add_argument("--checks", type=int, default=CHECKS, help=f"to cache (default {CHECKS})")
-    given = parser.parse_args()
-    found = asyncio.run(bytes_per_answer(given.tuples, given.checks))
+    arguments = parser.parse_args()
+    found = asyncio.run(bytes_per_answer(arguments.tuples, arguments.checks))
     print(f"{machine()}\n\na cached answer takes {found:.0f} bytes")
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path, PurePath
 
-from ringward.local.processes import family
+from ringward.local.processes import process_tree
 
 _PERIOD_US = 100_000  # the default of Kubernetes
 _PREFIX = "ringward-bench-"
@@ -90,7 +90,7 @@ def _limit(group: Path, pid: int, *, quota_us: int, undo: ExitStack) -> None:
 
 def _move_back(pid: int, own: Path) -> None:
     # The process may have started children in its group, and a group can be removed only when it is empty.
-    for each in family(pid):
+    for each in process_tree(pid):
         with suppress(ProcessLookupError):
             (own / "cgroup.procs").write_text(str(each))
 

@@ -27,7 +27,7 @@ from ringward.bench.workloads.workload import OperationSource
 
 _CONNECTIONS = 4  # to each server, from all processes together
 _WARM_UP_CALLERS = 32
-_ENCODED = 1_024  # the size of the cache of encoded requests, so that a repeated one is encoded once
+_ENCODE_CACHE_SIZE = 1_024  # the size of the cache of encoded requests, so that a repeated one is encoded once
 # A closed loop prepares this many times the requests that the rate of its warm-up predicts. That rate may be too low,
 # since the warm-up may have had to encode its requests while sending.
 _SPARE_RATIO = 2.0
@@ -160,7 +160,7 @@ class _Worker:
                 group.create_task(send_some())
 
     def _encode(self, operations: Iterator[Operation]) -> Iterator[Call]:
-        encode = lru_cache(_ENCODED)(self._task.endpoint.request)
+        encode = lru_cache(_ENCODE_CACHE_SIZE)(self._task.endpoint.request)
         return ((operation, encode(operation)) for operation in operations)
 
 

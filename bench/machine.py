@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from ringward.bench.results import ProcessUse
-from ringward.local.processes import cpu_s, family, peak_bytes
+from ringward.local.processes import cpu_s, peak_bytes, process_tree
 from ringward.version import installed_version
 
 _ROOT = Path(__file__).resolve().parents[1]
@@ -47,11 +47,11 @@ class CpuMeter:
 
     def __init__(self, processes: Mapping[str, int]) -> None:
         self._processes = processes
-        self._before_s = {name: cpu_s(family(pid)) for name, pid in processes.items()}
+        self._before_s = {name: cpu_s(process_tree(pid)) for name, pid in processes.items()}
 
     def read(self) -> Sequence[ProcessUse]:
         """Return each process's CPU time since the meter's creation and its peak memory; 0 if it has ended."""
         return [
-            ProcessUse(name, max(0.0, cpu_s(family(pid)) - self._before_s[name]), peak_bytes(family(pid)))
+            ProcessUse(name, max(0.0, cpu_s(process_tree(pid)) - self._before_s[name]), peak_bytes(process_tree(pid)))
             for name, pid in self._processes.items()
         ]

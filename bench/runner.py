@@ -107,8 +107,10 @@ class Runner:
                 async with self._stack as stack:
                     distant = await self._start_distant_database() if self._options.writes else None
                     for system in systems:
-                        self._say(f"starting {_text(system)}")
-                        started = system.start(self._new_folder(_text(system)), lambda: distant or start_postgres())
+                        self._show_status(f"starting {_system_label(system)}")
+                        started = system.start(
+                            self._new_folder(_system_label(system)), lambda: distant or start_postgres()
+                        )
                         self._add_system(system, await stack.enter_async_context(started))
                     rows = sum(len(self._systems_for(each)) for each in workloads if not each.measures_loading)
                     self._progress.set_total(self._options.runs * rows)
@@ -144,7 +146,7 @@ class Runner:
 
     async def _measure_group(self, workloads: Sequence[Workload]) -> None:
         """Load the dataset that the workloads share, and measure them."""
-        self._say(f"loading the data for {workloads[0]}")
+        self._show_status(f"loading the data for {workloads[0]}")
         async with asyncio.TaskGroup() as group:
             loads = {each: group.create_task(self._load(each, workloads[0])) for each in self._systems_for(*workloads)}
         # Consecutive alternating workloads of the same name form a series. Any other workload is a series of one.
@@ -169,15 +171,15 @@ class Runner:
             if not workload.measures_loading:
                 await warm_up_tenants(running, endpoint, workload)
         except (*_FAILURES, ValueError) as error:
-            self._problems.append(f"{_text(system)} could not be loaded for {workload.name}: {error}")
+            self._problems.append(f"{_system_label(system)} could not be loaded for {workload.name}: {error}")
             return None
         return endpoint
 
     async def _measure_loading(self, workload: Workload, endpoints: _Endpoints) -> None:
         for system, endpoint in endpoints.items():
-            self._say(f"{workload} on {_text(system)}")
+            self._show_status(f"{workload} on {_system_label(system)}")
             for figure, value in (await measure_loading(self._running[system], endpoint, workload)).items():
-                name = f"{_text(system)}: {workload}: {figure}"
+                name = f"{_system_label(system)}: {workload}: {figure}"
                 self._results.measures[name] = value
                 self._progress.print(f"{name} {value:.1f}")
 
@@ -197,7 +199,7 @@ class Runner:
             await self._measure([each for each in series if await self._answers_agree(each, endpoints)], endpoints)
 
     async def _answers_agree(self, workload: Workload, endpoints: _Endpoints) -> bool:
-        self._say(f"{workload}: comparing answers")
+        self._show_status(f"{workload}: comparing answers")
         styled = {system: styled_endpoint(endpoint, workload) for system, endpoint in endpoints.items()}
         differences = await compare_answers(styled, workload)
         self._problems += [f"{workload}: {difference}" for difference in differences[:_MAX_DIFFERENCES]]
@@ -219,8 +221,8 @@ class Runner:
             for lane in filter(generators.__contains__, order):
                 system = lane[0]
                 workload = lanes[lane]
-                where = f"{workload} on {_text(system)}"
-                self._say(f"{where}, {turn + 1} of {self._options.runs}")
+                where = f"{workload} on {_system_label(system)}"
+                self._show_status(f"{where}, {turn + 1} of {self._options.runs}")
                 try:
                     async with _load_beside(workload, endpoints[system]):
                         sample = await self._sample(system, generators[lane], workload=workload, turn=turn)
@@ -237,10 +239,14 @@ class Runner:
     async def _generator(self, lane: _Lane, workload: Workload, endpoint: BenchEndpoint) -> _Generator:
         endpoint = styled_endpoint(endpoint, workload)
         if workload.uses_h2load:
-            return H2load(endpoint, next(workload.source.warm_up()), self._new_folder(f"{workload} {_text(lane[0])}"))
+            return H2load(
+                endpoint, next(workload.source.warm_up()), self._new_folder(f"{workload} {_system_label(lane[0])}")
+            )
         running = self._running[lane[0]]
         if workload.is_import:
-            return ImportLoad(workload, running=running, folder=self._new_folder(f"{workload} {_text(lane[0])}"))
+            return ImportLoad(
+                workload, running=running, folder=self._new_folder(f"{workload} {_system_label(lane[0])}")
+            )
         if lane in self._generators:
             self._generators[lane].assign(workload.source, endpoint)
         else:
@@ -333,7 +339,7 @@ class Runner:
         if len(row.samples) == self._options.runs:
             self._progress.print(row_text(row))
 
-    def _say(self, text: str) -> None:
+    def _show_status(self, text: str) -> None:
         self._progress.describe(text)
 
     def _new_folder(self, name: str) -> Path:
@@ -396,7 +402,7 @@ def _nodes(system: BenchSystem) -> int:
 async def compare_answers(endpoints: _Endpoints, workload: Workload) -> Sequence[str]:
     """Send the workload's sample to all systems, and describe each failed, differing or unexpected answer."""
     operations = list(workload.source.sample())
-    answers = {_text(system): await _answers(endpoint, operations) for system, endpoint in endpoints.items()}
+    answers = {_system_label(system): await _answers(endpoint, operations) for system, endpoint in endpoints.items()}
     differences = []
     for number, operation in enumerate(operations):
         given = {name: each[number] for name, each in answers.items()}
@@ -433,6 +439,6 @@ def _short(answer: Answer | Exception) -> str:
     return f"{len(answer)} ids" if isinstance(answer, frozenset) else str(answer)
 
 
-def _text(system: BenchSystem) -> str:
+def _system_label(system: BenchSystem) -> str:
     """Return a system's name with its size, such as ``ringward-cluster nodes=3``."""
     return " ".join((system.name, *(f"{name}={value}" for name, value in system.parameters.items())))

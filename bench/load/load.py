@@ -47,7 +47,7 @@ CHECKED_ANSWERS = 500
 """The number of answers, chosen at random, that are checked after the load: decoding them would take time from it."""
 
 _MAX_OPEN = 2_000
-_COUNTED_S = 600.0  # the time limit for a fixed number of requests
+_COUNTED_LOAD_TIMEOUT_S = 600.0  # the time limit for a fixed number of requests
 _LEAD_S = 0.02  # from setting up an open loop to its first request
 
 Arrivals = Literal["poisson", "constant"]
@@ -116,7 +116,7 @@ class Schedule:
     def starts_s(self) -> Iterator[float]:
         """Yield the intended start times of an open loop, counted from 0."""
         assert self.rate_per_s is not None
-        chance = random.Random(self.seed)
+        rng = random.Random(self.seed)
         began_s = 0.0
         for duration_s, rate_per_s in filter(None, (self.before, Phase(self.duration_s, self.rate_per_s), self.after)):
             at_s = 0.0
@@ -124,7 +124,7 @@ class Schedule:
             while at_s < duration_s:
                 yield began_s + at_s
                 is_constant = self.arrivals == "constant"
-                at_s = next(numbers) / rate_per_s if is_constant else at_s + chance.expovariate(rate_per_s)
+                at_s = next(numbers) / rate_per_s if is_constant else at_s + rng.expovariate(rate_per_s)
             began_s += duration_s
 
 
@@ -195,10 +195,12 @@ async def generate_load(
     recorder = _Recorder(connection, schedule.deadline_s)
     if schedule.max_requests is not None:
         calls = islice(calls, len(range(process, schedule.max_requests, processes)))
-    duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_S
+    duration_s = schedule.duration_s if schedule.requests is None else _COUNTED_LOAD_TIMEOUT_S
     # A timeout is a result, not a failure: it cancels the open requests, which then count as UNANSWERED.
     with suppress(TimeoutError), _no_garbage_collection():
-        async with asyncio.timeout(duration_s + answer_timeout_s + (_COUNTED_S if schedule.min_requests else 0)):
+        async with asyncio.timeout(
+            duration_s + answer_timeout_s + (_COUNTED_LOAD_TIMEOUT_S if schedule.min_requests else 0)
+        ):
             if schedule.rate_per_s is not None:
                 max_open = math.inf if schedule.deadline_s else -(-schedule.max_open // processes)
                 await _open_loop(recorder, calls, islice(schedule.starts_s(), process, None, processes), max_open)
@@ -223,7 +225,7 @@ class _Recorder:
         self._connection = connection
         self._deadline_s = deadline_s
         self._answered = 0
-        self._chance = random.Random(1)
+        self._rng = random.Random(1)
         self._to_check: list[tuple[Operation, Reply]] = []
 
     async def send(self, call: Call, intended_s: float) -> None:
@@ -243,7 +245,7 @@ class _Recorder:
         else:
             if is_measured:
                 result.latencies_s.append(time.monotonic() - intended_s)
-                self._keep(operation, reply)
+                self._sample_answer(operation, reply)
         result.ended_s = time.monotonic()
 
     def check_answers(self, endpoint: BenchEndpoint) -> None:
@@ -276,12 +278,12 @@ class _Recorder:
             raise RequestFailed(error, "no answer within the deadline")
         return reply
 
-    def _keep(self, operation: Operation, reply: Reply) -> None:
+    def _sample_answer(self, operation: Operation, reply: Reply) -> None:
         """Sample answers for verification, each with the same probability (reservoir sampling)."""
         self._answered += 1
         if len(self._to_check) < CHECKED_ANSWERS:
             self._to_check.append((operation, reply))
-        elif (place := self._chance.randrange(self._answered)) < CHECKED_ANSWERS:
+        elif (place := self._rng.randrange(self._answered)) < CHECKED_ANSWERS:
             self._to_check[place] = (operation, reply)
 
 

@@ -103,8 +103,8 @@ def _overload(rows: Sequence[ResultRow], machine: str) -> Drawing:
     """Draw answers and latency against the offered load; a baseline has its system's colour and a dashed line."""
     drawing = Drawing(figsize=(10, 4.2), layout="constrained")
     answered, latency = drawing.subplots(1, 2, sharex=True)
-    most = max(1.0, *(float(row.parameters["offered"]) for row in rows))
-    answered.plot((0, 1, most), (0, 1, 1), color="#999999", linestyle=":", label="ideal")
+    max_offered = max(1.0, *(float(row.parameters["offered"]) for row in rows))
+    answered.plot((0, 1, max_offered), (0, 1, 1), color="#999999", linestyle=":", label="ideal")
     systems = list(dict.fromkeys(map(system_text, rows)))
     kinds = dict.fromkeys(system.replace("-baseline", "") for system in systems)
     styles = dict(zip(kinds, zip(cycle(_COLOURS), cycle(_MARKERS)), strict=False))
@@ -117,7 +117,7 @@ def _overload(rows: Sequence[ResultRow], machine: str) -> Drawing:
             x, y = _points((row for row in rows if system_text(row) == system), "offered", name)
             axes.plot(x, y, "--" if "-baseline" in system else "-", color=colour, marker=marker, label=system)
         axes.set_title(title, fontsize=10, loc="left")
-        axes.set(xlabel="offered load, relative to the capacity", xlim=(0, most * 1.05), ylim=(0, None))
+        axes.set(xlabel="offered load, relative to the capacity", xlim=(0, max_offered * 1.05), ylim=(0, None))
         axes.grid(linewidth=0.3)
     drawing.legend(
         handles=answered.lines, loc="outside upper center", ncols=4, frameon=False, fontsize=8, handlelength=4

@@ -250,13 +250,13 @@ def _results(run: BenchRun, target: PerformanceTarget) -> Iterator[TargetResult]
         subject = f"{load_text(target.workload, target.parameters, target.rate_per_s)} on {target.system}"
         names = [*target.at_most, *target.at_least, *(relative.figure for relative in target.against)]
         # A target without a row fails, unless it is optional and its system or size was left out of the run.
-        note = _absence(run, target) if target.is_optional else ""
+        note = _absence_note(run, target) if target.is_optional else ""
         outcome = Outcome.NOT_COMPARED if note else Outcome.NOT_MEASURED
         for name in names:
             yield TargetResult(outcome, subject, FIGURES[name].title, "a value within its limit", note=note)
 
 
-def _absence(run: BenchRun, target: PerformanceTarget) -> str:
+def _absence_note(run: BenchRun, target: PerformanceTarget) -> str:
     """Return a note if the target's system or size was not chosen for the run, or else an empty string."""
     if not _has_system(run, target.system):
         return f"{target.system} was not in the run"
@@ -276,11 +276,13 @@ def _absolute(
         value = (max if is_maximum else min)(figures_of(row)[name])
         wanted = f"{wanted} in every sample"
     outcome = _outcome(value <= limit if is_maximum else value >= limit)
-    note = _failures(row)
+    note = _failure_note(row)
     # Latency includes the load generator's own delay, so say when that may have caused the miss.
     if outcome is Outcome.MISSED and name.endswith("_ms") and lateness_ms(row) > limit / 2:
         note = note or f"the load generator itself was {lateness_ms(row):.1f} ms late"
-    return _result(row, name, wanted, Outcome.MISSED if _failures(row) else outcome, FIGURES[name].text(value), note)
+    return _result(
+        row, name, wanted, Outcome.MISSED if _failure_note(row) else outcome, FIGURES[name].text(value), note
+    )
 
 
 def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterator[TargetResult]:
@@ -306,7 +308,7 @@ def _relative(run: BenchRun, row: ResultRow, relative: RelativeLimit) -> Iterato
     reference = medians_of(other)[name]
     text = FIGURES[name].text
     # Failed requests on either side make the ratio meaningless, which counts as a miss.
-    note = _failures(row) or _failures(other)
+    note = _failure_note(row) or _failure_note(other)
     is_met = value <= factor * reference if is_maximum else value >= factor * reference
     outcome = Outcome.MISSED if note else _outcome(is_met)
     yield _result(
@@ -332,7 +334,7 @@ def _result(
     return TargetResult(outcome, subject, FIGURES[name].title, limit, measured, note)
 
 
-def _failures(row: ResultRow) -> str:
+def _failure_note(row: ResultRow) -> str:
     """Return a note if too many requests of the row failed, or else an empty string."""
     ratio = failure_ratio(row)
     return f"{ratio:.2%} of the requests to {row.system} failed or were dropped" if ratio > MAX_FAILURES else ""

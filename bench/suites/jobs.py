@@ -87,7 +87,7 @@ class Jobs:
     @asynccontextmanager
     async def importing_elsewhere(self) -> AsyncIterator[Work]:
         """Import through an additional node that gets no checks."""
-        async with self._further_node() as other, self.importing(address=other.addresses[0]) as work:
+        async with self._extra_node() as other, self.importing(address=other.addresses[0]) as work:
             yield work
 
     @asynccontextmanager
@@ -178,7 +178,7 @@ class Jobs:
 
         async with self.deleting() as delete:
             await delete()
-        async with self._further_node(*_COLLECTING) as other:
+        async with self._extra_node(*_COLLECTING) as other:
             yield work
 
     @asynccontextmanager
@@ -215,7 +215,7 @@ class Jobs:
         return self._database.data.size / _USUAL_SIZE
 
     @asynccontextmanager
-    async def _further_node(self, *options: str) -> AsyncIterator[RunningSystem]:
+    async def _extra_node(self, *options: str) -> AsyncIterator[RunningSystem]:
         system = replace(self._system, cluster_size=0, options=(*self._system.options, *options))
         async with system.start_on(self._database.server, self._folder) as running:
             give_lowest_priority(running.processes["server"])

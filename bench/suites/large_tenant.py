@@ -105,15 +105,15 @@ class LargeTenantRunner:
 def _choose_parts(sizes: Sequence[int], patterns: Sequence[str], *, has_baseline: bool) -> Mapping[int, Sequence[str]]:
     """Return the parts that match a pattern, by size; raise ValueError for a pattern that matches none."""
 
-    def fits(size: int, part: str, pattern: str) -> bool:
+    def matches(size: int, part: str, pattern: str) -> bool:
         absent = ("memory-limit",) if size <= _MEDIUM_SIZE else ("delete", "import")
         exists = part not in absent and (has_baseline or part not in _BASELINE_PARTS)
         return exists and (fnmatchcase(part, pattern) or fnmatchcase(f"{part} tuples={size}", pattern))
 
     for pattern in patterns:
-        if not any(fits(size, part, pattern) for size in sizes for part in _PARTS):
+        if not any(matches(size, part, pattern) for size in sizes for part in _PARTS):
             raise ValueError(f"no workload fits {pattern!r}; ringward bench --large --list shows them")
-    chosen = {size: [part for part in _PARTS if any(fits(size, part, each) for each in patterns)] for size in sizes}
+    chosen = {size: [part for part in _PARTS if any(matches(size, part, each) for each in patterns)] for size in sizes}
     return {size: parts for size, parts in chosen.items() if parts}
 
 
@@ -146,7 +146,7 @@ class _LargeSuite:
         baseline: Mapping[str, float] = {}
         if "load" in parts and self.database.data.size <= _MEDIUM_SIZE:
             for other in others:
-                async with self._start(other, _ample(self.database.data)) as node:
+                async with self._start(other, _ample_budget(self.database.data)) as node:
                     baseline = await node.load()
                     yield other, baseline
                     await node.require_complete()
@@ -167,7 +167,7 @@ class _LargeSuite:
         """Compare a node that holds only a part of the tenant with one that holds all of it."""
         system = self.systems[0]
         async with (
-            self._loaded(system, _ample(self.database.data)) as whole,
+            self._loaded(system, _ample_budget(self.database.data)) as whole,
             self._loaded(system, self._budget(_PARTIAL_BYTES)) as node,
         ):
             await whole.require_complete()
@@ -227,14 +227,14 @@ class _LargeSuite:
         data = LargeData(min(self.options.tuples))
         async with (
             large_database(self.database.server.folder.parent, data) as database,
-            MeasuredNode.start(self.systems[0], database, options=_ample(data), folder=self.folder) as node,
+            MeasuredNode.start(self.systems[0], database, options=_ample_budget(data), folder=self.folder) as node,
         ):
             await node.load()
             await node.require_complete()
             yield node
 
 
-def _ample(data: LargeData) -> Sequence[str]:
+def _ample_budget(data: LargeData) -> Sequence[str]:
     """Return the option for an index budget in which any build holds the whole tenant, even a small tenant."""
     return _index_size(300 * (data.size + 1_000_000))
 

@@ -29,7 +29,7 @@ from ringward.bench.systems.system import (
 )
 from ringward.local.ports import free_ports
 from ringward.local.postgres_server import PostgresServer
-from ringward.local.processes import family, resident_bytes
+from ringward.local.processes import process_tree, resident_bytes
 from ringward.version import installed_version
 
 _CLUSTER_KEY = "the key of a benchmark"
@@ -104,7 +104,7 @@ class RingwardSystem:
         """Run the nodes over a store, and add their ids to ``processes``."""
         features = await self._features(folder)
         # Loading ten million tuples outlasts the default age of a connection, and the loader does not reconnect.
-        ageless = [f"{_MAX_AGE}=0s"] if _MAX_AGE in (folder / "help.log").read_text(encoding="utf-8") else []
+        no_max_age = [f"{_MAX_AGE}=0s"] if _MAX_AGE in (folder / "help.log").read_text(encoding="utf-8") else []
         count = self.cluster_size or 1
         ports = free_ports(4 * count)
         grpc, rest, metrics, peers = ([f"127.0.0.1:{port}" for port in ports[kind::4]] for kind in range(4))
@@ -119,7 +119,7 @@ class RingwardSystem:
                     *(store, f"--http-port={rest_port}", f"--metrics-port={metrics_port}"),
                     *self._peer_options(peers, number),
                     *((_AMPLE_INDEX,) if "index" in features else ()),
-                    *ageless,
+                    *no_max_age,
                     *self.options,
                     *(() if index_bytes is None else (f"{_INDEX_SIZE}={math.ceil(index_bytes / 1024)}KiB",)),
                     *(() if cached_answers is None else (f"{_CACHED_ANSWERS}={cached_answers}",)),
@@ -141,7 +141,7 @@ class RingwardSystem:
             await restart(None)
             if not self.cluster_size:
                 measures["start to ready, s"] = time.monotonic() - began_s
-                measures["memory when idle, MB"] = resident_bytes(family(processes["server"])) / 1e6
+                measures["memory when idle, MB"] = resident_bytes(process_tree(processes["server"])) / 1e6
             yield RunningSystem(
                 installed_version(),
                 self._note(),

@@ -38,7 +38,7 @@ from ringward.bench.operations import (
 from ringward.bench.priorities import usual_priority
 from ringward.bench.results import CheckCounts, Parameter
 from ringward.config.sources import TARGET_VARIABLES
-from ringward.local.ports import free_port, port_open
+from ringward.local.ports import free_port, wait_for_port
 from ringward.local.postgres_server import PostgresServer, postgres_server
 
 _CALLERS = 4
@@ -251,7 +251,7 @@ async def run_server(
     try:
         # Watch for its exit too, so that a program that crashes is reported at once instead of after the timeout.
         ended = asyncio.create_task(process.wait())
-        listening = asyncio.create_task(port_open(port, within_s=_START_S))
+        listening = asyncio.create_task(wait_for_port(port, within_s=_START_S))
         await asyncio.wait((ended, listening), return_when=asyncio.FIRST_COMPLETED)
         if ended.done() or listening.exception():
             listening.cancel()

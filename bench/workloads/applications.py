@@ -228,12 +228,12 @@ class ProjectsApplication(Application):
 
     def facts(self, tenant: int) -> Iterator[Fact]:
         """Generate teams, projects and tickets."""
-        chance = random.Random(tenant)
+        rng = random.Random(tenant)
         users = self.users
         teams = self.groups
         projects = max(3, self.size // 60)
         for team in range(teams):
-            for user in chance.sample(range(users), min(users // 4, chance.randrange(10, 20))):
+            for user in rng.sample(range(users), min(users // 4, rng.randrange(10, 20))):
                 yield RelationTuple("team", f"g{team}", "member", "user", f"u{user}")
             # Each run of 15 teams is a binary tree in heap order, whose root has place 0.
             if place := team % 15:
@@ -241,17 +241,17 @@ class ProjectsApplication(Application):
                 yield RelationTuple("team", f"g{parent}", "member", "team", f"g{team}", "member")
         for project in range(projects):
             for relation in ("lead", "banned"):
-                yield RelationTuple("project", f"p{project}", relation, "user", f"u{chance.randrange(users)}")
-            for relation in ("contributor", "guest", "banned")[: 3 if chance.random() < 0.2 else 2]:
-                yield RelationTuple("project", f"p{project}", relation, "team", f"g{chance.randrange(teams)}", "member")
+                yield RelationTuple("project", f"p{project}", relation, "user", f"u{rng.randrange(users)}")
+            for relation in ("contributor", "guest", "banned")[: 3 if rng.random() < 0.2 else 2]:
+                yield RelationTuple("project", f"p{project}", relation, "team", f"g{rng.randrange(teams)}", "member")
         for number in range(self.resources):
             ticket = self.resource(number)
-            yield RelationTuple(*ticket, "project", "project", f"p{chance.randrange(projects)}")
-            for relation in ("owner", "viewer")[: 2 if chance.random() < 0.3 else 1]:
-                yield RelationTuple(*ticket, relation, "user", f"u{chance.randrange(users)}")
-            yield Attribute(*ticket, "secrecy", AttributeValue(AttributeKind.INTEGER, chance.randrange(5)))
-            yield Attribute(*ticket, "budget", AttributeValue(AttributeKind.DOUBLE, chance.randrange(1, 20) * 100.0))
-            if chance.random() < 0.2:
+            yield RelationTuple(*ticket, "project", "project", f"p{rng.randrange(projects)}")
+            for relation in ("owner", "viewer")[: 2 if rng.random() < 0.3 else 1]:
+                yield RelationTuple(*ticket, relation, "user", f"u{rng.randrange(users)}")
+            yield Attribute(*ticket, "secrecy", AttributeValue(AttributeKind.INTEGER, rng.randrange(5)))
+            yield Attribute(*ticket, "budget", AttributeValue(AttributeKind.DOUBLE, rng.randrange(1, 20) * 100.0))
+            if rng.random() < 0.2:
                 yield Attribute(*ticket, "locked", AttributeValue(AttributeKind.BOOLEAN, True))
 
 
@@ -274,13 +274,13 @@ class RolesApplication(Application):
 
     def facts(self, tenant: int) -> Iterator[Fact]:
         """Generate roles, the organization and its records."""
-        chance = random.Random(tenant)
-        members = iter(chance.sample(range(self.users), self.users))
+        rng = random.Random(tenant)
+        members = iter(rng.sample(range(self.users), self.users))
         for role, (relation, count) in enumerate((("admin", 3), ("writer", 12), ("reader", 20))):
             for user in islice(members, count):
                 yield RelationTuple("role", f"g{role}", "member", "user", f"u{user}")
             yield RelationTuple("organization", "main", relation, "role", f"g{role}", "member")
         for number in range(self.resources):
             yield RelationTuple(*self.resource(number), "organization", "organization", "main")
-            if chance.random() < 0.1:
-                yield RelationTuple(*self.resource(number), "viewer", "user", f"u{chance.randrange(self.users)}")
+            if rng.random() < 0.1:
+                yield RelationTuple(*self.resource(number), "viewer", "user", f"u{rng.randrange(self.users)}")

@@ -62,11 +62,11 @@ def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
     """
     workloads = list(_with_peaks(options))
     for pattern in options.workloads:
-        if not any(_fits(workload, pattern) for workload, _ in workloads):
+        if not any(_matches(workload, pattern) for workload, _ in workloads):
             raise ValueError(f"no workload fits {pattern!r}; ringward bench --list shows them")
     chosen: dict[str, Workload] = {}
     for workload, origin in workloads:
-        if any(_fits(workload, pattern) or _fits(origin, pattern) for pattern in options.workloads or ("*",)):
+        if any(_matches(workload, pattern) or _matches(origin, pattern) for pattern in options.workloads or ("*",)):
             # Both ``cached`` workloads of a dataset bring the same peak, which is kept once.
             chosen.setdefault(str(workload), workload)
     return list(chosen.values())
@@ -283,6 +283,6 @@ def _expiring_workloads(size: int) -> Iterator[Workload]:
             yield Workload("beside-grants", parameters, data, source, has_times=True)
 
 
-def _fits(workload: Workload, pattern: str) -> bool:
+def _matches(workload: Workload, pattern: str) -> bool:
     """Return whether the pattern matches the workload's name, alone or with all its sizes."""
     return fnmatchcase(workload.name, pattern) or fnmatchcase(str(workload), pattern)

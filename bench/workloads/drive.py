@@ -82,8 +82,8 @@ class DriveData:
 
     def tuples(self) -> Iterator[RelationTuple]:
         """Generate the tuples, without duplicates: first all groups, then folders, then documents."""
-        chance = random.Random(self.seed)
-        for entity_rows in self._entities(chance):
+        rng = random.Random(self.seed)
+        for entity_rows in self._entities(rng):
             yield from dict.fromkeys(entity_rows)  # a group may get the same member twice
 
     def questions(self, part: int = 0, parts: int = 1) -> Iterator[Question]:
@@ -95,21 +95,21 @@ class DriveData:
         Args:
             part: Ask only about every ``parts``-th document, starting at this one, so that parts share no question.
         """
-        chance = random.Random(self.seed + 1 + part)
+        rng = random.Random(self.seed + 1 + part)
         documents = range(part, self.documents, parts)
         owners, parents = _owners_and_parents(self)
         asked: set[tuple[str, str]] = set()
         while len(asked) < len(documents) * self.users // 2:
-            document = f"d{chance.choice(documents)}"
+            document = f"d{rng.choice(documents)}"
             owned_by = [owners[document]]
             place = parents.get(document)
             while place is not None:
                 owned_by.append(owners[place])
                 place = parents.get(place)
-            user = chance.choice(owned_by) if chance.random() < 0.5 else self._user(chance)
+            user = rng.choice(owned_by) if rng.random() < 0.5 else self._user(rng)
             if (document, user) not in asked:
                 asked.add((document, user))
-                yield Question(EntityRef("document", document), chance.choice(PERMISSIONS), SubjectRef("user", user))
+                yield Question(EntityRef("document", document), rng.choice(PERMISSIONS), SubjectRef("user", user))
 
     def is_allowed(self, question: Question) -> bool:
         """Return the answer to one of ``questions``, computed from the tuples without the engine."""
@@ -129,55 +129,55 @@ class DriveData:
             return inherits(document, "viewer", "owner", "editor") and not has(document, "blocked")
         return inherits(document, "owner", "editor") and (question.permission == "edit" or has(document, "cleared"))
 
-    def _entities(self, chance: random.Random) -> Iterator[Iterator[RelationTuple]]:
+    def _entities(self, rng: random.Random) -> Iterator[Iterator[RelationTuple]]:
         for group in range(self.groups):
-            yield self._group(chance, group)
+            yield self._group(rng, group)
         for folder in range(self.folders):
-            yield self._folder(chance, folder)
+            yield self._folder(rng, folder)
         for document in range(self.documents):
-            yield self._document(chance, document)
+            yield self._document(rng, document)
 
-    def _group(self, chance: random.Random, group: int) -> Iterator[RelationTuple]:
+    def _group(self, rng: random.Random, group: int) -> Iterator[RelationTuple]:
         """Yield a group's members: about 25 users.
 
         Every third group is a member of an earlier one, so that groups nest up to six deep.
         """
-        for _ in range(chance.randrange(10, 40)):
-            yield RelationTuple("group", f"g{group}", "member", "user", self._user(chance))
-        if group and chance.random() < 0.33:
-            yield RelationTuple("group", f"g{chance.randrange(group)}", "member", "group", f"g{group}", "member")
+        for _ in range(rng.randrange(10, 40)):
+            yield RelationTuple("group", f"g{group}", "member", "user", self._user(rng))
+        if group and rng.random() < 0.33:
+            yield RelationTuple("group", f"g{rng.randrange(group)}", "member", "group", f"g{group}", "member")
 
-    def _folder(self, chance: random.Random, folder: int) -> Iterator[RelationTuple]:
+    def _folder(self, rng: random.Random, folder: int) -> Iterator[RelationTuple]:
         """Yield a folder's tuples.
 
         All but one in 50 folders are in an earlier folder, so that documents are about four folders deep.
         """
-        if folder and chance.random() < 0.98:
-            yield RelationTuple("folder", f"f{folder}", "parent", "folder", f"f{folder // chance.randrange(4, 12)}")
-        yield RelationTuple("folder", f"f{folder}", "owner", "user", self._user(chance))
-        if chance.random() < 0.3:
-            yield RelationTuple("folder", f"f{folder}", "viewer", "group", self._group_id(chance), "member")
-        if chance.random() < 0.1:
-            yield RelationTuple("folder", f"f{folder}", "editor", "group", self._group_id(chance), "member")
+        if folder and rng.random() < 0.98:
+            yield RelationTuple("folder", f"f{folder}", "parent", "folder", f"f{folder // rng.randrange(4, 12)}")
+        yield RelationTuple("folder", f"f{folder}", "owner", "user", self._user(rng))
+        if rng.random() < 0.3:
+            yield RelationTuple("folder", f"f{folder}", "viewer", "group", self._group_id(rng), "member")
+        if rng.random() < 0.1:
+            yield RelationTuple("folder", f"f{folder}", "editor", "group", self._group_id(rng), "member")
 
-    def _document(self, chance: random.Random, document: int) -> Iterator[RelationTuple]:
+    def _document(self, rng: random.Random, document: int) -> Iterator[RelationTuple]:
         name = f"d{document}"
-        yield RelationTuple("document", name, "parent", "folder", f"f{chance.randrange(self.folders)}")
-        yield RelationTuple("document", name, "owner", "user", self._user(chance))
-        if chance.random() < 0.3:
-            yield RelationTuple("document", name, "viewer", "user", self._user(chance))
-        if chance.random() < 0.1:
-            yield RelationTuple("document", name, "viewer", "group", self._group_id(chance), "member")
-        if chance.random() < 0.1:
-            yield RelationTuple("document", name, "blocked", "user", self._user(chance))
-        if chance.random() < 0.1:
-            yield RelationTuple("document", name, "cleared", "group", self._group_id(chance), "member")
+        yield RelationTuple("document", name, "parent", "folder", f"f{rng.randrange(self.folders)}")
+        yield RelationTuple("document", name, "owner", "user", self._user(rng))
+        if rng.random() < 0.3:
+            yield RelationTuple("document", name, "viewer", "user", self._user(rng))
+        if rng.random() < 0.1:
+            yield RelationTuple("document", name, "viewer", "group", self._group_id(rng), "member")
+        if rng.random() < 0.1:
+            yield RelationTuple("document", name, "blocked", "user", self._user(rng))
+        if rng.random() < 0.1:
+            yield RelationTuple("document", name, "cleared", "group", self._group_id(rng), "member")
 
-    def _user(self, chance: random.Random) -> str:
-        return f"u{chance.randrange(self.users)}"
+    def _user(self, rng: random.Random) -> str:
+        return f"u{rng.randrange(self.users)}"
 
-    def _group_id(self, chance: random.Random) -> str:
-        return f"g{chance.randrange(self.groups)}"
+    def _group_id(self, rng: random.Random) -> str:
+        return f"g{rng.randrange(self.groups)}"
 
 
 def folder_chain(depth: int, name: str = "deep") -> Iterator[RelationTuple]:

@@ -48,14 +48,14 @@ class DriveChecks:
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:
         """Yield a random mix of writes, repeated checks and new checks, until no new check is left."""
-        chance = random.Random(process)
+        rng = random.Random(process)
         repeated = self._repeated()
-        picked = pick(len(repeated), self.popularity, chance)
+        picked = pick(len(repeated), self.popularity, rng)
         new = map(self._check, self.data.questions(self.part + PARTS * process, PARTS * processes))
         while True:
-            if chance.random() < self.writes:
-                yield self._grant(chance)
-            elif chance.random() < self.cached:
+            if rng.random() < self.writes:
+                yield self._grant(rng)
+            elif rng.random() < self.cached:
                 yield repeated[next(picked)]
             else:
                 check = next(new, None)
@@ -73,13 +73,13 @@ class DriveChecks:
     def _check(self, question: Question) -> Check:
         return Check(question, self.data.is_allowed(question) if self.is_verified else None)
 
-    def _grant(self, chance: random.Random) -> Write:
+    def _grant(self, rng: random.Random) -> Write:
         """Return a write that gives access to a user who is never checked, so that no answer changes.
 
         Like the tuples stored, one in ten is about a group and one in ten about a folder. They therefore invalidate
         cached answers as often as real writes do.
         """
-        kind, relation, entities = chance.choices(
+        kind, relation, entities = rng.choices(
             (
                 ("group", "member", self.data.groups),
                 ("folder", "viewer", self.data.folders),
@@ -87,8 +87,8 @@ class DriveChecks:
             ),
             (1, 1, 8),
         )[0]
-        user = f"granted{chance.getrandbits(60)}"
-        return Write((RelationTuple(kind, f"{kind[0]}{chance.randrange(entities)}", relation, "user", user),), True)
+        user = f"granted{rng.getrandbits(60)}"
+        return Write((RelationTuple(kind, f"{kind[0]}{rng.randrange(entities)}", relation, "user", user),), True)
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,19 +41,19 @@ class ExpiringData:
 
     def writes(self) -> Iterator[Write]:
         """Generate the writes that store all data, with the expiry times of each write spread over the hour."""
-        chance = random.Random(self.drive.seed)
+        rng = random.Random(self.drive.seed)
         for rows, expires in ((self.drive.tuples(), False), (self._grants(), self.expires)):
             while batch := tuple(islice(rows, BATCH)):
-                yield Write(batch, lasts_s=tuple(chance.randint(1, _SPREAD_S) for _ in batch if expires))
+                yield Write(batch, lasts_s=tuple(rng.randint(1, _SPREAD_S) for _ in batch if expires))
 
     def _grants(self) -> Iterator[RelationTuple]:
         """Yield the grants; as with the other tuples, one in ten is about a group and one in ten about a folder."""
         data = self.drive
-        chance = random.Random(self.drive.seed)
+        rng = random.Random(self.drive.seed)
         places = (
             ("group", "member", data.groups),
             ("folder", "viewer", data.folders),
             ("document", "viewer", data.documents),
         )
-        for number, (kind, relation, count) in enumerate(chance.choices(places, (1, 1, 8), k=data.size)):
-            yield RelationTuple(kind, f"{kind[0]}{chance.randrange(count)}", relation, "user", f"guest{number}")
+        for number, (kind, relation, count) in enumerate(rng.choices(places, (1, 1, 8), k=data.size)):
+            yield RelationTuple(kind, f"{kind[0]}{rng.randrange(count)}", relation, "user", f"guest{number}")

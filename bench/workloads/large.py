@@ -58,10 +58,10 @@ class LargeData:
 
     def checks(self) -> Iterator[Check]:
         """Yield the drive's questions with their answers, each in a random copy and none twice."""
-        chance = random.Random(1)
+        rng = random.Random(1)
         drive = self.drive
         for question in drive.questions():
-            yield Check(_in_copy(chance.randrange(self.copies), question), drive.is_allowed(question))
+            yield Check(_in_copy(rng.randrange(self.copies), question), drive.is_allowed(question))
 
     def bulk_checks(self) -> Iterator[BulkCheck]:
         """Yield bulk checks with their answers: whether one user may view each document of a list page.
@@ -69,20 +69,20 @@ class LargeData:
         Each page is in a random copy. It has the document of one of the drive's questions, so that some answers are
         "allowed", and random others.
         """
-        chance = random.Random(3)
+        rng = random.Random(3)
         drive = self.drive
         for first in drive.questions(1, 2):
-            others = (f"d{number}" for number in chance.sample(range(drive.documents), min(BULK, drive.documents)))
+            others = (f"d{number}" for number in rng.sample(range(drive.documents), min(BULK, drive.documents)))
             names = list(dict.fromkeys((first.entity.id, *others)))[:BULK]
             page = [Question(EntityRef("document", name), "view", first.subject) for name in names]
-            copy = chance.randrange(self.copies)
+            copy = rng.randrange(self.copies)
             yield BulkCheck(tuple(_in_copy(copy, each) for each in page), expected=tuple(map(drive.is_allowed, page)))
 
     def lookups(self) -> Iterator[LookupEntities]:
         """Yield a lookup of the viewable documents for each user of the drive, each in a random copy."""
-        chance = random.Random(2)
+        rng = random.Random(2)
         for number in range(self.drive.users):
-            user = SubjectRef("user", uuid_of(chance.randrange(self.copies), f"u{number}"))
+            user = SubjectRef("user", uuid_of(rng.randrange(self.copies), f"u{number}"))
             yield LookupEntities("document", "view", user)
 
 

@@ -39,7 +39,7 @@ class NewQuestions:
         self._parts = parts
         self._users = range(data.users)
         self._subjects = _subjects(data)
-        self._chance = random.Random(part)
+        self._rng = random.Random(part)
         # The keys are strings, since the garbage collector does not track those.
         self._asked: set[str] = set()
         self._related: dict[tuple[int, str, int], tuple[int, ...]] = {}
@@ -57,8 +57,8 @@ class NewQuestions:
         Raises:
             QuestionsExhausted: Many attempts in a row found no new question.
         """
-        choice = self._chance.choice
-        is_related = self._chance.random() < 0.5
+        choice = self._rng.choice
+        is_related = self._rng.random() < 0.5
         permission = choice(self._permissions)
         for attempt in range(2 * _ATTEMPTS):
             number = choice(self._resources)

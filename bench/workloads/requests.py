@@ -66,8 +66,8 @@ class NewRequests:
                 questions.exclude(check.tenant, check.question)
         else:
             questions = self._questions(self.part + PARTS * process, PARTS * processes)
-        chance = random.Random(f"{self} {process}")
-        return _with_writes(self._requests(questions, chance), self.data, self.writes, chance)
+        rng = random.Random(f"{self} {process}")
+        return _with_writes(self._requests(questions, rng), self.data, self.writes, rng)
 
     def sample(self) -> Iterator[Operation]:
         """Yield other requests of the same kind."""
@@ -79,24 +79,24 @@ class NewRequests:
         permissions = {"rule": ("spend",), "subject-permission": ("view",)}.get(self.kind, self.data.permissions)
         return NewQuestions(self.data, resources=resources, permissions=permissions, part=part, parts=parts)
 
-    def _requests(self, questions: NewQuestions, chance: random.Random) -> Iterator[Operation]:
+    def _requests(self, questions: NewQuestions, rng: random.Random) -> Iterator[Operation]:
         with suppress(QuestionsExhausted):
             while True:
-                yield self._request(questions, chance.randrange(self.data.tenants), chance)
+                yield self._request(questions, rng.randrange(self.data.tenants), rng)
 
-    def _request(self, questions: NewQuestions, tenant: int, chance: random.Random) -> Operation:
+    def _request(self, questions: NewQuestions, tenant: int, rng: random.Random) -> Operation:
         question = questions.draw(tenant)
         match self.kind:
             case "check" | "created":
                 return Check(question, tenant=tenant)
             case "rule":
-                return Check(question, tenant=tenant, context=_amount(chance))
+                return Check(question, tenant=tenant, context=_amount(rng))
             case "contextual-tuples":  # the user's groups, as an identity provider names them
-                groups = chance.sample(range(self.data.groups), 2)
+                groups = rng.sample(range(self.data.groups), 2)
                 rows = [RelationTuple(self.data.group_type, f"g{each}", "member", *question.subject) for each in groups]
                 return Check(question, tenant=tenant, context=Context(tuples=rows))
             case "subject-permission":
-                context = _amount(chance) if "context.data" in self.data.schema else NO_CONTEXT
+                context = _amount(rng) if "context.data" in self.data.schema else NO_CONTEXT
                 return SubjectPermission(question.entity, question.subject, tenant, context)
             case "bulk":
                 drawn: dict[EntityRef, Question] = {question.entity: question}
@@ -116,8 +116,8 @@ class UnevenChecks(NewRequests):
 
     quiet_share: float = 0.0
 
-    def _request(self, questions: NewQuestions, tenant: int, chance: random.Random) -> Operation:
-        tenant = int(chance.random() < self.quiet_share)
+    def _request(self, questions: NewQuestions, tenant: int, rng: random.Random) -> Operation:
+        tenant = int(rng.random() < self.quiet_share)
         return Check(questions.draw(tenant), tenant=tenant)
 
 
@@ -140,18 +140,18 @@ class RepeatedChecks:
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:  # noqa: ARG002
         """Yield the checks in random order, with writes in between, without end."""
-        chance = random.Random(f"{self} {process}")
-        return _with_writes(self._checks(chance), self.data, self.writes, chance)
+        rng = random.Random(f"{self} {process}")
+        return _with_writes(self._checks(rng), self.data, self.writes, rng)
 
     def sample(self) -> Iterator[Operation]:
         """Yield some of the checks."""
         return islice(self._checks(random.Random(0)), _SAMPLE)
 
-    def _checks(self, chance: random.Random) -> Iterator[Check]:
+    def _checks(self, rng: random.Random) -> Iterator[Check]:
         checks = list(islice(first_checks(self.data), CACHED_CHECKS))
         while True:
-            check = chance.choice(checks)
-            yield replace(check, context=_amount(chance)) if self.has_context else check
+            check = rng.choice(checks)
+            yield replace(check, context=_amount(rng)) if self.has_context else check
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,9 +196,9 @@ class SingleWrites:
 
     def operations(self, process: int, processes: int) -> Iterator[Operation]:  # noqa: ARG002
         """Yield writes without end."""
-        chance = random.Random(f"{self} {process}")
+        rng = random.Random(f"{self} {process}")
         while True:
-            yield _grant(self.data, chance, in_background=False)
+            yield _grant(self.data, rng, in_background=False)
 
     def sample(self) -> Iterator[Operation]:
         """Yield nothing, since writes have no results to compare."""
@@ -213,28 +213,28 @@ def first_checks(data: Application, each_tenant: int = 1) -> Iterator[Check]:
             yield Check(questions.draw(tenant), tenant=tenant)
 
 
-def _amount(chance: random.Random) -> Context:
-    return Context(data={"amount": chance.uniform(0, 1_000)})
+def _amount(rng: random.Random) -> Context:
+    return Context(data={"amount": rng.uniform(0, 1_000)})
 
 
 def _with_writes(
-    operations: Iterator[Operation], data: Application, share: float, chance: random.Random
+    operations: Iterator[Operation], data: Application, share: float, rng: random.Random
 ) -> Iterator[Operation]:
     """Yield the operations with evenly spaced writes in between, so that even a short sample has its share."""
     for number, operation in enumerate(operations, 1):
         yield operation
         if share and number % (round(1 / share) - 1) == 0:
-            yield _grant(data, chance, in_background=True)
+            yield _grant(data, rng, in_background=True)
 
 
-def _grant(data: Application, chance: random.Random, *, in_background: bool) -> Write:
+def _grant(data: Application, rng: random.Random, *, in_background: bool) -> Write:
     """Return a write that gives access to a user who is never checked, so that no check changes its answer.
 
     One in five does so through a group.
     """
-    user = f"granted{chance.getrandbits(60)}"
-    if chance.random() < 0.2:
-        row = RelationTuple(data.group_type, f"g{chance.randrange(data.groups)}", "member", "user", user)
+    user = f"granted{rng.getrandbits(60)}"
+    if rng.random() < 0.2:
+        row = RelationTuple(data.group_type, f"g{rng.randrange(data.groups)}", "member", "user", user)
     else:
-        row = RelationTuple(*data.resource(chance.randrange(data.resources)), "viewer", "user", user)
-    return Write((row,), in_background, tenant=chance.randrange(data.tenants))
+        row = RelationTuple(*data.resource(rng.randrange(data.resources)), "viewer", "user", user)
+    return Write((row,), in_background, tenant=rng.randrange(data.tenants))

@@ -52,13 +52,13 @@ class Sessions:
     def _sessions(self) -> Iterator[Sequence[Check]]:
         """Yield the checks of each session, always in the same order, and skip sessions without a new check."""
         folders = _folders(self.data)
-        chance = random.Random(self.data.seed + 2)
+        rng = random.Random(self.data.seed + 2)
         asked: set[tuple[str, str]] = set()
         empty = 0
-        for number in pick(self.data.users, "zipf", chance):
+        for number in pick(self.data.users, "zipf", rng):
             user = f"u{number}"
-            viewable = folders.viewable_by(user) if chance.random() < _VIEWABLE_RATIO else ()
-            opened = chance.choice(viewable or folders.names)
+            viewable = folders.viewable_by(user) if rng.random() < _VIEWABLE_RATIO else ()
+            opened = rng.choice(viewable or folders.names)
             documents = chain(folders.documents[opened], folders.documents[folders.neighbour(opened)])
             new = [document for document in dict.fromkeys(documents) if (document, user) not in asked]
             if new:

@@ -136,9 +136,9 @@ class Repeats:
         return self.source.sample()
 
 
-def pick(count: int, popularity: Popularity, chance: random.Random) -> Iterator[int]:
+def pick(count: int, popularity: Popularity, rng: random.Random) -> Iterator[int]:
     """Yield random numbers below ``count`` without end: uniformly, or n with the weight 1 / (n + 1) (Zipf's law)."""
     weights = [1.0 if popularity == "uniform" else 1 / rank for rank in range(1, count + 1)]
     cumulative = list(accumulate(weights))
     while True:
-        yield from chance.choices(range(count), cum_weights=cumulative, k=_BATCH)
+        yield from rng.choices(range(count), cum_weights=cumulative, k=_BATCH)

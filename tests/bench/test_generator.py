@@ -13,7 +13,7 @@ import pytest
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
 from ringward.bench.load.load import WRONG as WRONG_ERROR
 from ringward.bench.load.load import Schedule
-from ringward.local.processes import family
+from ringward.local.processes import process_tree
 from tests.support.stub_system import BROKEN, WRONG, StubEndpoint, StubServer, StubSource
 
 SHORT = Schedule(0.2, callers=4)
@@ -33,7 +33,7 @@ async def generating(
 
 def children() -> set[int]:
     """Processes below ours."""
-    return set(family(os.getpid())) - {os.getpid()}
+    return set(process_tree(os.getpid())) - {os.getpid()}
 
 
 async def test_requests_are_sent_while_the_server_stalls_and_their_wait_is_latency() -> None:

@@ -79,7 +79,7 @@ def free_port() -> int:
     return free_ports(1)[0]
 
 
-async def port_open(port: int, *, within_s: float = 30.0) -> None:
+async def wait_for_port(port: int, *, within_s: float = 30.0) -> None:
     """Wait until a server listens on a port of the loopback interface, or raise TimeoutError."""
     async with asyncio.timeout(within_s):
         while True:

@@ -27,7 +27,7 @@ PROGRAMS = Path("/usr/lib/postgresql")
 SUPERUSER = "postgres"
 """The user of all connections, who needs no password."""
 
-_QUICK = {
+_FAST_SETTINGS = {
     "fsync": "off",
     "synchronous_commit": "off",
     "full_page_writes": "off",
@@ -101,7 +101,7 @@ class PostgresServer:
     @contextmanager
     def running(self, **settings: str) -> Iterator[None]:
         """Run the server while the context lasts, by default fast and without durability."""
-        chosen = {**_QUICK, "listen_addresses": self.host, **settings}
+        chosen = {**_FAST_SETTINGS, "listen_addresses": self.host, **settings}
         self.configure(port=str(self.port), unix_socket_directories="", **chosen)
         self.start()
         try:

@@ -13,7 +13,7 @@ from ringward.bench.load.h2load import FAILED, NO_MESSAGE, H2load, H2loadFailed,
 from ringward.bench.load.load import WRONG as WRONG_ERROR
 from ringward.bench.load.load import LoadResult, Schedule
 from ringward.bench.operations import RequestFailed
-from ringward.local.processes import family
+from ringward.local.processes import process_tree
 from tests.support.stub_system import WRONG, StubEndpoint, StubServer, stub_check
 
 OUTPUT = """\
@@ -117,7 +117,7 @@ async def test_if_it_is_missing_the_error_says_how_to_install_it(
 
 
 async def test_cancellation_stops_h2load(tmp_path: Path) -> None:
-    before = set(family(os.getpid()))
+    before = set(process_tree(os.getpid()))
     async with StubServer().serving() as server:
         load = h2load_for(server, tmp_path)
         task = asyncio.ensure_future(load.warm_up(Schedule(1.0, callers=2), 60.0))
@@ -127,4 +127,4 @@ async def test_cancellation_stops_h2load(tmp_path: Path) -> None:
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
-    assert set(family(os.getpid())) == before
+    assert set(process_tree(os.getpid())) == before
