@@ -209,8 +209,8 @@ async def generate_load(
                     calls = islice(calls, len(range(process, schedule.requests, processes)))
                 callers = len(range(process, schedule.callers, processes))
                 # With fewer callers than processes, only the processes that have a caller share the minimum.
-                fewest = -(-schedule.min_requests // min(processes, schedule.callers))
-                part = replace(schedule, duration_s=duration_s, callers=callers, min_requests=fewest)
+                min_share = -(-schedule.min_requests // min(processes, schedule.callers))
+                part = replace(schedule, duration_s=duration_s, callers=callers, min_requests=min_share)
                 await _closed_loop(recorder, calls, part)
     recorder.check_answers(endpoint)
     return recorder.result
