@@ -1,7 +1,7 @@
 """Measures what a scoped key adds to a check: ``python -m ringward.bench.key_cost``.
 
 It runs the admission steps of a check (identify the caller, check its role and its tenant) on a node with many named
-keys and on an open one, alternately, and takes the difference of their least CPU times.
+keys and on an open one, alternately, and takes the difference of their lowest CPU times.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from ringward.api.settings import KeyFileSettings, LimitSettings
 from ringward.model.caller import Role
 
 KEY_COST = "CPU of a scoped key for each check, µs"
-"""Its name in results and targets."""
+"""The name of this measure in results and targets."""
 
 _CHECK = "/base.v1.Permission/Check"
 _KEYS = 1_000
@@ -35,7 +35,7 @@ class _FakeCall:
 
 
 def scoped_key_cost_us() -> float:
-    """The CPU time that a scoped key adds to one check."""
+    """Return the CPU time that a scoped key adds to one check, in microseconds."""
     secrets = {f"tenant-{number}": f"rw_{number:043}" for number in range(_KEYS)}
     entries = (NamedKey(tenant, digest_of(key), (Role.CHECK,), (tenant,)) for tenant, key in secrets.items())
     with tempfile.TemporaryDirectory() as folder:
