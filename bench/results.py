@@ -115,7 +115,7 @@ class BenchRun:
     Attributes:
         machine: Ringward's version, the processor, its cores and Python.
         began: The start, in ISO 8601.
-        complete: Whether the run reached its end.
+        complete: Whether the run ended without being interrupted.
         measures: Figures that belong to no row, such as ``ringward: start to ready, s``.
         conditions: Descriptions of the machine and of the method, by name.
     """
