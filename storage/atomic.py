@@ -43,7 +43,10 @@ def deletions_of(filters: Sequence[DataFilter], written: Sequence[RelationTuple]
     tuples.
     """
     by_id: dict[str, list[RelationTuple]] = defaultdict(list)
-    for row in written if filters else ():
+    # A write without filters does not pay for the index.
+    if not filters:
+        return
+    for row in written:
         for name in {row.entity_id, row.subject_id}:
             by_id[name].append(row)
     for where in filters:
@@ -89,4 +92,5 @@ def filter_text(where: DataFilter) -> str:
 def _part(sign: str, values: Sequence[str]) -> str:
     if len(values) <= 1:
         return "".join(sign + value for value in values)
-    return f"{sign}{{{', '.join(values[:_MAX_SHOWN])}{', …' if len(values) > _MAX_SHOWN else ''}}}"
+    ellipsis = ", …" if len(values) > _MAX_SHOWN else ""
+    return sign + "{" + ", ".join(values[:_MAX_SHOWN]) + ellipsis + "}"

@@ -118,9 +118,11 @@ class CommitChanges:
         if section is Section.CREATED_TUPLES:
             for key in created:
                 yield Change(ChangeKind.CREATE, Relationship(key, new[key].period) if key in new else key)
-        elif section not in _TIMES:
+            return
+        if section not in _TIMES:
             yield from self._changes(section)
-        for key in self._rows[section] if section in _TIMES else ():
+            return
+        for key in self._rows[section]:
             # An earlier section has reported this relationship, with its new times.
             if key in created or (section is Section.NEW_TIMES and key in old):
                 continue

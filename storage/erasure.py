@@ -120,9 +120,11 @@ class SubjectEraser:
                 if self._mentions.resembles([author.request_id, author.reason, redacted]):
                     self._report.similar["reasons, request ids and values in the history"] += len(ids)
                 if author != Author(*names) or redacted != value:
+                    new_text = text if redacted == value else json.dumps(redacted)
                     update = window.then(f"AND id IN ({_listed(ids)})").after(
                         "UPDATE ringward.history SET caller = {0}, request_id = {1}, reason = {2}, value = {3} WHERE",
-                        *(*author[:3], text if redacted == value else json.dumps(redacted)),
+                        *author[:3],
+                        new_text,
                     )
                     await self._execute(update)
                     self._report.redacted += len(ids)

@@ -203,7 +203,9 @@ class _HistoryScan:
         rows: list[Sequence[Any]] = []
         if any("\0" in value for value in (*self._key.values(), *self._others.values())):
             return _ScannedRows(rows, None)  # no stored text has NUL
-        for _ in range(max(1, min(limit * _SCANNED_ROWS_PER_ENTRY, _MAX_SCANNED_ROWS) // self._table.window_rows)):
+        max_scanned = min(limit * _SCANNED_ROWS_PER_ENTRY, _MAX_SCANNED_ROWS)
+        max_windows = max(1, max_scanned // self._table.window_rows)
+        for _ in range(max_windows):
             end = await self._window_end(start)
             while True:
                 wanted = min(limit - len(rows), self._table.max_rows)

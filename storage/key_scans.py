@@ -137,7 +137,11 @@ async def few_rows(
     """
     columns = _index_for(where).columns
     leading = {*takewhile(where.restriction.__contains__, columns[:-1])}
-    if columns[1] not in leading or len(where.restriction[columns[1]]) > 1 or where.restriction.keys() == leading:
+    # The first two columns of the index are a type and an id.
+    names_one_id = columns[1] in leading and len(where.restriction[columns[1]]) <= 1
+    # If only leading columns are restricted there is nothing to skip: the caller has searched by those already, and
+    # found too many rows.
+    if not names_one_id or where.restriction.keys() == leading:
         return None
     rows: list[tuple[Any, ...]] = []
     async with aclosing(_SkipScan(where).run(scanner, tenant, snapshot, only_counts=False)) as results:

@@ -278,8 +278,8 @@ class WriteQueue:
         )
         queue = self._enter(tenant, write)
         write.outcome = loop.create_future()
-        limits = (not_after - time.time(), _expire), (self._limits.patience_s, self._time_out)
-        timers = [loop.call_later(delay_s, end, write) for delay_s, end in limits if delay_s < inf]
+        timeouts = [(not_after - time.time(), _expire), (self._limits.patience_s, self._time_out)]
+        timers = [loop.call_later(delay_s, on_timeout, write) for delay_s, on_timeout in timeouts if delay_s < inf]
         # Dispatch on the next iteration of the loop, so that writes that arrived together share a group.
         loop.call_soon(self._dispatch, tenant)
         try:
@@ -344,8 +344,11 @@ class WriteQueue:
     def _has_room(self, queue: _TenantQueue) -> bool:
         """Return whether another group can start without waiting in the database for the running ones."""
         limits = self._limits
-        if not 0 < len(queue.running) < limits.max_running:
-            return not queue.running
+        if not queue.running:
+            return True
+        if len(queue.running) >= limits.max_running:
+            return False
+        # Groups run in parallel only if the running ones and the next are all small, and name their rows by key.
         return all(
             sum(write.rows for write in writes) <= limits.parallel_rows and all(map(_names_its_rows, writes))
             for writes in (*(group.writes for group in queue.running), queue.waiting[: limits.max_group_size])

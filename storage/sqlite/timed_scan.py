@@ -37,6 +37,7 @@ class SqliteTimedScanner:
         # Called only to validate the snapshot.
         self._commit_range.number_of(snapshot)
         known = 0 if since is None else since.xmax - 1
+        # If the caller knows the times up to a commit, only the rows that later commits created are scanned.
         scan, after = (_RECENT, [(known + 1) * ROWS_PER_COMMIT - 1]) if known else (OF_SCHEDULE, [])
         async for page in timed_pages(fetch, scan, source=_SOURCE, after=after):
             yield page

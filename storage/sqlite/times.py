@@ -81,7 +81,8 @@ class SqliteTimeReader:
     def _ensure_kept(self, horizon: int, time: datetime, time_us: int) -> None:
         """Raise SnapshotExpired if the horizon itself is younger than a time."""
         rows = self._reader.rows(_NEXT_COMMIT, (horizon,)) if horizon else ()
-        for _, created_at_us in rows:
+        if rows:
+            _, created_at_us = rows[0]
             if created_at_us > time_us:
                 raise state_expired(time, _time_of(created_at_us))
 
@@ -100,7 +101,8 @@ def _times_of(
 def _time_of_commit(execute: Execute, number: int) -> StoredSince | None:
     """Return when a commit was made; if it has been collected, the next time on record."""
     for statement in (_NEXT_HOUR, _NEXT_COMMIT):
-        for found, created_at_us in execute(statement, (number,)).fetchall():
+        if rows := execute(statement, (number,)).fetchall():
+            found, created_at_us = rows[0]
             return StoredSince(_time_of(created_at_us), is_at_latest=found != number)
     return None
 

@@ -205,7 +205,9 @@ class Migrations:
         current = int(context.get_current_revision() or 0)
         if current and current not in self._files:
             raise StorageFailed(NEWER_TABLES.format(found=current, known=max(self._files)))
-        return current and readiness.newest_step(current, connection.execute(text(readiness.APPLIED_STEPS)))
+        if not current:
+            return 0
+        return readiness.newest_step(current, connection.execute(text(readiness.APPLIED_STEPS)))
 
     def _ensure_known(self, number: int) -> None:
         if number not in self._files:

@@ -54,7 +54,9 @@ class IdleConnections:
         self._uri = uri
         self._opener = Opener(uri, settings, kind)
         self._may_be_standby = may_be_standby
-        self._next_trial_at = self._oldest_at = self._full_until = 0.0
+        self._next_trial_at = 0.0  # when a read-only connection may next be replaced
+        self._oldest_at = 0.0  # connections that were opened before this time are closed on release
+        self._full_until = 0.0  # until when the server is assumed to have no free connection
         self._settings = settings
         self._idle: list[PooledConnection] = []
         self._timer: asyncio.TimerHandle | None = None

@@ -304,7 +304,8 @@ class HeadRows:
             deleted_by = 0
         rows = [*self._rows.get((_TUPLE, place), ()), *self._rows.get((_ATTRIBUTE, place), ())]
         # If the limit for all tenants cut off rows, they may be those of any tenant with new transactions.
-        has_gap = len(rows) > MAX_CHANGED_ROWS or int(transactions) > (0 if self._is_truncated else MAX_CHANGED_ROWS)
+        max_transactions = 0 if self._is_truncated else MAX_CHANGED_ROWS
+        has_gap = len(rows) > MAX_CHANGED_ROWS or int(transactions) > max_transactions
         # The rows are the complete changes only if none were removed since the caller's snapshot, by a deletion of the
         # tenant or by garbage collection, and if the head includes that snapshot.
         is_kept = (

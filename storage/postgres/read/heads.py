@@ -43,9 +43,8 @@ from ringward.storage.versions import NONE_DUE, StoreHead, StoreUpdate, TenantUp
 log = structlog.get_logger(__name__)
 
 _POSITION = f"SELECT {WRITABLE_TIMELINE}, {POSITION}, {CLOCK}"
-_POSITION_BACKOFF = Backoff(
-    1.0, 3_600.0
-)  # before POSITION is tried again; each refusal is an error in the server's log
+# The pause before POSITION is tried again, since each refusal is an error in the server's log.
+_POSITION_BACKOFF = Backoff(1.0, 3_600.0)
 _BUSY_MOVES = 3  # after this many reads in a row have found a new head, the short statement is skipped
 _MAX_KNOWN_TENANTS = 10_000
 _NO_CHANGES = Versions()

@@ -156,8 +156,9 @@ class _PostgresPager:
 
     def _rows_in(self, rows: Sequence[asyncpg.Record]) -> Iterator[PageRow]:
         """Return the rows of a result, without the one that only says how many were examined."""
-        behind = 3 + len(self._selection.table.columns)
-        return (row[2:behind] for row in rows if row[2] is not None)
+        # Two columns describe the scan. The id and the table's columns follow.
+        end = 3 + len(self._selection.table.columns)
+        return (row[2:end] for row in rows if row[2] is not None)
 
 
 @lru_cache(maxsize=256)

@@ -88,15 +88,16 @@ class SnapshotReads:
         """
         offset = self._heads.id_offset
         result = await (self._ask_lost_writer(query) if is_writer_lost() else ask(self._writer, query, offset))
+        timeline = result.more[0]
         # The former primary may have given the snapshot's ids to other transactions, so its rows can't be used.
-        if result.more[0] == self._heads.former_timeline:
+        if timeline == self._heads.former_timeline:
             self._writer.replace_connections()
             raise Unavailable("a connection to the writer still led to the former primary", ErrorCode.EXECUTION)
         # A repair has lowered the stored ids, so the statement ran at the wrong snapshot.
         if result.id_offset != offset:
             self._heads.id_offset = result.id_offset
             return await self._ask_writer(query)
-        is_lost = await self._heads.epochs.is_lost(self._writer.fetch, result.more[0], query.snapshot)
+        is_lost = await self._heads.epochs.is_lost(self._writer.fetch, timeline, query.snapshot)
         # A standby may only lag, so it cannot prove that the snapshot is lost.
         if is_lost and result.is_standby:
             raise _writer_lost()

@@ -196,10 +196,10 @@ class ReplicaReader:
         """
         if not result.is_complete or not result.view.covers(snapshot):
             return False
-        if not self._heads.epochs.confirms(result.more[1], snapshot):
+        role, timeline = result.more
+        if not self._heads.epochs.confirms(timeline, snapshot):
             return False
-        is_promoted = result.more[0] == _PROMOTED
-        return not is_promoted or (self.view is not None and self.view.covers(snapshot))
+        return role != _PROMOTED or (self.view is not None and self.view.covers(snapshot))
 
     async def _pause_untrusted(self, role: str, timeline: str) -> None:
         """Pause a server that does not show the writer's start time, and report it unless that may be on its way."""

@@ -155,7 +155,8 @@ class PostgresVersionReader:
                 if count < limit:
                     break
                 # The next page starts after the last row, whose key is the last NUL-terminated text of each column.
-                after = [*(page[each][page[each].rfind(0, 0, -1) + 1 : -1].decode() for each in key), last_expiry]
+                last_key = [_last_text(page[column]) for column in key]
+                after = [*last_key, last_expiry]
 
     async def read_changes(
         self, tenant: str, gap: Gap, *, max_rows: int, max_bytes: int, types: Collection[str] | None = None
@@ -187,9 +188,10 @@ class PostgresVersionReader:
         offset = self._heads.id_offset
         first, last = (wire_of(raised(snapshot, -offset)) for snapshot in (gap.since, gap.until.snapshot))
         rows = await self._writer.fetch(statement, _or_null(tenant), first, last, *more)
-        horizon, *found = rows[0][:4]
+        horizon, timeline, stored_offset, is_deleted = rows[0][:4]
+        is_collected = not gap.since.covers(raised(snapshot_of(horizon), offset))
         # The rows are complete only on the same timeline, with the same offset, and without a deletion of the tenant.
-        if not gap.since.covers(raised(snapshot_of(horizon), offset)) or found != [gap.until.timeline, offset, False]:
+        if is_collected or timeline != gap.until.timeline or stored_offset != offset or is_deleted:
             raise SnapshotExpired(f"the changes of tenant {tenant!r} after transaction {gap.since.xmax - 1} are gone")
         return rows
 
@@ -247,6 +249,11 @@ def _page_statement(table: Table) -> str:
         ORDER BY {", ".join(key)} LIMIT (SELECT $3::int)
     ) AS page HAVING count(*) > 0
     """  # noqa: S608 - names are constants
+
+
+def _last_text(column: bytes) -> str:
+    """Return the last of the NUL-terminated texts in a column of a ``VersionPage``."""
+    return column[column.rfind(0, 0, -1) + 1 : -1].decode()
 
 
 def _or_null(tenant: str) -> str | None:
