@@ -3,6 +3,11 @@
 Every store gives the same guarantees: a write is atomic and durable, and a read at a snapshot returns the same result
 until that snapshot expires. ``tests/conformance`` tests them.
 
+Rows are versioned, as in PostgreSQL's MVCC: a delete only marks a row as *expired*, and garbage collection removes it
+later. The *head* is the newest snapshot, and the *horizon* the oldest that can still be read. A *timeline* is one run
+of a database, which a restart, failover or restore ends; an *epoch* is the number of a timeline. The *times* of a
+relationship are its optional start and end, and it is *pending* until its start is applied.
+
     the interface   base.py, reads.py (reads at a snapshot), versions.py (row versions, for the tenant index)
     the stores      postgres/ (shared by any number of nodes), sqlite/ (owned by one process)
 

@@ -8,7 +8,8 @@
   error, nothing of it becomes visible. Concurrent writes of different keys may share a transaction and its snapshot.
 - The snapshot returned by a write includes that write. Reads at equal snapshots return equal results, however much is
   written in between, until the snapshot falls behind the horizon and is rejected.
-- Snapshots have their epoch. One that includes a write which a restore has lost is rejected with SnapshotExpired.
+- A snapshot carries its epoch, by which a store notices that a restore has lost one of its writes. Such a snapshot is
+  rejected with SnapshotExpired.
 - Every change is recorded in the tenant's history under its ``author``, in the same transaction.
 """
 
@@ -102,7 +103,7 @@ class AppliedChange(NamedTuple):
 
 
 class RequiredSchema(NamedTuple):
-    """The schema version that admitted a write, which the tenant must still have when the write is applied.
+    """The schema version that a write was validated against, which the tenant must still have when it is applied.
 
     Attributes:
         must_be_latest: Whether it must also still be the tenant's latest version.
@@ -170,7 +171,7 @@ class Change(NamedTuple):
     A replaced value is a DELETE of the old attribute and a CREATE of the new one.
 
     Attributes:
-        item: It is a ``Relationship`` only in ``Commit.with_times``.
+        item: The tuple or attribute. Only ``Commit.with_times`` has items of the type ``Relationship``.
     """
 
     operation: ChangeKind
@@ -233,7 +234,7 @@ class StoredSince(NamedTuple):
 class TimeReader(Protocol):
     """Relates times to snapshots.
 
-    Garbage collection keeps the time of one transaction per hour for ever.
+    Garbage collection removes the times of old transactions, except for one transaction per hour.
     """
 
     async def snapshot_at(self, time: datetime) -> Snapshot:
@@ -472,9 +473,9 @@ class HistoryStore(Protocol):
     async def remove(self, retention_s: float) -> int:
         """Remove the entries of all tenants that are older than ``retention_s``; return how many were removed.
 
-        It keeps the deletions of tenants, the entries of relationships that hold or are pending, and the writes of
-        stored values. Once such a relationship or value is deleted, its old entries may stay for a day, or for the
-        retention if that is shorter.
+        These entries are kept at any age: deletions of tenants, all entries of a relationship that still holds or is
+        pending, and the writes of an attribute's present value. Once that relationship or value is deleted, its old
+        entries may stay for another day, or for ``retention_s`` if that is shorter.
         """
 
 
@@ -520,9 +521,9 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
         """
 
     async def collect_garbage(self, window_s: float) -> CollectionReport:
-        """Move the horizon to the newest commit older than ``window_s`` seconds, and remove what lies behind it.
+        """Move the horizon to the newest commit older than ``window_s`` seconds, and remove the rows expired by then.
 
-        That is the rows that no later snapshot can see. Reads and writes may run at the same time. The horizon never
+        No snapshot from the horizon on can see those rows. Reads and writes may run at the same time. The horizon never
         moves back.
         """
 

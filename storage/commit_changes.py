@@ -25,7 +25,7 @@ MAX_WHOLE_ROWS = 5_000
 """The most rows that one read returns as whole transactions. A larger transaction comes in parts."""
 
 VALUE_BYTES_PER_ROW = 500
-"""Each time that an attribute's value has this many bytes, it counts as one more row."""
+"""An attribute counts as one more row for every this many bytes of its value: 1,200 bytes make three rows."""
 
 _ROWS_PER_PART = 1_000
 _ATTRIBUTES_PER_PART = 100  # values may be long

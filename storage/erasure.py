@@ -1,8 +1,8 @@
 """Removes what a store still has of a subject after a commit has deleted its data (docs/adr/0024).
 
-Deleted rows are what older snapshots read. So the commit that removes them also makes the deletion the tenant's
-horizon, by a row in ``deletions_of_tenants``, which every read checks. Snapshots that see the deletion stay valid.
-An erasure that removes no rows sets no horizon.
+Older snapshots still read the subject's deleted rows, so they must be refused once those are removed. The commit that
+removes the rows therefore adds a row to ``deletions_of_tenants``, which every read checks. That row acts as a horizon
+for this tenant alone: snapshots that see the subject's deletion stay valid. An erasure that removes no rows adds none.
 """
 # ruff: noqa: S608 - names in statements are constants
 
@@ -84,8 +84,9 @@ class SubjectEraser:
     def _horizon_and_entry(self, set_number: str) -> Sequence[Sql]:
         """Return the statements that record the erasure, and set the tenant's horizon if rows are removed.
 
-        Inserting the row would fire the trigger that erases a deleted tenant's history. So it is inserted for no tenant
-        and then moved, and so is the entry that the trigger writes with the author.
+        The horizon is a row of ``deletions_of_tenants``. Inserting it for the tenant would fire the trigger that erases
+        a deleted tenant's history. So it is inserted for a placeholder tenant, and then updated to the real one. The
+        trigger also writes a history entry with the author, which the last statement turns into that of the erasure.
         """
         table = "ringward.deletions_of_tenants"
         inserted = f"WHERE tenant = {_NO_TENANT}"
@@ -108,6 +109,7 @@ class SubjectEraser:
             # Entries with the same author and value are redacted by one statement.
             alike: dict[tuple[Any, ...], list[int]] = defaultdict(list)
             for row in rows:
+                # A row has the id, the six columns of the key, the kind, and then ``texts``.
                 if self._is_own(row[1:7]):
                     self._report.history_entries += 1
                 else:
@@ -198,6 +200,7 @@ class SubjectEraser:
             is_left = id_ in ids and is_distinctive(id_)
             if is_left:
                 self._remains(f"an entity of the type {type_} has the same id; erase it too")
+            # An id that was just reported as remaining is not counted as similar too.
             self._report.similar[f"ids of the type {type_}"] += len(ids) - is_left
 
     async def _report_definitions(self) -> None:

@@ -43,8 +43,9 @@ IS_REMOVABLE = f"""CASE
 END"""
 """SQL for the rows that the retention applies to.
 
-The writes of what is still stored say who granted it, and a relationship's deletions tell its earlier grants apart. A
-tenant's deletion must outlast its records in the decision log.
+Entries of a relationship or value that is still stored are kept, since they say who granted it. That includes the
+relationship's earlier deletions, which tell its earlier grants from the present one. The deletion of a tenant is kept
+because it must outlast the tenant's records in the decision log.
 """
 
 _FULL_PASS_S = 86_400

@@ -132,8 +132,8 @@ async def few_rows(
 ) -> Sequence[tuple[Any, ...]] | None:
     """Return all matching rows in order of id, each with its id first; None if there are too many to sort.
 
-    This serves an entity or subject that has many rows, of which the rest of the filter may leave few. Nothing is read
-    if the filter restricts only the leading columns of the index: the caller has searched by those, and found too many.
+    This is for an entity or subject with many rows, of which the rest of the filter leaves few, such as the owners of a
+    team with a million members. For other filters it returns None without reading anything.
     """
     columns = _index_for(where).columns
     leading = {*takewhile(where.restriction.__contains__, columns[:-1])}

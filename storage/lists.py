@@ -114,6 +114,8 @@ class Merge(Generic[Q]):
         self._open = list(runs)
         self._about = about
         self._max_portion = min(max_portion, about + 1)
+        # The portion before ``max_portion`` caps it. The first round reads at most about twice ``about`` ids of all
+        # runs together.
         self._growing = max(_MIN_PORTION, min(first or max_portion, 2 * about // max(1, len(runs))))
         self._ids: set[str] = set()
         self._bound: str | None = None  # the id up to which the list is wanted, once there are enough
@@ -142,6 +144,7 @@ class Merge(Generic[Q]):
         """
         portion = self.portion
         self._ids.update(ids if counts is None else compress(ids, counts))
+        # The runs that returned a whole portion may have more. Find the highest id of each, to continue after it.
         full = {place: "" for place, rows in Counter(places).items() if rows >= portion}
         if full:
             for place, found in zip(places, ids, strict=True):

@@ -4,9 +4,9 @@ A caller waits for others only until the event loop has run all tasks that are r
 statement starts then. Otherwise it is queued, and the next statement takes all queued callers. So the busier the store,
 the larger its statements; an idle store serves each caller alone.
 
-There is no background task: one of the callers becomes the leader, runs the statement for its batch, and then passes
-the lead on. A leader that is cancelled first puts its batch back into the queue. The lead is always held by a running
-caller, by a waiter that was given it and has not run yet, or is free.
+There is no background task: one of the callers becomes the *leader*, runs the statement for its batch, and then makes
+the next queued caller the leader. A leader that is cancelled first puts its batch back into the queue. Every way out of
+a leader must pass the role on, even a cancellation before it has run, or the queue would stall.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ from ringward.storage.reads import TimedPair
 ROWS_PER_READ = 500  # about a millisecond
 
 IN_RELATION = "entity_type = $3 AND relation = $4 AND subject_type = $5 AND subject_relation = $6"
-"""SQL. In all statements $2 is the tenant, and $3 to $6 are the fields of a ``TypedRelation``."""
+"""SQL: selects one relation. In all statements $2 is the tenant, and $3 to $6 are the fields of a ``TypedRelation``."""
 
 
 class IndexScan(NamedTuple):

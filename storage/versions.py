@@ -33,7 +33,7 @@ CHANGES_PER_PAGE = 50
 MAX_ENTITY_ROWS = 200
 """The most row versions of an entity that ``read_versions`` returns."""
 
-NONE_DUE: Mapping[str, float] = {}
+NONE_DUE: Mapping[str, float] = {}  # the default of ``due`` in ``read_head``: no tenant's ``due_at`` is known
 
 
 class TypeRange(NamedTuple):
@@ -121,17 +121,17 @@ class VersionPage(NamedTuple):
         return self[column][:-1].decode().split("\0")
 
     def types(self) -> set[str]:
-        """Return its entity types."""
+        """Return the entity types that occur in the page."""
         return {*self.texts(0)}
 
     def of_types(self, entity_types: Collection[str]) -> VersionPage:
-        """Return the rows of some of its entity types."""
+        """Return a page with only the rows of these entity types."""
         is_kept = [each in entity_types for each in self.texts(0)]
         texts = (b"\0".join((*compress(column.split(b"\0"), is_kept), b"")) for column in self[:6])
         return VersionPage(*texts, *(_pack_ids([*compress(_unpack_ids(column), is_kept)]) for column in self[6:]))
 
     def entities(self) -> set[str]:
-        """Return the keys of its entities."""
+        """Return the entities that occur in the page, each as ``type:id``."""
         return {*map(":".join, zip(self.texts(0), self.texts(1), strict=True))}
 
     def versions(self) -> Versions:
@@ -185,8 +185,7 @@ class StoreHead(NamedTuple):
             schemas and horizon.
         lineage: Stays the same through restarts and failovers, and changes when a repair or a dump may have rewritten
             rows.
-        losses: How often the reads of earlier heads have seen this timeline recover from a crash that may have lost
-            commits.
+        losses: How many crashes that may have lost commits this node's head reads have noticed on this timeline.
     """
 
     timeline: str

@@ -3,9 +3,9 @@
 A write that finds its tenant idle starts at once. Those that arrive meanwhile form the next *group*. None of them reads
 or changes what an earlier one changes, so a store can test all preconditions first and then make all changes together.
 
-    the transaction                          its writes
+    if the transaction …                     its writes …
     commits                                  get their results, except those whose preconditions failed
-    finds a ``not_after`` passed             are queued again, after a rollback
+    finds a write's ``not_after`` passed     are queued again without that one, after a rollback
     fails before any statement of a write    all get the error
     fails later                              are queued again in smaller groups, until one fails alone
     has an unknown outcome                   all get OutcomeUnknown
@@ -15,8 +15,8 @@ yet. After that it is committed with the others: its caller must treat the outco
 that follows waits for those locks. Locks are released between attempts, so every retry drops it. A group is cancelled
 once all its writes have left.
 
-``not_after`` promises more, so it forces a rollback until the commit has begun. From then on the caller waits for the
-outcome.
+``not_after`` is stricter than a deadline: a write that misses it is certain not to be applied. So if it passes before
+the commit has begun, the whole group is rolled back. Once the commit has begun, the caller waits for the outcome.
 
 After a stall the oldest writes are always about to run out of time. Taken in order of arrival they would all fail, for
 as long as others keep arriving. So ``_TenantQueue`` takes them last, and keeps those that may force a rollback apart.

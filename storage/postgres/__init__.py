@@ -2,11 +2,16 @@
 
 Every write is one PostgreSQL transaction, known by the server's own id for it. A row of tuples or attributes carries
 the transactions that created and expired it. A snapshot is a ``pg_snapshot``: it sees the rows whose creation it sees
-and whose expiry it does not, whatever is committed later. Snapshots are cut off behind the store's newest transaction,
-so that an idle store has one head. They are only partially ordered: of two, neither may cover the other.
+and whose expiry it does not, whatever is committed later. A snapshot's xmax is lowered to just above the store's newest
+transaction, so that the head stays the same while only other work uses transaction ids. Snapshots are only partially
+ordered: of two, neither may cover the other.
+
+Two things can change what a transaction id means. A failover or restore begins a new *timeline* (``read/heads.py``), in
+which the ids of lost transactions are given again. And a repair may lower all stored ids by a number, the *id offset*,
+which is added again to every id that callers see (``admin/lowering.py``).
 
 A read never misses rows that garbage collection has removed or that a replica has not replayed, since its statement
-also returns the horizon and its own view of the database. Advisory locks let one node at a time collect or migrate.
+also returns the horizon and its own snapshot, the *view*. Advisory locks let one node at a time collect or migrate.
 
     read/, write/           heads, reads at snapshots and the change feed; write transactions
     pool/                   connections

@@ -22,7 +22,11 @@ SELECT greatest(xid - recorded.concurrent[1] + recorded.id::text::bigint, 0)::te
     UNION ALL SELECT generate_series(recorded.concurrent[3], recorded.concurrent[1] - 1)
 ) AS unseen (xid)
 """
-"""SQL: the ids that were in progress beside the row ``recorded``, lowered as far as a repair has lowered its own."""
+"""SQL: the lower ids that were in progress when the row ``recorded`` of ``transactions`` was inserted.
+
+Its column ``concurrent`` has the row's original id, then the xmin, the xmax and the ids in progress of its snapshot.
+If a repair has lowered the row's id since, the results are lowered by as much.
+"""
 
 # With "=" in the subquery, a plan that is made while the table is small would scan it.
 ORIGIN = f"""concat_ws(',', recorded.epoch, (
@@ -35,8 +39,8 @@ ORIGIN = f"""concat_ws(',', recorded.epoch, (
 _ROW = "LATERAL (SELECT * FROM ringward.transactions WHERE id >= ({})::text::xid8 ORDER BY id LIMIT 1) AS recorded"
 _ORIGINS = f"SELECT recorded.id, {ORIGIN} FROM unnest($1::bigint[]) AS newest, {_ROW.format('newest')}"
 
-# The rows of an epoch follow each other, so a binary search finds each end without an index on epochs: the row ``low``
-# has the epoch, and none from ``high`` on.
+# Returns the newest row of each epoch. The rows of an epoch follow each other, so a binary search finds it without an
+# index on epochs: the row ``low`` has the epoch, and no row from ``high`` on has.
 _ENDS = f"""
 WITH RECURSIVE search (epoch, low, high) AS (
     SELECT NULL::bigint, 0::bigint, 1::bigint
@@ -94,6 +98,7 @@ class EpochReader:
         survivors = {}
         if rows[0]["timeline"] != timeline:
             raise Unavailable("the database was replaced between two statements", ErrorCode.EXECUTION)
+        # If no transaction is on record, the only row has a null ``low``.
         for row in (each for each in rows if each["low"]):
             epoch, *committed = map(int, row["origin"].split(","))
             missing = frozenset(row["concurrent"]).difference(committed)

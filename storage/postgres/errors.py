@@ -63,7 +63,10 @@ _FAILURES_BY_TEXT: tuple[tuple[str, str], ...] = (
     (r"no such user|authentication failed", _REFUSED_USER),
     (r"no such database|database \".*\" does not exist", _NO_DATABASE),
 )
-"""Failures whose type says too little: pgbouncer has one for nearly all, and the driver raises ConnectionError."""
+"""Failures that only the message identifies.
+
+pgbouncer uses one SQLSTATE for nearly all errors, and the driver reports a rejected SSL upgrade as a ConnectionError.
+"""
 
 _OUTAGES: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.TooManyConnectionsError, "has no connection left"),

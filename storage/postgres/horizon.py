@@ -1,4 +1,8 @@
-"""Names the columns of ``ringward.horizon`` by position, since the fence of migration 5 renames two of them."""
+"""Provides SQL for the one row of ``ringward.horizon``, and for the server's timeline.
+
+The columns are named by position, since two of them get new names with the first timed relationship. That renaming is
+the *fence*, which locks out earlier releases (migration 5).
+"""
 
 HORIZON = "ringward.horizon AS horizon (only_row, snapshot, writer_started, id_offset, mark)"
 """SQL: the table, to follow FROM."""
@@ -7,4 +11,4 @@ SNAPSHOT_COLUMN = "SELECT attname FROM pg_attribute WHERE attrelid = 'ringward.h
 """SQL: the present name of the column ``snapshot``, which UPDATE needs."""
 
 TIMELINE = "concat(extract(epoch FROM pg_postmaster_start_time()), ' ', pg_relation_filepath('ringward.horizon'))"
-"""SQL: the timeline of the server that runs the statement."""
+"""SQL: the timeline of the server that runs the statement: its start time, and the file of a table."""

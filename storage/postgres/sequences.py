@@ -33,6 +33,7 @@ ORDER BY relname
 _HIGHEST = "SELECT coalesce(max({column}), 0) FROM (SELECT {column} FROM ringward.{table} {rows}) AS found"
 _LAST_GIVEN = "SELECT last_value - (NOT is_called)::int FROM {name}"
 _NEWEST = "ORDER BY created DESC LIMIT 1000"
+# The check at start-up reads only these rows of the large tables.
 _ROWS_AT_START = {"tuples": _NEWEST, "attributes": _NEWEST, "schedule": _NEWEST, "history": "LIMIT 1000"}
 
 

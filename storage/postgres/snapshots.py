@@ -12,15 +12,15 @@ Wire = tuple[int, int, tuple[int, ...]]
 LIVE = 9223372036854775807
 """The ``expired`` of a live row: no snapshot sees a transaction of that number."""
 
-_EPOCH = 2**32
+_EPOCH = 2**32  # the ids in one wraparound of PostgreSQL's 32-bit counter; unrelated to the epochs of timelines
 
 
 def wire_of(snapshot: Snapshot) -> Wire:
     """Return a snapshot as a ``pg_snapshot`` argument.
 
     PostgreSQL rejects bounds whose lower 32 bits are zero, and gives no transaction such an id: after 2**32 - 1 comes
-    2**32 + 3. The snapshot behind the last transaction of an epoch has such bounds, so the next number is sent instead,
-    which means the same; ``snapshot_of`` undoes it.
+    2**32 + 3. The snapshot right after the last transaction before a wraparound has such bounds, so the next number is
+    sent instead, which means the same; ``snapshot_of`` undoes it.
 
     Raises InvalidRequest for a snapshot that PostgreSQL cannot have produced.
     """
@@ -69,7 +69,7 @@ def snapshot_with(taken: Snapshot, own: int) -> Snapshot:
 
 
 def trimmed(snapshot: Snapshot, newest: int) -> Snapshot:
-    """Return the snapshot cut off behind the newest transaction of the store that it sees.
+    """Return the snapshot with its xmax just above the newest transaction of the store that it sees.
 
     The result sees the same data of the store. But it stays the same while ids are used for other things: bundles,
     garbage collection, vacuum, other tables of the database.

@@ -181,7 +181,8 @@ class PostgresStorage:
         await self._heads.ensure_usable()
         eraser = SubjectEraser(self._runner, erasure, deletion.xmax - 1 - self._heads.id_offset)
         await eraser.erase_decisions()
-        # After a failover that lost the deletion, its id may be one of the future.
+        # After a failover that lost the deletion, this server may not have reached its id yet. The erasure's own id is
+        # stored then.
         await eraser.erase(author, set_number="id = least(id, $2)")
 
     async def application_names(self) -> set[str]:

@@ -1,7 +1,7 @@
 """Makes sure that every TRUNCATE of a table with data moves the horizon.
 
 Nodes follow the data by the transaction ids in its rows, and a TRUNCATE leaves no rows. So a trigger on each table
-records it as a *reset*: a transaction without a tenant, which moves the horizon behind itself (migration 9). All
+records it as a *reset*: a transaction without a tenant, which moves the horizon past its own id (migration 9). All
 earlier snapshots have then expired, so nodes of any release load their tenants again, and refuse old snap tokens.
 
 A table can lack the trigger: a new partition has none, and users can disable it. So head reads also return the files of
@@ -38,7 +38,7 @@ _TABLES = f"""(
 ) AS tables"""
 
 FILES = f"(SELECT abs(sum(hashoid(relfilenode))) FROM {_TABLES})::text::xid8"
-"""SQL: a digest of the files that hold the data. It has the type of the column that a head's row has to spare."""
+"""SQL: a digest of the files that hold the data. It is cast to xid8 to fit an unused column of the head query."""
 
 # A trigger that was disabled and enabled again no longer has the mode ALWAYS, so a TRUNCATE in between is found too.
 _LACKS_TRIGGER = (
@@ -48,7 +48,9 @@ _LACKS_TRIGGER = (
 LACKING_TRIGGERS = f"SELECT oid::regclass::text FROM {_TABLES} WHERE {_LACKS_TRIGGER}"
 """SQL: the names of the tables whose TRUNCATE may go unrecorded."""
 
-# A table's first file has the number of its oid. Its row in the catalogue was written with its last file, or later.
+# Returns the digest, the tables without the trigger, and whether one of those may have got a new file since the
+# horizon. A table still has its first file if ``relfilenode`` equals its oid. Otherwise the ``xmin`` of its row in
+# ``pg_class`` is the transaction that replaced the file, or a later one.
 _EXAMINE = f"""
 SELECT {FILES}, ARRAY({LACKING_TRIGGERS}), EXISTS (
     SELECT FROM {_TABLES}, {HORIZON}

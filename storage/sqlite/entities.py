@@ -16,7 +16,7 @@ from ringward.storage.reads import FIRST_SUBJECTS, EntityRead, Facts, Wanted
 from ringward.storage.sqlite.layout import CREATED
 from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, Row, at_time, run_in_turns
 
-# Each row starts with its kind and the name of the relation or attribute.
+# The kinds of facts, which the code calls *sorts*. Each row starts with one, and the name of the relation or attribute.
 _MEMBERSHIP, _USERSET, _SUBJECT, _ATTRIBUTE = range(4)
 
 # Parameters of every part: ?1 tenant, ?2 ?3 the entity, ?4 ?5 ?6 the subject (type, id, relation), ?7 the commit, ?8
@@ -80,8 +80,8 @@ class SqliteEntityReader:
         self._reader = reader
         self._commit_range = commit_range
         self._cached_parts = 0
-        self._prepared: dict[Wanted, Prepared] = {}
-        self._whole: dict[Wanted, tuple[str, tuple[str, ...]]] = {}
+        self._prepared: dict[Wanted, Prepared] = {}  # for ``_steps``
+        self._whole: dict[Wanted, tuple[str, tuple[str, ...]]] = {}  # for ``_read_one``
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> list[Facts]:
         """Return the facts for each read, in the same order.

@@ -138,8 +138,8 @@ _LATER_ADDITIONS = (
 """Statements that add what a file of an earlier release lacks; they run at every opening."""
 
 # The history has the columns of the PostgreSQL store, with times in microseconds. Its triggers are part of the file, so
-# they also record the changes of an earlier release, which names no author. The id is a column apart from the
-# row id, by which SQLite does not search in a comparison of rows.
+# they also record the changes of an earlier release, which names no author. ``id`` is an ordinary column and not the
+# row id, since SQLite does not search by the row id in a comparison such as ``(changed_at, id) <= (?, ?)``.
 _HISTORY = (
     """CREATE TABLE IF NOT EXISTS history (
         id INTEGER NOT NULL, changed_at INTEGER NOT NULL, kind INTEGER NOT NULL, is_deletion INTEGER NOT NULL,

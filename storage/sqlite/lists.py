@@ -134,7 +134,7 @@ def _steps(
 
 
 def _statements(runs: Sequence[SortedRun[RunQuery]]) -> Iterator[Sequence[SortedRun[RunQuery]]]:
-    """Group runs so that one statement can read each group: runs of one query."""
+    """Yield groups of consecutive runs that share a query, each small enough for one statement."""
     start = 0
     for end in range(1, len(runs) + 1):
         if end == len(runs) or end - start == _RUNS_PER_STATEMENT or runs[end].query is not runs[start].query:

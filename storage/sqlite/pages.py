@@ -116,6 +116,7 @@ class _SqlitePager:
         listed = index.columns[1]
         found: Sequence[Row] = ()
         values = whole[listed]
+        # Each turn parses the filter's other lists again, so the longer those are, the more ids a turn takes.
         step = max([_IDS_PER_TURN, *(len(others) for column, others in whole.items() if column != listed)])
         for start in range(0, len(values), step):
             part = {**whole, listed: values[start : start + step]}

@@ -34,6 +34,7 @@ class CommitRange:
 
     def __init__(self, *, head: int, horizon: int, epochs: Epochs) -> None:
         self.epochs = epochs
+        # The state after the last commit of each earlier epoch, in order. The first stands for the empty database.
         self._ends = [Snapshot.at_commit(0), *epochs.survivors.values()]
         self._head = head
         self._horizon = horizon

@@ -6,7 +6,7 @@ UPDATE.
 
 Every id is lowered by the same number, and ``ringward.horizon.id_offset`` grows by it. Nodes add the offset to the ids
 that callers see, so snap tokens keep their meaning. Ids that would become too low belong to the oldest row versions.
-They become the lowest id, which every snapshot sees, and the horizon moves behind them.
+They become the lowest id, which every snapshot sees, and the horizon moves past them.
 """
 
 from __future__ import annotations

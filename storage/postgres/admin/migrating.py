@@ -223,9 +223,9 @@ class Migrations:
 
 @contextmanager
 def _exact_version(connection: Connection, before: int, after: int) -> Iterator[None]:
-    """Show Alembic the newest applied step while it runs; then store the newest step that a node has to know."""
+    """Set Alembic's version to the newest applied step for the block, and lower it past compatible steps afterwards."""
     update = text("UPDATE ringward.alembic_version SET version_num = :version")
-    # Alembic's version never goes back below a compatible step that is in use, as step 5 is once its fence is closed.
+    # It is never lowered below its value from before. Step 5 has raised that if a timed relationship was ever written.
     required = 0
     if before in readiness.COMPATIBLE_STEPS:
         required = int(connection.execute(text("SELECT version_num FROM ringward.alembic_version")).scalar_one())

@@ -128,7 +128,8 @@ async def _tables(fetch: Fetch) -> int:
 def newest_step(required: int, applied: Iterable[Sequence[Any]]) -> int:
     """Return the newest applied step, given Alembic's version and the rows of ``APPLIED_STEPS``.
 
-    A compatible step does not count if it is older than the step before it: an earlier release has redone that one.
+    A compatible step does not count if it was applied earlier than the step before it. An earlier release has then
+    reverted and reapplied that previous step, without knowing of this one.
     """
     times = {row[0]: row[1] for row in applied}
     newest = required

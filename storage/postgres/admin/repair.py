@@ -50,8 +50,9 @@ SELECT next_id, newest_id, pg_snapshot_xmin(pg_current_snapshot())::text::numeri
     (SELECT pg_snapshot_xmin(snapshot)::text::numeric FROM {HORIZON}) AS kept_from
 FROM ({COUNTER}) AS counter
 """  # noqa: S608 - names are constants
-# Rows that were restored or replicated were inserted by other transactions than those they name. The id of the
-# restoring transaction can itself occur in the dump; unlike a node's, it also inserted the row with the highest id.
+# The seconds since a node last wrote on this server. A node's row in ``transactions`` was inserted by the transaction
+# that it names, and a restored or replicated row was not. The restoring transaction may by chance have an id that
+# occurs in the dump. It is recognised by also having inserted the row with the highest id, which names another.
 _LAST_WRITE = """
 SELECT extract(epoch FROM clock_timestamp() - max(created_at))::float8 FROM (
     SELECT id, xmin AS inserted_by, created_at FROM ringward.transactions
@@ -61,6 +62,7 @@ SELECT extract(epoch FROM clock_timestamp() - max(created_at))::float8 FROM (
     WHERE highest.inserted_by = newest.inserted_by AND highest.id <> newest.id
 )
 """
+# Whether the newest row was inserted by the transaction that it names, and so was neither restored nor replicated.
 _IS_OWN = "SELECT xmin = id::xid FROM ringward.transactions ORDER BY id DESC LIMIT 1"
 _REWRITE_HORIZON = "SET LOCAL lock_timeout = '1s'; CLUSTER ringward.horizon USING horizon_pkey"
 
@@ -108,6 +110,9 @@ class Counter(NamedTuple):
         """The id the server has to reach by using up ids."""
         if not self.is_lowering:
             return self.newest_id + MARGIN + 1
+        # The counter must leave room below it for the ids from the horizon to the newest. One MARGIN is added above
+        # those, and one for the running transactions that ``is_overlapped`` tolerates. The rest keeps the lowered
+        # horizon above LOWEST.
         return min(self.newest_id - self.kept_from, self.max_used_up) + 2 * MARGIN + LOWEST + 2
 
     @property
@@ -122,7 +127,7 @@ class Counter(NamedTuple):
 
     @property
     def epoch_beyond(self) -> int:
-        """The epoch that, given to ``pg_resetwal --epoch``, brings the counter beyond every id stored at once."""
+        """The value for ``pg_resetwal --epoch`` that moves the counter beyond all stored ids in one step."""
         return self.newest_id // _IDS_PER_EPOCH + 1
 
 

@@ -104,7 +104,7 @@ class PooledConnection(asyncpg.Connection):
             return None
 
     def probe(self, silent_s: int) -> None:
-        """Have the kernel probe the other end after a silence, so that its loss is noticed even if nothing is sent."""
+        """Enable TCP keepalive after ``silent_s`` without traffic, so that a lost server is noticed while idle too."""
         network = self.socket
         if network.family in {socket.AF_INET, socket.AF_INET6} and hasattr(socket, "TCP_KEEPIDLE"):
             network.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -164,7 +164,7 @@ def _note_warning(connection: object, message: asyncpg.PostgresLogMessage) -> No
 
 
 def _apart_s(silent_s: int) -> int:
-    """Return the time between probes that begin after a silence."""
+    """Return the interval between keepalive probes."""
     return min(silent_s, _PROBES_APART_S)
 
 

@@ -28,7 +28,7 @@ STALLED_S = 8.5
 
 _PAUSE_S = 0.5
 _SEARCH_S = 5.0
-_NODES = 0x72776E64  # the first of the two numbers of a node's lock
+_NODES = 0x72776E64  # a node's advisory lock has two keys: this one ("rwnd"), and a random one for the node
 
 # Parameters: $1 the keys of locks, $2 STALLED_S.
 _END_STALLED = f"""

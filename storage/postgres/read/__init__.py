@@ -1,7 +1,8 @@
 """Reads heads, data at snapshots, and the change feed.
 
 Heads and the feed come from the writer, so they include every acknowledged write. A read at a snapshot may use the
-replica. Its statement also returns a proof that the rows are complete; without that proof they are not used.
+replica. Its statement also returns the horizon and its own snapshot, which prove that the rows are complete; without
+that *proof* they are not used.
 
     heads         heads.py (when to run which statement), head_query.py (the full statement and its rows)
     at snapshots  reading.py (chooses the server), snapshot_query.py (the proof), replica.py

@@ -1,10 +1,12 @@
 """Reads facts about entities, for all callers at one snapshot by one statement.
 
-A statement is a UNION ALL with one SELECT for each kind of fact. Each SELECT expands the reads to one line for each
-name wanted, and each line is one descent into an index. Three things keep the planner to that, with and without
-statistics. ``OFFSET`` and ``LIMIT`` prevent it from turning the lines into a join. The name is compared with a column
-of the line, not by ``= ANY(names)``, which it would check row by row for an entity with many tuples. And subjects are
-read in the order of the one index that leads to all of them.
+A statement is a UNION ALL with one SELECT for each kind of fact. Each SELECT expands the reads into *lines*, one for
+each wanted name: a read of ``doc:1`` that wants ``owner`` and ``viewer`` makes two. Each line is one index lookup.
+
+Three things make the planner choose that plan, with and without statistics. ``OFFSET`` and ``LIMIT`` prevent it from
+turning the lines into a join. The name is compared with a column of the line, not by ``= ANY(names)``, which it would
+check row by row for an entity with many tuples. And subjects are read in the order of the one index that leads to all
+of them.
 
 So there are at most 32 statements, whatever is wanted, and the cost of a line depends only on what it finds.
 """
@@ -27,14 +29,15 @@ from ringward.storage.postgres.snapshots import visible
 from ringward.storage.reads import FIRST_SUBJECTS, EntityRead, Facts, Wanted
 from ringward.storage.statement_batcher import KeyedStatementBatcher
 
+# The kinds of facts. The code calls them *sorts*; the column ``kind`` is the type of an attribute's value.
 _MEMBERSHIP, _USERSET, _SUBJECT, _ATTRIBUTE = range(4)
 _LISTED = {_USERSET, _SUBJECT}
 
 MAX_ROWS = 2000  # what the driver decodes in two or three milliseconds, all at once
 
-# Parameters: $2 tenant, $3 entity types, $4 entity ids, $5 all the names, each Wanted's in a row; from $6 on, for each
-# read, where the names of the first kind begin, where those of the next kind begin, … and where the last end; then the
-# subjects' types, ids and relations.
+# Parameters: $2 the tenant, $3 and $4 the entity type and id of each read, $5 the names of all selections in one array.
+# From $6 on there is an array for each kind of fact, with the index in $5 at which each read's names of that kind
+# begin, and one more with the index after its last name. The types, ids and relations of the subjects follow.
 _FIRST_BOUND = 6
 _LINES = """(
   SELECT place::int4, {columns}, unnest(($5::text[])[since : until - 1]) AS name

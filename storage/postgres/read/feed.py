@@ -1,9 +1,9 @@
 """Reads the change feed from the rows themselves: each knows the transactions that created and expired it.
 
 The changes after a snapshot are those that the newest view of the database sees and the snapshot does not, in order of
-transaction ids. A transaction that changes what an earlier one changed has a higher id (``write/locks.py``), so each
-change fits those before it. A transaction that commits late, after others with higher ids were returned, has nothing in
-common with them.
+transaction ids. Of two transactions that change the same item, the later has the higher id (``write/locks.py``), so
+each item's changes come in the right order. A transaction may commit after others with higher ids were returned, but
+then it has changed none of their items.
 
 Each commit comes with a snapshot that sees what the snapshot before it sees, and everything new in the view up to this
 commit's id. For the tenant that is exactly what was returned so far, so the feed can be resumed from there without gaps

@@ -1,7 +1,7 @@
 """Builds the statement that reads a head with the changes before it, and interprets its rows.
 
 One statement has one view of the database, so all its parts show the same moment. The head's *position* holds that view
-(``position.py``). Its *snapshot* is the view cut off behind the newest transaction of the store.
+(``position.py``). Its *snapshot* is that view, ending at the newest transaction of the store (``snapshots.trimmed``).
 
 *Changed tenants.* Each transaction that changes data leaves one row with its id and tenant. Positions give the number
 of transactions that ended between them. If as many rows lie between them, these name all changed tenants. Otherwise
@@ -13,9 +13,9 @@ horizon has moved, or the server has recovered from a crash, any tenant may have
 has passed the earlier snapshot or the tenant was deleted since. Rows are collected only after the new horizon is
 committed, and a deletion is recorded by the transaction that removes the rows, so the statement sees either.
 
-*The next transition* of a tenant is searched from the one that the caller knows, and among the rows of the tenant's new
-transactions. Beside a long transaction the index keeps the entries of applied transitions, which a search from its
-start would read each time.
+*The next transition* of a tenant is its next start or end of a relationship. It is searched from the time that the
+caller already knows, and among the rows of the tenant's new transactions. A search from the start of the index would be
+slow while a long transaction runs, since the index then keeps the dead entries of applied transitions.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ from ringward.storage.versions import (
 )
 
 WRITABLE_TIMELINE = f"CASE WHEN current_setting('transaction_read_only') = 'off' THEN {TIMELINE} END"
-"""SQL: the same, but null if the server refuses writes. The setting is always on during recovery."""
+"""SQL: the server's timeline; null if it refuses writes. ``transaction_read_only`` is always on during recovery."""
 
 CLOCK = "date_part('epoch', clock_timestamp())"
 """SQL: the Unix time of the server."""

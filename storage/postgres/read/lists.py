@@ -27,10 +27,10 @@ from ringward.storage.statement_batcher import KeyedStatementBatcher
 
 _TRUE_KIND, _TRUE_VALUE = encode_value(AttributeValue(AttributeKind.BOOLEAN, True))
 
-# Parameters: $2 tenant, $3 the keys of all runs, $4 the ids to continue after, where they differ from the line. From
-# $5 on, for each line (the runs of one list and one query): the first and the last run, how many ids each returns at
-# most, after which id, and what the runs share (a to d). Each run is one descent into an index: its LIMIT is a column,
-# so the planner can't join it in another way.
+# A *line* is the runs of one list that share a query (``_ListLine``). Parameters: $2 the tenant, $3 the key of each
+# run, $4 the id that each run continues after, or null for that of its line. From $5 on, for each line: its first and
+# last run, the most ids of a run, the id to continue after, and the values that its runs share (a to d). Each run is
+# one descent into an index: its LIMIT is a column, so the planner can't join it in another way.
 _VISIBLE = visible("{at}")
 _LINES = """
 SELECT found.* FROM unnest(

@@ -67,6 +67,7 @@ async def read_page(
 _FIRST_VALUE = 5
 _LISTED = {"entity_id", "subject_id", "name"}
 _VISIBLE = visible("{at}")
+# Looks up each listed id in an index, and sorts the result. ``led`` is the rows that match the index's leading columns.
 _LED = """
 WITH led AS MATERIALIZED (
   SELECT found.* FROM unnest({listed}::text[]) AS one (id) CROSS JOIN LATERAL (

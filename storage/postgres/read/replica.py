@@ -47,6 +47,7 @@ UPDATE ringward.horizon SET writer_started = pg_postmaster_start_time()
 WHERE writer_started IS DISTINCT FROM pg_postmaster_start_time()
 """
 
+# Why a replica is not used, by whether it is a standby.
 _TROUBLE = {
     True: "it does not follow the server that takes writes, or has not caught up since that was started",
     False: "it takes writes itself: it was promoted, or never was a standby of the server that takes writes",

@@ -32,7 +32,8 @@ SELECT snapshot AS horizon, id_offset, (SELECT count(*) FROM unseen) AS transact
 ) AS pairs FROM {HORIZON}
 """  # noqa: S608 - names are constants
 
-# A row, if garbage was collected in a database that ever had times: their first write renames the column.
+# Returns a row if the schedule may have lost rows: garbage was collected, and the database has had timed relationships.
+# The first of those has renamed the column ``snapshot`` (migration 5).
 _MAY_LACK_ROWS = f"""
 SELECT 1 AS found FROM {HORIZON}
 WHERE pg_snapshot_xmax(snapshot) > '1' AND ({SNAPSHOT_COLUMN}) <> 'snapshot' AND {{at}} IS NOT NULL

@@ -22,8 +22,8 @@ from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visible
 from ringward.storage.tables import TUPLES
 
-# base: the last moment until the time. newest: the last transaction until the time that it may not see. hidden: those
-# of a lower id that came later, or still run.
+# $1 is the time. ``base`` is the last moment up to it. ``newest`` is the last transaction up to it, searched only
+# between that moment and the next. ``hidden`` has the lower ids that were recorded after it, and those still running.
 _STATE_AT = f"""
 WITH base AS MATERIALIZED (
     SELECT (SELECT snapshot FROM ringward.moments WHERE seen_at <= $1 ORDER BY number DESC LIMIT 1) AS snapshot,

@@ -36,7 +36,7 @@ SELECT NOT EXISTS (
 )
 """
 _INSERT_SCHEMA = "INSERT INTO ringward.schemas (tenant, version, text, created_at) VALUES ($1, $2, $3, $4)"
-# The second is that of the version's id. The fraction comes from the clock that dates transactions.
+# $4 is the whole second in the version's id. The fraction is added from the server's clock, which dates transactions.
 _INSERT_SCHEMA_NOW = """
 INSERT INTO ringward.schemas (tenant, version, text, created_at)
 VALUES ($1, $2, $3, least(greatest(clock_timestamp(), $4), $4 + interval '0.999999 s'))

@@ -6,8 +6,9 @@ rejected before it is as old as the window. The time at which a transaction bega
 within the window, and snapshots taken before that do not see it. As a consequence, the first pass after a long pause
 only stores a moment.
 
-Ids belong to the server, so a write's snapshot may list another database's transaction as in progress. A moment keeps
-those of the newest write in its own list. Otherwise that write's snapshot would expire although it shows the same data.
+All databases of a server share its transaction ids, so the snapshot of a write may list another database's transaction
+as in progress. A moment goes on listing those of the newest write, even after they have ended. Otherwise that write's
+snapshot would not cover the horizon, and would expire although it shows the same data.
 
 The last moment of each hour is kept for ever, so that ``read/times.py`` can estimate when an old transaction committed.
 
@@ -69,8 +70,8 @@ _REMOVE_TUPLES, _REMOVE_ATTRIBUTES, _REMOVE_SCHEDULE = (
     _REMOVE_ROWS.format(table=table, ended="expired", condition=f" AND expired < '{LIVE}'")  # as in the index
     for table in ("tuples", "attributes", "schedule")
 )
-# The newest stays on record, since heads are cut off behind the newest there is. So do those that ran beside it and its
-# successors, which would otherwise count as lost.
+# Keeps the row of the horizon's newest transaction ($3), since a head is derived from the newest row. Also keeps the
+# rows of transactions that ran concurrently with that one or its successors, which would otherwise count as lost.
 _KEPT = f""" AND id < $3 AND id <> ALL (ARRAY(
     SELECT DISTINCT xid FROM (SELECT * FROM ringward.transactions WHERE id >= $3 ORDER BY id LIMIT 1000) AS recorded,
         LATERAL ({CONCURRENT}) AS kept (xid) WHERE xid < $3
@@ -126,8 +127,8 @@ async def _move_horizon(connection: asyncpg.Connection, *, window_s: float) -> S
         return horizon
     view = snapshot_of(now["view"])
     noted = snapshot_of(now["noted"]) if now["noted"] else None
-    # Ids that were in progress beside the newest write stay hidden (see the top), unless an earlier moment sees them:
-    # each moment must cover those before it.
+    # Ids that were in progress during the newest write stay hidden (see the module's docstring), unless an earlier
+    # moment sees them: each moment must cover those before it.
     hidden = (xid for xid in now["unrecorded"] if not (noted or horizon).sees(xid))
     moment = trimmed(view._replace(in_progress=view.in_progress.union(hidden)), now["newest"] or 0)
     if noted != moment:  # an idle database needs no writes

@@ -178,6 +178,7 @@ async def _apply_together(
     deletions = await _matched_keys(connection, tenant, writes)
     # The steps of a write are its deletions and then its changesets. Writes have no key in common, so the first steps
     # of all are merged, then the second, and so on: each write keeps its order, and they share statements.
+    # A write that deletes nothing by filter gets an empty first step, so ``steps[n][0]`` is always the deletions.
     steps = [(deletions.get(write, _NO_CHANGES), *write.change.writes) for write in writes]
     changesets = [*map(_merged, zip_longest(*steps, fillvalue=_NO_CHANGES))]
     schema = next((write.schema for write in writes if write.schema), None)

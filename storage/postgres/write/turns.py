@@ -1,9 +1,11 @@
-"""Gives connections to write transactions in turn, so that those of one tenant hold up no other.
+"""Limits how many write transactions use the pool at once, so that those of one tenant hold up no other.
 
-Writes use at most half of the pool, which leaves connections for reading heads. Only half of their turns may be *long*:
-wait for a lock, or delete without a time limit. A transaction that finds the long turns taken runs all the same, with
-short time limits, since most are quick. If it exceeds them, it is rolled back, and waits for a long turn without
-holding a connection.
+A transaction needs a *turn*, a permit of a semaphore. There are half as many turns as connections, which leaves
+connections for reading heads. To wait for a lock, or to delete without a time limit, it also needs a *long turn*, of
+which there are half as many again.
+
+A transaction that gets no long turn runs anyway, with short time limits, since most are quick. If it exceeds them, it
+is rolled back, and waits for a long turn without holding a connection.
 """
 
 from __future__ import annotations

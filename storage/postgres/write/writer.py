@@ -44,7 +44,8 @@ from ringward.storage.postgres.write.turns import TransactionKind, Work, WriteTu
 
 T = TypeVar("T")
 
-# An id above our own was not given here yet. A snapshot can't be used: the newest ids in progress are above its xmax.
+# ``pg_xact_status`` fails for an id that this server has not given yet, hence the comparison with our own. A snapshot
+# can't be used instead: it does not list the newest ids in progress, which are above its xmax.
 _IS_IN_PROGRESS = "SELECT CASE WHEN $1 < pg_current_xact_id() THEN pg_xact_status($1) = 'in progress' END"
 # The lock makes the next commit wait for the standby, which proves that the standby has the row.
 _FIND_RECORD = "SELECT id FROM ringward.transactions WHERE tenant = $1 AND id = $2 AND created_at = $3 FOR KEY SHARE"

@@ -46,7 +46,7 @@ _INDEX = """
 CREATE INDEX IF NOT EXISTS history_by_{side} ON ringward.history (tenant, {side}_type, {side}_id, changed_at, id)
 """
 
-# As the owner, since the role of a running node may have no rights on a new table.
+# SECURITY DEFINER runs it as the owner, since the role of a running node may have no rights on a new table.
 FUNCTION = """
 CREATE FUNCTION ringward.{name}() RETURNS trigger LANGUAGE plpgsql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp {settings} AS $$

@@ -94,8 +94,8 @@ DO $$ BEGIN
 END $$
 """
 
-# A relationship is recorded as deleted if its tuple went or its pending start was cancelled, and as written if its
-# tuple came or its times changed.
+# A relationship is recorded as deleted if its tuple was deleted (``went``) or its pending start was cancelled. It is
+# recorded as written if its tuple was created (``came``) or its times changed.
 _KEY = "entity_type, entity_id, relation, subject_type, subject_id, subject_relation"
 _TIMES = "concat(starts_at, '..', ends_at)"
 _RECORD_WITH_TIMES = f"""

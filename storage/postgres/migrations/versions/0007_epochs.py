@@ -10,8 +10,8 @@ from alembic import op
 revision = "0007"
 down_revision = "0006"
 
-# ``concurrent`` has the transaction's id, followed by the numbers of its snapshot. It needs no function of ours, which
-# would make ``pg_restore --clean`` of an earlier dump fail.
+# ``concurrent`` has the transaction's id, then the xmin, the xmax and the ids in progress of its snapshot. The default
+# calls no function of ours, which would make ``pg_restore --clean`` of an earlier dump fail.
 _ADD = """
 ALTER TABLE ringward.transactions
     ADD IF NOT EXISTS epoch bigint NOT NULL DEFAULT hashtextextended(concat(

@@ -46,9 +46,9 @@ IF ({SNAPSHOT_COLUMN}) <> 'snapshot' THEN
 END IF
 """
 
-# The new horizon is what this transaction sees, and itself. Like a head, it ends behind the newest transaction of the
-# store, so that the next head covers it. The row is locked first, so that it covers a concurrent reset too.
-# It stays where it is in a restored database that awaits its repair, whose newest id the server has yet to give.
+# The new horizon sees this transaction and all that it sees. Like a head, it ends at the newest transaction of the
+# store, so that the next head covers it. The row is locked first, so that it covers a concurrent reset too. In a
+# restored database that awaits its repair, the server has not reached the newest id yet, and the horizon does not move.
 _MOVE_HORIZON = f"""
 DECLARE
     own bigint = pg_current_xact_id()::text;
