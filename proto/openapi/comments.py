@@ -8,6 +8,14 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, EnumDescriptorProto,
 
 _Step = tuple[int, ...]
 
+# Field numbers in descriptor.proto.
+_FILE_MESSAGES = 4
+_FILE_ENUMS = 5
+_FILE_SERVICES = 6
+_MEMBERS = 2  # a message's fields, an enum's values, or a service's methods
+_NESTED_MESSAGES = 3
+_NESTED_ENUMS = 4
+
 
 def comments_of(files: Iterable[FileDescriptorProto]) -> Mapping[str, str]:
     """Return the comment of each message, field, enum, service and method that has one, by its full name.
@@ -36,24 +44,25 @@ def _named(file: FileDescriptorProto) -> Iterator[tuple[_Step, str]]:
     A path alternates field numbers of descriptor.proto with indexes; see its ``SourceCodeInfo.Location``.
     """
     for index, message in enumerate(file.message_type):
-        yield from _in_message((4, index), f"{file.package}.{message.name}", message)
+        yield from _in_message((_FILE_MESSAGES, index), f"{file.package}.{message.name}", message)
     for index, enum in enumerate(file.enum_type):
-        yield from _in_enum((5, index), f"{file.package}.{enum.name}", enum)
+        yield from _in_enum((_FILE_ENUMS, index), f"{file.package}.{enum.name}", enum)
     for index, service in enumerate(file.service):
         name = f"{file.package}.{service.name}"
-        yield (6, index), name
-        yield from (((6, index, 2, at), f"{name}.{method.name}") for at, method in enumerate(service.method))
+        yield (_FILE_SERVICES, index), name
+        for at, method in enumerate(service.method):
+            yield (_FILE_SERVICES, index, _MEMBERS, at), f"{name}.{method.name}"
 
 
 def _in_message(place: _Step, name: str, message: DescriptorProto) -> Iterator[tuple[_Step, str]]:
     yield place, name
-    yield from (((*place, 2, at), f"{name}.{field.name}") for at, field in enumerate(message.field))
+    yield from (((*place, _MEMBERS, at), f"{name}.{field.name}") for at, field in enumerate(message.field))
     for at, nested in enumerate(message.nested_type):
-        yield from _in_message((*place, 3, at), f"{name}.{nested.name}", nested)
+        yield from _in_message((*place, _NESTED_MESSAGES, at), f"{name}.{nested.name}", nested)
     for at, enum in enumerate(message.enum_type):
-        yield from _in_enum((*place, 4, at), f"{name}.{enum.name}", enum)
+        yield from _in_enum((*place, _NESTED_ENUMS, at), f"{name}.{enum.name}", enum)
 
 
 def _in_enum(place: _Step, name: str, enum: EnumDescriptorProto) -> Iterator[tuple[_Step, str]]:
     yield place, name
-    yield from (((*place, 2, at), f"{name}.{value.name}") for at, value in enumerate(enum.value))
+    yield from (((*place, _MEMBERS, at), f"{name}.{value.name}") for at, value in enumerate(enum.value))

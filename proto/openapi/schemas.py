@@ -72,7 +72,7 @@ def schemas_of(
     """
     asked = set(_reachable(requests))
     answered = set(_reachable(responses))
-    values = [kind for kind in _reachable(requests) if kind.full_name == "google.protobuf.Any"]
+    has_attribute_values = any(kind.full_name == "google.protobuf.Any" for kind in _reachable(requests))
     found: dict[str, Schema] = {}
     for kind in asked | answered:
         if kind.full_name in _WELL_KNOWN:
@@ -83,7 +83,7 @@ def schemas_of(
         else:
             schema = _Message(kind, comments, is_asked=kind in asked, is_answered=kind in answered).schema(left_out)
         found[schema_name(kind)] = _described(schema, comments.get(kind.full_name))
-    if values:
+    if has_attribute_values:
         found[ATTRIBUTE_VALUE] = _attribute_value(requests, comments)
     return dict(sorted(found.items()))
 

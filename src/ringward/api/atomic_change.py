@@ -152,11 +152,15 @@ def _admit_subject(schema: CompiledSchema, where: DataFilter) -> None:
     is_exact = isinstance(where, RelationTuple)
     # A filter without subject ids also matches the wildcard.
     ids = (where.subject_id,) if isinstance(where, RelationTuple) else where.subject_ids or (WILDCARD,)
-    types = {where.subject_type, *([f"{where.subject_type}:{WILDCARD}"] if WILDCARD in ids else [])}
+    types = {where.subject_type}
+    if WILDCARD in ids:
+        types.add(f"{where.subject_type}:{WILDCARD}")
     relations = {target.relation for target in targets if target.type in types}
     # An empty subject relation means "none" in a tuple, but "any" in a filter.
-    can_match = where.subject_relation in relations if is_exact or where.subject_relation else bool(relations)
+    matches_any_relation = not is_exact and not where.subject_relation
+    can_match = bool(relations) if matches_any_relation else where.subject_relation in relations
     if not can_match:
-        taken = ", ".join(dict.fromkeys("#".join(filter(None, target)) for target in targets))
-        message = f"filter {filter_text(where)!r} cannot match: the relation takes {taken}"
+        # Print each target as in a schema: "user" or "group#member".
+        accepted = ", ".join(dict.fromkeys("#".join(filter(None, target)) for target in targets))
+        message = f"filter {filter_text(where)!r} cannot match: the relation takes {accepted}"
         raise NotFound(message, ErrorCode.SUBJECT_TYPE_NOT_FOUND)

@@ -261,18 +261,18 @@ def _named(bundle: Bundle) -> Iterator[None]:
 
 
 _TUPLE = _TextField(
-    "type:id#relation@type:id[#relation]",
-    str.strip,
-    re.compile("[:@]*#@[:@]*#?|:?#?@?:?#?"),
-    re.compile("[^:#@]"),
-    _read_tuple,
+    written="type:id#relation@type:id[#relation]",
+    trim=str.strip,
+    separators=re.compile("[:@]*#@[:@]*#?|:?#?@?:?#?"),
+    no_separator=re.compile("[^:#@]"),
+    read=_read_tuple,
 )
 _ATTRIBUTE = _TextField(
-    "type:id$name|kind:value",
-    str.lstrip,
-    re.compile(r"[:|]*\$\|:\$*|:?\$?\|?:?\$*"),
-    re.compile(r"[^:$|]"),
-    _read_attribute,
+    written="type:id$name|kind:value",
+    trim=str.lstrip,
+    separators=re.compile(r"[:|]*\$\|:\$*|:?\$?\|?:?\$*"),
+    no_separator=re.compile(r"[^:$|]"),
+    read=_read_attribute,
 )
 
 

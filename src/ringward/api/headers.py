@@ -98,8 +98,8 @@ def staleness_headers(state: State | None = None) -> Metadata:
     Args:
         state: The state of the answer; by default the one that ``note_state`` has recorded.
     """
-    aged = state or _staleness.get()
-    age_s = None if aged is None else aged.age_s
+    source = state or _staleness.get()
+    age_s = None if source is None else source.age_s
     headers = () if age_s is None else ((STALENESS, f"{math.ceil(age_s * 1000) / 1000:.3f}"),)
     is_replaced = state.is_token_replaced if state else _is_token_replaced.get()
     return (*headers, (SNAP_TOKEN, "replaced")) if is_replaced else headers

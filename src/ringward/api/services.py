@@ -215,8 +215,8 @@ class Services:
         An RPC without a handler is not served.
         """
         described = {name: service for file in SERVICE_FILES for name, service in file.services_by_name.items()}
-        found = (found for name, service in handlers.items() for found in endpoints_of(described[name], service))
-        return cls({endpoint.rpc.name: endpoint for endpoint in found})
+        endpoints = (each for name, service in handlers.items() for each in endpoints_of(described[name], service))
+        return cls({endpoint.rpc.name: endpoint for endpoint in endpoints})
 
     @property
     def names(self) -> tuple[str, ...]:

@@ -155,7 +155,10 @@ def _kinds(rules: Message) -> Iterator[str]:
     """
     for option, value in rules.ListFields():
         below = list(_kinds(value)) if isinstance(value, Message) else []
-        yield from (f"{option.name}.{kind}" for kind in below) if below else (option.name,)
+        if below:
+            yield from (f"{option.name}.{kind}" for kind in below)
+        else:
+            yield option.name
 
 
 def _violations(field: FieldDescriptor, rules: FieldRules, namespace: dict[str, object]) -> Iterator[tuple[str, str]]:

@@ -47,11 +47,11 @@ class Keys:
     ) -> None:
         if not all(key.strip() for key in (*preshared, *insight)) or not (preshared or insight or file):
             raise Misconfigured("preshared authentication needs at least one key, and none may be empty")
-        self._unnamed = {
-            digest_of(key): Caller(partial(name_of_key, key), roles=roles)
-            for keys, roles in ((preshared, UNSCOPED_ROLES), (insight, ALL_ROLES))
-            for key in keys
-        }
+        self._unnamed: dict[bytes, Caller] = {}
+        # Insight keys come last, so a key that is in both lists has every role.
+        for keys, roles in ((preshared, UNSCOPED_ROLES), (insight, ALL_ROLES)):
+            for key in keys:
+                self._unnamed[digest_of(key)] = Caller(partial(name_of_key, key), roles=roles)
         self._callers = self._unnamed
         self._by_header: dict[str | None, Caller] = {}
         self._named: dict[NamedKey, Caller] = {}

@@ -172,7 +172,8 @@ class GoodTokens:
         self._entries[digest] = expires_s, caller
         self._weight += _weight_of(caller)
         while self._weight > self._max_weight:
-            self._weight -= _weight_of(self._entries.pop(next(iter(self._entries)))[1])
+            _, evicted = self._entries.pop(next(iter(self._entries)))
+            self._weight -= _weight_of(evicted)
 
 
 def _weight_of(caller: Caller) -> int:

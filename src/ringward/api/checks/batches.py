@@ -191,8 +191,10 @@ class CheckBatches:
             return 0.0
         flow = entry.flow
         if flow and flow in self._backlogs:
-            for batch, _ in self._backlogs[flow][0]:
-                return perf_counter() - batch.read_until_s
+            waiting, _ = self._backlogs[flow]
+            if waiting:
+                oldest_batch, _ = waiting[0]
+                return perf_counter() - oldest_batch.read_until_s
         return 0.0
 
     def _start(self, lane: _Lane) -> None:

@@ -179,10 +179,11 @@ class Admission:
         flow = flow_of(rpc, caller, tenant, left_s)
         if rpc in _SHED_RPCS and control.overload.refuses(flow):
             raise OVERLOADED.error
-        control.bucket.take(rpc, flow[0])
+        flow_tenant = flow[0]
+        control.bucket.take(rpc, flow_tenant)
         if control.cluster_limit is not None:
             await self._take_of_cluster(control.cluster_limit)
-        self._places.take(rpc, flow[0])
+        self._places.take(rpc, flow_tenant)
         self._flow: Flow | None = control.overload.enter(flow, self._began_s) if rpc in _SHED_RPCS else None
 
     async def __aexit__(

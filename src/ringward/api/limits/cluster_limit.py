@@ -323,8 +323,9 @@ class TokenLease:
     def tokens_to_lease(self, waiting: int, now_s: float) -> int:
         """Update the estimate of demand, and return how many tokens to lease for it and for the waiting calls."""
         elapsed_s = now_s - self._last_lease_at_s
-        remembered = max(0.0, 1 - elapsed_s / AHEAD_S)
-        self._demand_per_s = self._demand_per_s * remembered + self._asked / max(elapsed_s, AHEAD_S)
+        # A moving average: the old estimate fades out within AHEAD_S.
+        old_weight = max(0.0, 1 - elapsed_s / AHEAD_S)
+        self._demand_per_s = self._demand_per_s * old_weight + self._asked / max(elapsed_s, AHEAD_S)
         self._asked = 0
         self._last_lease_at_s = now_s
         return waiting + max(0, self._ahead() - self._tokens)

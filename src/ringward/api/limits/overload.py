@@ -183,7 +183,9 @@ class QueueLimit:
 
         Returns 0 unless it has just grown by a tenth, and has doubled in all.
         """
-        if now_s - self._grown_at_s > max(2 * _WINDOW_S, (self._grown_at_s - self._growing_since_s) / 2):
+        # Start over if the queue has not grown for two windows, and for half as long as it had been growing.
+        max_break_s = max(2 * _WINDOW_S, (self._grown_at_s - self._growing_since_s) / 2)
+        if now_s - self._grown_at_s > max_break_s:
             self._growing_since_s = self._grown_at_s = now_s
             self._first_peak = self._peak = in_progress
         if in_progress <= 1.1 * self._peak:
@@ -280,7 +282,8 @@ class OverloadControl:
         """Return whether to refuse a call whose turn has come: it is late, and was admitted before the limit began."""
         limit = (flow.shared or flow).limit
         now_s = perf_counter()
-        if limit and began_s < limit.since_s < inf and now_s - began_s > min(_LONG_WAIT_S, deadline_s - now_s):
+        is_from_before_limit = limit is not None and began_s < limit.since_s < inf
+        if is_from_before_limit and now_s - began_s > min(_LONG_WAIT_S, deadline_s - now_s):
             self.refused += 1
             return True
         return False
@@ -315,9 +318,9 @@ class OverloadControl:
             flow.limit = QueueLimit(now_s, min_calls=2 * _SHARING_CALLS if flow is self._shared else 1)
             self._sweep(now_s)
         self.note_busy()
-        before = flow.limit.max_calls
+        was_unlimited = flow.limit.max_calls == inf
         flow.limit.observe(now_s, took_s=took_s, waited_s=waited_s, left_s=left_s, in_progress=flow.calls)
-        if flow.limit.max_calls < before == inf and now_s - self._logged_at_s >= _LOG_EVERY_S:
+        if was_unlimited and flow.limit.max_calls < inf and now_s - self._logged_at_s >= _LOG_EVERY_S:
             self._logged_at_s = now_s
             tenant, rpc, _ = flow.key
             log.warning("the node is overloaded and refuses calls", tenant=tenant or "*", method=rpc[1:] or "*")

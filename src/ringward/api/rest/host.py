@@ -201,11 +201,11 @@ class Cors(CORSMiddleware):
 
     def __init__(self, app: ASGIApp, origins: Sequence[str], headers: Sequence[str]) -> None:
         is_open = "*" in origins
+        wildcard_patterns = [] if is_open else [_pattern(origin) for origin in origins if "*" in origin]
         super().__init__(
             app,
             allow_origins=origins,
-            allow_origin_regex="|".join(_pattern(origin) for origin in origins if "*" in origin and not is_open)
-            or None,
+            allow_origin_regex="|".join(wildcard_patterns) or None,
             allow_methods=_METHODS,
             allow_headers=headers,
             allow_credentials=not is_open,

@@ -256,8 +256,9 @@ def _cleaned(error: Exception) -> str:
     way = _WAY.match(str(error))
     text = _WAY.sub("", str(error)).rstrip(".")
     if way and " at " not in text:
-        # Turn the nested prefixes "Failed to parse NAME field: " into a dotted path.
-        text = f"{'.'.join(way[0].split()[3::5])}: {text}"
+        # Turn "Failed to parse a field: Failed to parse b field: " into "a.b". The name is the fourth of five words.
+        names = way[0].split()[3::5]
+        text = f"{'.'.join(names)}: {text}"
     for pythonish, plain in _PLAIN_WORDS.items():
         text = text.replace(pythonish, plain)
     return text.encode(errors="backslashreplace").decode()

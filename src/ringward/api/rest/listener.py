@@ -123,10 +123,9 @@ class HttpListener:
         while True:
             # Wait first: without a free file descriptor, accept fails even if no client is connecting.
             await _readable(self._socket)
+            is_near_limit = len(self._connections) + _ACCEPTS_PER_TURN >= self._max_connections
             try:
-                for _ in range(
-                    _ACCEPTS_PER_TURN if len(self._connections) + _ACCEPTS_PER_TURN < self._max_connections else 1
-                ):
+                for _ in range(1 if is_near_limit else _ACCEPTS_PER_TURN):
                     self._accept(group)
             except BlockingIOError:
                 continue
