@@ -28,6 +28,7 @@ GENERATED = ("*_pb2.py", "*_pb2.pyi", "openapi.json")
 
 _IMPORTED_ONLY = ("google/api/annotations.proto", "google/api/http.proto", "google/rpc/")  # googleapis-common-protos
 _OWN_IMPORT = re.compile(r"^from (?P<package>[\w.]+) import (?P<module>\w+_pb2)\b", re.MULTILINE)
+# Matches the place before a module's own name in its generated code, where the prefix is inserted.
 _OWN_NAME = re.compile(r"(?<=_builder\.BuildTopDescriptorsAndMessages\(DESCRIPTOR, ')(?=[\w.]+_pb2')")
 _STUB_CONSTANT = re.compile(r"^(\w+): _ClassVar\[int\]$", re.MULTILINE)
 _STUB_IMPORT = re.compile(r"^from [\w.]+ import \w+ as (?P<alias>_\w+_pb2)\n", re.MULTILINE)

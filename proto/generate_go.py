@@ -36,7 +36,7 @@ from ringward.proto.ringward.v1 import (
 MODULE = Path(__file__).resolve().parents[1] / "sdk" / "go"
 TARGET = MODULE / "internal" / "wire" / "wire.pb.go"
 
-_PACKAGE = "ringward.goclient"  # deploy/release replaces its last word
+_PACKAGE = "ringward.goclient"  # deploy/release replaces "goclient" in the generated file
 _METHODS: list[tuple[Any, str, tuple[str, ...]]] = [
     (service_pb2, "Permission", ("Check", "BulkCheck", "LookupEntity", "Expand", "SubjectPermission")),
     (service_pb2, "Schema", ("Write",)),
@@ -50,6 +50,7 @@ _METHODS: list[tuple[Any, str, tuple[str, ...]]] = [
     (lookup_pb2, "Lookup", ("Subjects", "Filter")),
     (relationships_pb2, "Relationships", ("Read", "Count")),
 ]
+# Fields that the client does not use are left out, with the types that only they refer to.
 _UNUSED_FIELDS = {"arguments", "scope"}
 _ONLY_FIELDS = {
     "ExplainRequest": {"tenant_id", "metadata", "entity", "permission", "subject", "context"},

@@ -1,9 +1,9 @@
 """Serves the API over gRPC and REST: admits, validates and answers requests, and turns errors into statuses.
 
-Both transports share the same admission, validation, handlers and table of errors. A call is authenticated and admitted
-before its request is parsed.
+The *contract* is the API as the files in ``proto/`` define it. Both transports share the same admission, validation,
+handlers and table of errors. A call is authenticated and admitted before its request is parsed.
 
-    listeners   grpc_host.py, rest/, operations/; context.py is what those for clients share;
+    listeners   grpc_host.py and rest/ serve clients, and share context.py; operations/ serves operators;
                 tls.py, addresses.py, health.py, reflection.py
     admission   auth/ identifies the caller, limits/ admits the call, observation/ reports it
     requests    services.py makes an endpoint of each RPC; validation.py, headers.py, ignored_input.py

@@ -49,7 +49,8 @@ class _TextField(Generic[T]):
     Attributes:
         written: The syntax as error messages show it.
         trim: Strips the whitespace that is not part of the text.
-        separators: Matches the valid sequences of a template's separators. Either all are present, and ids may contain
+        separators: Matches what is left of a valid template without its other characters and its placeholders:
+            ``:#@:`` for ``doc:{{.id}}#viewer@user:{{.uid}}``. Either all separators are present, and ids may contain
             more of them, or some are left to the arguments.
         no_separator: Matches any other character.
         read: Fills a template with arguments, and parses the result.
@@ -184,6 +185,7 @@ def _read_tuple(template: Template, arguments: Mapping[str, str]) -> RelationTup
 
 def _read_attribute(template: Template, arguments: Mapping[str, str]) -> Attribute:
     member = _read_member(template, "$", "|", arguments)
+    # Cut the rest of the template, kind:value, at its colon. If it has none, an argument must supply it.
     typed = member[2].cut(":") if member else None
     if member is None or typed is None:
         attribute = Attribute.parse(template.fill(arguments))

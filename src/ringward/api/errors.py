@@ -66,8 +66,8 @@ STATUSES: dict[type[AuthzError], EdgeStatus] = {
     FailedPrecondition: EdgeStatus(StatusCode.FAILED_PRECONDITION, 409),  # 412 is for conditions in HTTP headers
     LimitExceeded: EdgeStatus(StatusCode.RESOURCE_EXHAUSTED, 429),
     DeadlineExceeded: EdgeStatus(StatusCode.DEADLINE_EXCEEDED, 504),
-    # As for a deadline that ends while a write commits: clients know that it may have been applied, and do not repeat
-    # the call by themselves, as they do after UNAVAILABLE.
+    # Not UNAVAILABLE, which clients retry by themselves. They know that a write may have been applied after
+    # DEADLINE_EXCEEDED.
     OutcomeUnknown: EdgeStatus(StatusCode.DEADLINE_EXCEEDED, 504),
     NotServed: EdgeStatus(StatusCode.UNIMPLEMENTED, 501),
     Unavailable: EdgeStatus(StatusCode.UNAVAILABLE, 503),
@@ -78,9 +78,9 @@ STATUSES: dict[type[AuthzError], EdgeStatus] = {
 def status_of(error: AuthzError) -> EdgeStatus:
     """Return the status of an error: by its code if that marks a client error, else by its nearest listed type.
 
-    The contract derives the status from the code's number, so some mistakes in a request give 404
-    (SUBJECT_TYPE_NOT_FOUND, ATTRIBUTE_TYPE_MISMATCH). Unauthenticated keeps its status whatever the number: the
-    contract sends INVALID_KEY, 2022, as 401.
+    The contract derives the status from the code's number: 2xxx gives 400, and 4xxx gives 404. So some mistakes in a
+    request give 404 (SUBJECT_TYPE_NOT_FOUND, ATTRIBUTE_TYPE_MISMATCH). Unauthenticated keeps its status whatever the
+    number: the contract sends INVALID_KEY, 2022, as 401.
     """
     if error.code is not None and error.code // 1000 in (2, 4) and not isinstance(error, Unauthenticated):
         return INVALID if error.code // 1000 == 2 else NOT_FOUND

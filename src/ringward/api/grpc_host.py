@@ -47,11 +47,11 @@ CALLS_PER_CONNECTION = 1_024
 """Concurrent calls; more wait at the client. This is the only bound on calls that are not admitted yet."""
 
 MAX_WAITING_STREAMS = 10_000
-"""Open calls of health and reflection, which the limits for calls leave out."""
+"""The limit on open calls of health and reflection, which hold no slot of the usual concurrency limits."""
 
 _METADATA_BYTES = 32 * 1024  # tokens of issuers that list a caller's groups are longer than gRPC's 8 KiB
 _CONNECTIONS = 20_000
-_PING_S = 60.0  # frees the streams of a client that has vanished this soon, not after two hours
+_PING_S = 60.0  # keepalive pings free the streams of a vanished client in a minute; TCP would take two hours
 _PONG_S = 20.0
 
 

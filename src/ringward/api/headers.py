@@ -44,7 +44,9 @@ _MAX_CHARACTERS = 4_000  # of a reason: clients take 8 KiB of metadata in all
 
 
 def staleness_bound_of(call: CallHead, default: StalenessBound) -> StalenessBound:
-    """Return the staleness bound in a call's header, which also applies in an outage, or else the default.
+    """Return the staleness bound in a call's header, or else the default.
+
+    A bound from the header applies in an outage too.
 
     Raises InvalidRequest for a header that is not a number of seconds.
     """

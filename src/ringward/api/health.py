@@ -30,7 +30,10 @@ PATIENCE_S = 5.0
 longer than this for a check."""
 
 DEGRADED_PING_TIMEOUT_S = 0.5
-"""The timeout if the node can answer without its store: probes give up after a second, and count it as dead."""
+"""The timeout of a ping if the node can answer without its store.
+
+It is short, because a probe gives up after a second and then counts the node as dead.
+"""
 
 
 class NodeStatus(Enum):

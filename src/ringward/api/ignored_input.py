@@ -47,6 +47,7 @@ class _WarningLog:
             if key in self._logged or len(self._logged) > MAX_WARNINGS:
                 return
             self._logged.add(key)
+            # The first warning beyond the limit is replaced by a notice, and later ones return above.
             is_over_limit = len(self._logged) > MAX_WARNINGS
         if is_over_limit:
             log.warning("requests have more ignored parts, which are not logged for up to an hour")

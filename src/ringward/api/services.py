@@ -40,7 +40,10 @@ F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 R = TypeVar("R")
 Form = Callable[[Any], Any]
-"""Converts a message to the argument of a handler, which must not change it. Raises InvalidRequest."""
+"""Converts a message to the argument of a handler, or raises InvalidRequest.
+
+The handler must not change that argument, since it may be cached.
+"""
 
 
 @dataclass(frozen=True, slots=True)

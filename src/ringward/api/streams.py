@@ -1,9 +1,11 @@
 """Sends the responses of a stream to its client, and ends streams whose clients do not read.
 
-A handler yields responses. If its client must know when the stream is open, it first yields ``StreamOpened``: whatever
-happens from then on will be sent. If a client does not take a response in time, ``StreamStalled`` is raised where the
-handler yielded, which can tell the client how to go on. So a client that has stopped reading costs what the transport
-buffers and one response, for a bounded time. ``send_budget`` bounds the large responses of all streams together.
+A handler is an asynchronous generator of responses. It may first yield ``StreamOpened``, which sends the headers at
+once. A client of Watch learns from them that it will get every later change.
+
+If a client does not take a response in time, ``StreamStalled`` is raised at the handler's ``yield``, so that the
+handler can add where to resume. A client that has stopped reading therefore costs the transport's buffers and one
+response, for a bounded time. ``limits/send_budget.py`` bounds the large responses of all streams together.
 """
 
 from __future__ import annotations

@@ -85,6 +85,7 @@ def _validator_of(request: Descriptor) -> _Validator:
 
     All nested types are compiled with it, so an unknown rule is found at once.
     """
+    # A nested type needs a validator only if it, or a type nested in it, has a rule.
     parts = [part for part in _parts(request) if part is request or any(map(_states_rules, _parts(part)))]
     functions = {part: f"validate_{number}" for number, part in enumerate(parts)}
     namespace: dict[str, object] = {"has_id_characters": has_id_characters, "id_fault": id_fault}

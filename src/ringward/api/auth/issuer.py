@@ -195,6 +195,7 @@ def _usable(entry: object) -> Iterator[tuple[tuple[str, str], AllowedPublicKeys]
     key_id = entry.get("kid")
     if not isinstance(key_id, str):
         return
+    # The key type and the curve, as in _METHODS_OF.
     kind = (entry.get("kty"), entry.get("crv") if entry.get("kty") != "RSA" else None)
     # The issuer may send any JSON here, and a list or an object cannot be looked up in a dict.
     methods = _METHODS_OF.get(kind, frozenset()) if all(isinstance(part, str | None) for part in kind) else frozenset()

@@ -122,9 +122,10 @@ def edited(content: bytes, *, name: str, add: Sequence[NamedKey] = (), remove: C
     keys = parse_keys(content, name=name)
     # Edit the lines instead of dumping the YAML again, which would lose comments.
     lines = decode_text(content).split("\n")
+    # An entry runs from its own line up to that of the next one.
     ends = [*(key.line for key in keys[1:]), len(lines) + 1]
     dropped = {number for key, end in zip(keys, ends, strict=False) if key in remove for number in range(key.line, end)}
-    # An entry runs up to the next one, but unindented comments in that range stay.
+    # Unindented comments among the dropped lines stay.
     kept = (line for number, line in enumerate(lines, 1) if number not in dropped or line.startswith("#"))
     text = _EMPTY_LIST.sub("", "\n".join(kept))
     wanted = (*(key for key in keys if key not in remove), *add)

@@ -1,8 +1,8 @@
 """Keeps the issuer's keys current: fetches them at intervals, and when a token names an unknown key.
 
-One task fetches for all calls, so there is never more than one request at a time, and an allowance bounds how many
-there are, whatever tokens strangers send. If a fetch fails, the known keys stay. A call waits for at most two fetches:
-the one in progress and the next.
+One task fetches for all calls, so there is never more than one request to the issuer at a time. ``FetchAllowance``
+rate-limits these requests, since anyone can send tokens with unknown keys. If a fetch fails, the known keys stay. A
+call waits for at most two fetches: the one in progress and the next.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class KeyRing:
         self._allowance = FetchAllowance(settings)
         self._clock = clock
         self._wanted = asyncio.Event()
-        self._fetched: asyncio.Future[None] | None = None
+        self._fetched: asyncio.Future[None] | None = None  # set while a fetch is requested or in progress
         self._waiting = 0
         self._is_source_silent = False
 

@@ -181,7 +181,7 @@ async def opened_authenticator(
     if settings is None:
         yield NoAuthentication()
     elif isinstance(settings, OidcSettings):
-        from ringward.api.auth.oidc import opened_tokens  # noqa: PLC0415 - importing it takes a fifth of a start
+        from ringward.api.auth.oidc import opened_tokens  # noqa: PLC0415 - takes a fifth of a node's startup time
 
         async with opened_tokens(settings, insight_scope=insight.scope) as tokens:
             has_keys = insight.keys or settings.key_file

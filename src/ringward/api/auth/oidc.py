@@ -149,7 +149,7 @@ class GoodTokens:
 
     def __init__(self, max_weight: int = _MAX_REMEMBERED) -> None:
         self._max_weight = max_weight
-        self._entries: dict[bytes, tuple[float, Caller]] = {}
+        self._entries: dict[bytes, tuple[float, Caller]] = {}  # expiry time and caller, oldest first
         self._keys: IssuerKeys | None = None
         self._weight = 0
 

@@ -54,10 +54,14 @@ class TokenRights:
 
     @property
     def _has_plain_tenants(self) -> bool:
-        """Whether the tenants have a claim of their own, with plain ids, instead of marked values in a shared one."""
+        """Whether tenants have a claim of their own, which lists plain ids such as ``acme``.
+
+        Otherwise they share the claim of roles or scopes, and are listed as ``ringward:tenant:acme``.
+        """
         return self.tenants_claim not in ("", _SCOPE, self.roles_claim)
 
     def _listed_roles(self, claims: Claims) -> dict[Role, object]:
+        """Return the roles that a token lists, each with its value in the claim; see ``_holds_in``."""
         values = _values(claims, self.roles_claim) if self.roles_claim else {}
         return {role: values[self.prefix + role] for role in Role if self.prefix + role in values}
 
@@ -73,6 +77,9 @@ class TokenRights:
         """Return whether a role holds in all of the token's tenants.
 
         Zitadel lists under each role the organisations that granted it. The role must not carry over to another one.
+
+        Args:
+            where: The role's value in the claim. Only an object or a list of organisations restricts the role.
         """
         if not (self._has_plain_tenants and where and isinstance(where, Mapping | list)):
             return True

@@ -6,8 +6,9 @@ A batch holds the exact calls of all tenants and transports. While it runs, late
 head is always read after the calls of its batch have arrived, and each answer shows every write that was acknowledged
 before its call.
 
-A batch runs for a few milliseconds. The calls that are left, and later ones of their flows, go into a backlog for each
-flow, where tenants take turns. So a tenant with few calls never waits behind another's many.
+A batch runs for a few milliseconds. Each call that is left then goes into the backlog of its *flow*: the calls of its
+tenant, with tight deadlines or without. Later calls of that flow queue behind it. The tenants of the backlogs take
+turns, so a tenant with few calls never waits behind another's many.
 
 Calls that accept an older head are batched by bound and tenant: a tenant whose known head is recent enough must not
 wait for another tenant's read, which hangs in an outage. The invoker still combines their reads.
@@ -150,6 +151,7 @@ class CheckBatches:
         self._heads = heads
         self._gathering: dict[_Lane, Batch] = {}
         self._running: dict[_Lane, asyncio.Task[None]] = {}
+        # For each flow: its waiting entries with their batches, oldest first, and the task that runs them.
         self._backlogs: dict[FlowKey, tuple[deque[tuple[Batch, BatchEntry]], asyncio.Task[None]]] = {}
 
     def join(self, entry: BatchEntry, tenants: tuple[str] | list[str], bound: StalenessBound) -> Batch:
@@ -176,6 +178,7 @@ class CheckBatches:
         Args:
             work: Called after the head read with ``arrived``; see ``BatchEntry.run``.
         """
+        # The RPC is left empty, so that Check and BulkCheck share a backlog.
         entry = _WaitingTask(flow_key(tenant, "", time_left_s()), work)
         since_s = perf_counter()
         batch = self.join(entry, (tenant,), staleness_bound())

@@ -31,6 +31,7 @@ from ringward.telemetry.call_metrics import BulkCounts
 # Members of an enum are slow to look up.
 _ALLOWED = Verdict.ALLOWED
 _DENIED = Verdict.DENIED
+# The serialized response of Decide for one item, by its verdict.
 _VERDICTS = {each: DecideResponse(results=[ItemResult(can=can)]).SerializeToString() for each, can in RESULTS.items()}
 
 

@@ -45,6 +45,9 @@ class GrpcChecks:
 
     Args:
         read: Parses and validates a request.
+
+    Attributes:
+        answers: The transport's cache of responses to replay; None if this RPC cannot be replayed.
     """
 
     def __init__(self, route: CheckRoute, read: Callable[[bytes], ParsedRequest], transport: NativeTransport) -> None:
@@ -174,7 +177,7 @@ class _GrpcCheck(ClientCheck):
         if answers is None or len(self._message) > MAX_CACHED_REQUEST_BYTES:
             return
         if (revision := handler.pipeline.revision(request.tenant, arrived)) is not None:
-            # A replay is not parsed, so keep what counting it and the decision log need.
+            # A replay is not parsed. The transport returns this mark with it, for the counters and the decision log.
             mark = request if handler.recorder is None else (request, results)
             answers.put(self._message, response, request.tenant, revision, mark)
 
@@ -200,6 +203,7 @@ class _ReplayedCalls:
         self.parts = parts
         self._record = checks.route.records.begin_together(sum(map(len, parts)))
         self._batch = checks.route.handler.batches.join(self, [calls.tenant for calls in parts], bound)
+        # Only the first entry of a batch starts the hold, which lasts until the batch runs.
         if len(self._batch.entries) == 1:
             asyncio.get_running_loop().call_soon(self._hold_others)
 

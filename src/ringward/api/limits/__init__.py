@@ -1,7 +1,8 @@
 """Admits calls, and bounds their rate, time and memory.
 
 A call is admitted or refused before its request is parsed. The rate and concurrency limits refuse instead of queueing,
-and say when to retry. Large messages wait for memory.
+and say when to retry. Large messages wait for memory. Overload is judged for each *flow*, the calls of one tenant to
+one RPC, so that other tenants are not refused.
 
     admission.py       authentication, roles, and the node's rate and concurrency limits
     overload.py        refuses the checks and lookups of tenants whose calls queue for too long

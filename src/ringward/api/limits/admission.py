@@ -223,8 +223,8 @@ def _streaming_rpcs() -> frozenset[str]:
 class _Contenders:
     """Counts the calls that have recently hit a limit, by RPC and tenant.
 
-    An RPC and tenant with few such calls may exceed the limit by a tenth. So a flood shuts out neither writes nor other
-    tenants.
+    An RPC and tenant with fewer than half as many such calls as the top contender may exceed the limit by a tenth. So
+    one tenant's flood of checks shuts out neither its writes nor other tenants.
     """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:

@@ -37,9 +37,9 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger(__name__)
 
-LEASE_S = 0.1
-AHEAD_S = 0.05
-PAUSE_S = 0.005
+LEASE_S = 0.1  # how long a leased token is valid
+AHEAD_S = 0.05  # tokens are leased for this much demand in advance
+PAUSE_S = 0.005  # the shortest pause after the shared bucket ran empty
 
 _TRIP_S = 0.05
 _CONNECT_S = 1.0

@@ -8,9 +8,9 @@ from each call that ends how long it has waited:
         ▴                                                                              │
         └────────────────────────── no refusal for a second ───────────────────────────┘
 
-A burst, a pause of the node, and callers that each wait for their answer also make long queues, but meet neither
-condition. If such callers send again as soon as they are refused, they would keep a limit for ever; so it is raised for
-a few seconds now and then.
+Long queues also come from a burst, a pause of the node, or *closed-loop* callers, which send their next call only after
+an answer. None of these meets either condition. But once a limit exists, closed-loop callers that retry at once would
+keep it alive for ever. So the limit is raised for a few seconds now and then, to see whether the refusals stop.
 
 Flows with few calls in progress share one limit, since thousands of them can overload a node together.
 """
@@ -39,17 +39,18 @@ NOTED_WAIT_S = 0.01
 """Shorter waits count as none."""
 
 TIGHT_DEADLINE_S = 3.0
-"""Calls with a shorter timeout get a limit once their queue has grown for half of it, and they wait for a third of it.
+"""A timeout below this is tight.
 
-Other calls get one once the queue has grown for _MAX_GROWING_S, and they wait for _LONG_WAIT_S.
+A flow with tight deadlines gets a limit once its queue has grown for half of the timeout, and a call has waited for a
+third of it. Other flows get one once the queue has grown for _MAX_GROWING_S, and a call has waited for _LONG_WAIT_S.
 """
 
 OVERLOADED = LimitRefusal("this node is overloaded; the call had no effect, please retry later", retry_after_ms=250)
 
-_WINDOW_S = 0.25
+_WINDOW_S = 0.25  # the limit is estimated anew from the calls that have ended within this time
 _MAX_GROWING_S = 5.0  # longer than a client takes to send a burst
 _LONG_WAIT_S = 1.0
-_CALM_S = 1.0  # without a refusal, after which a limit ends
+_CALM_S = 1.0  # a limit ends after this long without a refusal
 _RAISED_EVERY_S = 30.0
 _RAISED_FOR_S = 3.0  # calls may then wait for half their timeout, which shows whether the limit is still needed
 _SHARING_CALLS = 4  # a flow with more in progress gets its own limit
@@ -101,7 +102,7 @@ class QueueLimit:
     def __init__(self, now_s: float, *, min_calls: int) -> None:
         self.max_calls = self.since_s = self.until_s = inf
         self._min_calls = min_calls
-        self._fitting = float(min_calls)
+        self._fitting = float(min_calls)  # estimated all the time, but used as the limit only under overload
         self._window = _LoadWindow(now_s)
         self._late_since_s = inf
         self.last_arrival_s = self._growing_since_s = self._grown_at_s = now_s
@@ -251,6 +252,7 @@ class OverloadControl:
     def refuses(self, key: FlowKey) -> bool:
         """Return whether an arriving call must be refused with ``OVERLOADED``, and count it if so."""
         flow = self._flows.get(key)
+        # A flow that is unknown or has few calls is judged by the shared limit.
         flow = self._shared if flow is None else flow.shared or flow
         if flow.limit is None or flow.calls < flow.limit.max_calls or not flow.limit.refuses(perf_counter()):
             return False

@@ -99,6 +99,7 @@ class Reservation:
 
     def __init__(self, memory: RequestBudget) -> None:
         self._memory = memory
+        # _size is what has arrived. The other two are what the budget has counted: 0 while the request is small.
         self._size = self._received = self._parsed = 0
 
     def __enter__(self) -> Self:

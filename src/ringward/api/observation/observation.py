@@ -135,6 +135,8 @@ class RpcRecords:
 
     def __init__(self, observers: Sequence[RpcObserver]) -> None:
         self.begin = partial(CallRecord, tuple(observer.began for observer in observers))
+        # Observers that only set context variables take no part in groups; split() runs them for a call that leaves
+        # one.
         self._only_context = tuple(each.began for each in observers if getattr(each, "only_sets_context", False))
         others = [each for each in observers if each.began not in self._only_context]
         self._groups = cast("Sequence[GroupObserver]", others)

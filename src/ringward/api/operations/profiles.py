@@ -99,6 +99,7 @@ def _source_line(frame: str) -> SourceLine:
     """Parse a frame of pyinstrument: name, file and first line separated by NULs, then attributes after SOHs."""
     identifier, *attributes = frame.split("\x01")
     name, file, first_line = identifier.split("\0")
+    # The first character says what an attribute is: "c" the class, "l" the current line.
     by_marker = {attribute[:1]: attribute[1:] for attribute in attributes}
     function = f"{by_marker['c']}.{name}" if "c" in by_marker else name
     return SourceLine(function, file, int(by_marker.get("l", first_line)), int(first_line))

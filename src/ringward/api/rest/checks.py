@@ -101,6 +101,7 @@ class RestChecks:
         warn_of_head(self._route.rpc, exchange.request)
         body = bytes(exchange.request.body)
         fields = exchange.path_fields
+        # A body near the size limit is cached only if it has few objects and lists; see _MAX_NESTED.
         is_small = len(body) <= MAX_CACHED_REQUEST_BYTES // 2 or (
             len(body) <= MAX_CACHED_REQUEST_BYTES and body.count(b"{") + body.count(b"[") <= _MAX_NESTED
         )

@@ -67,7 +67,7 @@ def ensure_known(names: Mapping[str, object], message: Descriptor, place: str, *
         if is_strict:
             raise InvalidRequest(f"{place} has no field {name[:100]!r}{_suggestion(name, message)}")
         meant = misspelt_field(name, names, message)
-        # Subjects and values also occur outside of contexts, where a misspelling is not refused.
+        # Refuse only if the member is inside a context or stands for one. A subject or a value may be elsewhere too.
         if meant and "context" in place + meant.field:
             raise meant.error(name, place)
 

@@ -66,6 +66,7 @@ def _pattern(rpc: str) -> re.Pattern[str]:
     names = [f"{key}|{each.synonyms}" for key, each in zip(keys, RESTRICTIONS[rpc], strict=True)]
     typos = [typos_of(key) if len(key) >= _MIN_LENGTH_FOR_TYPOS else key for key in keys]
     groups = "|".join(f"({each})" for each in names + typos)
+    # Require two characters: an empty field or synonym, with the optional plural, would match "" and "s".
     return re.compile(f"(?=..)(?:{groups})s?")
 
 

@@ -1,7 +1,8 @@
-"""Finds the unknown JSON fields of a question that were meant as a part of its context.
+"""Finds the unknown JSON fields of a check or lookup that were meant as a part of its context.
 
-Questions ignore unknown fields, but one that loses a ban or a lock allows too much. A field counts as misspelt if its
-name is a synonym of a known one or one typo away, its value has the right shape, and the known field has no value.
+These calls ignore unknown fields. But if a ban is sent in ``context.tuple`` instead of ``context.tuples``, ignoring it
+would allow too much. A field counts as misspelt if its name is a synonym of a known one or one typo away, its value has
+the right shape, and the known field has no value.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ class Spelling(NamedTuple):
     """How to recognize a field under another name.
 
     Attributes:
+        field: The right name, or a path such as ``context.tuples`` if the member belongs in another object.
         fits: Tests whether a value has the field's shape.
         synonyms: A regular expression for the field's other names.
     """
@@ -77,6 +79,7 @@ def is_object(value: Any) -> bool:
 def typos_of(word: str) -> str:
     """Return a regular expression for a word with up to one letter added, dropped, replaced or transposed."""
     cuts = [(word[:at], word[at:]) for at in range(len(word) + 1)]
+    # At each cut: drop or replace the next letter, add one, or swap the next two.
     return "|".join(f"{head}(?:.?{tail[1:]}|.{tail}|{tail[1::-1]}{tail[2:]})" for head, tail in cuts)
 
 
@@ -103,13 +106,17 @@ def _pattern(field: str, synonyms: str) -> re.Pattern[str]:
     Unlike difflib, it is fast enough for a body with many unknown names.
     """
     typos = typos_of(field.removesuffix("s"))
+    # "content" is one typo away from "context", but is a word of its own. A name may have a prefix, as in
+    # "contextual_tuples".
     return re.compile(f"(?!contents?$)(?:context(?:ual)?[-_]?)?(?:{typos}|{synonyms})s?", re.IGNORECASE)
 
 
 @cache
 def _spellings(message: Descriptor) -> tuple[Spelling, ...]:
+    """Return the fields that unknown members of this type of message may stand for."""
     context = message.fields_by_name.get("context")
     if context and context.message_type and context.message_type.full_name == "base.v1.Context":
+        # A request: tuples or attributes may stand beside its context instead of inside it.
         misplaced = (part._replace(field=f"context.{part.field}") for part in _PARTS[:2])
         return (
             Spelling("context", _is_context, "ctx|request_?context"),
@@ -117,6 +124,7 @@ def _spellings(message: Descriptor) -> tuple[Spelling, ...]:
             Spelling("context.data", is_object, "ctx_?data"),
         )
     if re.fullmatch(r"base\.v1\.Permission(BulkCheckRequestItem|\w+RequestMetadata)", message.full_name):
+        # An item of a bulk check, or the metadata: a context here belongs at the top of the request.
         return (Spelling("context of the request", _is_context, "context"),)
     if re.fullmatch(r"base\.v1\.\w+Value", message.full_name):
         return (Spelling("data", lambda _: True, r"\w{0,16}value|val|item"),)

@@ -23,7 +23,8 @@ begins and ends may go uncounted, so a head that is up to two pieces longer can 
 _PIECE_BYTES = 16 * 1024  # parsed before the limit of the head is checked again
 _HOST = re.compile(r"[\w.:\[\]~%!$&'()*+,;=-]*", re.ASCII)
 _ABSOLUTE_TARGET = re.compile(rb"https?://([^/?#]+)(.*)", re.IGNORECASE)
-_JOINED = frozenset(  # lists (RFC 9110 §5.3); and Host, which is invalid once it is joined
+# Repeated headers that are joined with commas: lists (RFC 9110 §5.3), and Host, so that a second one is refused.
+_JOINED = frozenset(
     {"accept", "access-control-request-headers", "connection", "host", "tracestate", "transfer-encoding"}
 )
 

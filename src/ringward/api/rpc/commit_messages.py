@@ -3,9 +3,12 @@
 A transaction that is too large for one message takes several. All but the last carry the token from before it, so a
 client that resumes in between gets the whole transaction again.
 
-A commit keeps only what the store returned at first, which for a large transaction is nothing. The rest is read in
-*stretches* of some megabytes when a stream needs them, and the node keeps the latest ones for the streams that follow.
-A stream holds a stretch or a large message only while it has room in the node's ``SendBudget``.
+Changes are serialized in *chunks* of up to a hundred, and a message is a concatenation of chunks. Consecutive chunks
+form a *stretch*. A commit keeps only its first stretch: what the store returned at first, which for a large transaction
+is nothing. Further stretches of some megabytes are read when a stream needs them, and the node keeps the latest ones
+for the streams that follow.
+
+A stream holds such a stretch or a large message only while it has *room*: bytes reserved in the node's ``SendBudget``.
 """
 
 from __future__ import annotations

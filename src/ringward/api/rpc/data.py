@@ -293,7 +293,8 @@ class DataService:
         if version:
             plan = await self._invoker.plan_for_write(tenant, version)
         else:
-            # This version is the latest since the call arrived. The write need not yield to a still later one.
+            # This version was the latest at some time after the call arrived. That is enough, so the transaction does
+            # not require it to be the latest still.
             version = await self._read_latest_version(tenant)
             plan = await self._invoker.plan(tenant, version)
         return await commit(plan.schema, RequiredSchema(version))

@@ -47,7 +47,7 @@ async def permitted_tenants(
 ) -> Page[T]:
     """Return a page of tenants in order of id, with only those that the caller may use.
 
-    Reading skips to the next permitted id. The token names a permitted tenant too, since a token is not secret.
+    Reading skips to the next permitted id. Clients can decode a token, so it too names only a permitted tenant.
     """
     scope = current_caller().tenants
     if scope.is_all:

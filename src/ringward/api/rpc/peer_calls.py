@@ -1,10 +1,12 @@
 """Answers the calls that other nodes forward, through the batches and handlers that serve clients.
 
-The node that was called has admitted, validated and observed a call, and writes its decision log. This one never
-forwards it again. ``cluster/peers/forwarding.py`` is the other end.
+The *called node* is the one that received a call from its client. It has admitted, validated and observed the call, and
+writes its decision log. This node only answers, and never forwards the call again. ``cluster/peers/forwarding.py`` is
+the other end.
 
-Each call is answered on the terms of the called node, or refused; no setting of this node applies. A check waits for a
-head read only if this node does not know its tenant at the given snapshot yet.
+The called node also chooses the snapshot and the schema version (``PeerTerms``). A call is answered on those terms, or
+refused; no setting of this node applies. A check waits for a head read only if this node does not know its tenant at
+the given snapshot yet.
 """
 
 from __future__ import annotations
@@ -49,7 +51,10 @@ if TYPE_CHECKING:
 log = structlog.get_logger(__name__)
 
 MAX_BACKLOG_S = 0.25
-"""While a tenant's forwarded checks wait longer, further ones are refused at once, so that none is evaluated twice."""
+"""While a tenant's forwarded checks wait longer than this, further ones are refused at once.
+
+Otherwise the called node would stop waiting and evaluate them itself, and each would be evaluated twice.
+"""
 
 
 class PeerCalls:
@@ -172,6 +177,8 @@ class _IncomingCall(BatchedCall):
             if known and has_reached(known, terms, request.snap_token):
                 self._submit(None)
                 return
+        # If the called node has chosen the snapshot, only a fresh head read can catch up with it. If it could not read
+        # the head, it has sent no version, and its staleness bound applies.
         self._batch = handler.batches.join(self, (tenant,), EXACT if terms.schema_version else terms.bound)
 
     def _apply(self, options: pb.AskOptions) -> None:

@@ -64,7 +64,11 @@ AnsweredChecks = tuple[CheckRequest, CheckResults]
 DEFAULT_PAGE_SIZE = 1000  # of lookups
 
 _FILTER_ITEMS = 10
-"""A bulk check of one subject and permission on this many entities filters a list. Like a lookup it needs no depth."""
+"""A bulk check with this many items of one subject, permission and entity type has no depth limit.
+
+Such a call filters a list, and an item that ran out of depth would read as DENIED. Earlier releases answered it by a
+lookup, which needs no depth.
+"""
 _ANY_DEPTH = 2**31 - 1
 _VALUES_PER_TURN = 2_000
 
@@ -237,7 +241,7 @@ class PermissionService:
         The last one has no token.
         """
         wanted, size = await parsed_off_loop(request, _entities_request, request.ByteSize())
-        # While a peer holds the tenant, fetch the stream from it in parts. Otherwise continue on this node, below.
+        # While a peer has the tenant's data and this node does not, fetch the stream from that peer in parts.
         while holder := self.entity_stream_part.holder_of(wanted):
             part = await self.entity_stream_part.ask(holder, PageOf(wanted, min(size, MAX_ITEMS)))
             for response in part.responses:

@@ -123,6 +123,7 @@ class _PlaygroundWorker(NamedTuple):
         try:
             async with limit:
                 await self.reader.readexactly(len(READY))
+                # The future is done early only if the caller has left.
                 job.result.add_done_callback(hurry)
                 self.writer.write(LENGTH.pack(len(job.request)) + job.request)
                 return await self.reader.readexactly(*LENGTH.unpack(await self.reader.readexactly(LENGTH.size)))

@@ -91,6 +91,7 @@ class ReadHandler(Generic[R, M]):
 
         await resolver.refresh([wanted.tenant], bound)
         if resolver.heads.outage.is_lost:
+            # This node cannot read the head, so it offers no state and lets the peer choose one.
             return await PendingResult(partial(self.answer, request, bound), call(None))
         return await resolver.answer(
             wanted, lambda at: PendingResult(partial(self._work, request, at), call(at.state)), arrived=arrived

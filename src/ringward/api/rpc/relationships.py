@@ -116,6 +116,7 @@ class RelationshipService:
             left = size - len(found)
             # Read one row even if the page is full, to learn whether another page follows.
             pending = await self._read_pending(selection, snapshot, PageRequest(left or 1, position))
+            # A full page has no place for that row. If there is one, the token stays before it.
             if left or not pending.items:
                 if not await room.add(found, pending.items, _fill_pending):
                     return response

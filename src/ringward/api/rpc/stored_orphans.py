@@ -45,7 +45,7 @@ class OrphanSearch:
         response = pb.ValidateSchemaResponse()
         for kinds, rows in (
             (orphaned_kinds(before, after), response.orphans),
-            (new_wildcards(before, after), None),
+            (new_wildcards(before, after), None),  # reported as warnings, not as rows
             (orphaned_kinds(after, before), response.revived),
         ):
             for kind in kinds:

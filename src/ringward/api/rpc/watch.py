@@ -22,7 +22,7 @@ from ringward.proto.ringward.v1.feed_pb2 import FeedRequest, FeedResponse
 
 
 class WatchService:
-    """Serves every stream from the tails of this node.
+    """Serves every stream from this node's *tails*: the recent commits of each watched tenant, read once for all.
 
     Args:
         mark: See ``Storage.mark``.

@@ -111,6 +111,7 @@ class AuthzenEvaluator:
                 results = await self._bulk.results(step, began_s, arrived)
                 self._bulk.count_items(results)
                 decisions += (_decision(answer.outcome) for answer in results.answers)
+            # If the batch may stop, each step has one item, so only the last decision needs testing.
             if (decisions[-1] == _TRUE) is request.stops_at:
                 break
             await asyncio.sleep(0)

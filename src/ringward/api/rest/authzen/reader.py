@@ -71,7 +71,7 @@ class Fields(NamedTuple):
         return EntityRef(self.resource_type, self.resource_id or "")
 
 
-_FAULTS = (name_fault, id_fault, name_fault, name_fault, id_fault)
+_FAULTS = (name_fault, id_fault, name_fault, name_fault, id_fault)  # the validator of each of the Fields, in order
 
 
 def object_of(body: bytes) -> JsonObject:

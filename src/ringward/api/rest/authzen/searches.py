@@ -38,7 +38,7 @@ from ringward.telemetry.spans import current_span
 Handler = Callable[[Any], Awaitable[Any]]
 """The handler of an RPC, which takes a request of ``model/`` and returns a message."""
 
-_TOKEN = re.compile(r"([0-9a-f]{16})\.([1-9][0-9]{0,4})\.([A-Za-z0-9_+/=]+)")
+_TOKEN = re.compile(r"([0-9a-f]{16})\.([1-9][0-9]{0,4})\.([A-Za-z0-9_+/=]+)")  # digest.limit.position
 _BYTES_PER_RESULT = 50
 _SEARCH_MEMBERS = EVALUATION_MEMBERS | {"page"}
 _INCOMPLETE = {
