@@ -127,9 +127,9 @@ def _form_of(panel: Panel) -> _PanelBuilder:
 def _number(panel: Panel) -> stat.Panel:
     newest = common.ReduceDataOptions().calcs(["lastNotNull"])
     drawn = stat.Panel().height(_NUMBER_HEIGHT).unit(panel.unit.value).reduce_options(newest)
-    names = any(query.legend for query in panel.queries)
+    has_legend = any(query.legend for query in panel.queries)
     modes = common_models.BigValueTextMode
-    drawn = drawn.text_mode(modes.VALUE_AND_NAME if names else modes.VALUE)
+    drawn = drawn.text_mode(modes.VALUE_AND_NAME if has_legend else modes.VALUE)
     drawn = drawn.graph_mode(common_models.BigValueGraphMode.NONE).thresholds(_thresholds(panel))
     return drawn.color_scheme(page.FieldColor().mode(models.FieldColorModeId.THRESHOLDS))
 
