@@ -172,7 +172,8 @@ def _thresholds(panel: Panel) -> page.ThresholdsConfig:
         steps = [models.Threshold(value=None, color=_GREEN)]
         steps += [models.Threshold(value=value, color=colour) for value, colour in given]
     else:
-        # Each colour begins where the worse one ends.
+        # Grafana gives a step's colour to the values above it. So a warning at 14 and an alarm at 3 become: red from
+        # the bottom, amber from 3, green from 14.
         colours = [_GREEN, *(colour for _, colour in given)]
         bounds = [value for value, _ in given]
         steps = [models.Threshold(value=None, color=colours.pop())]
