@@ -116,7 +116,7 @@ class Merge(Generic[Q]):
         self._max_portion = min(max_portion, about + 1)
         # The portion before ``max_portion`` caps it. The first round reads at most about twice ``about`` ids of all
         # runs together.
-        self._growing = max(_MIN_PORTION, min(first or max_portion, 2 * about // max(1, len(runs))))
+        self._uncapped_portion = max(_MIN_PORTION, min(first or max_portion, 2 * about // max(1, len(runs))))
         self._ids: set[str] = set()
         self._bound: str | None = None  # the id up to which the list is wanted, once there are enough
         self.pending: Sequence[SortedRun[Q]] = self._open
@@ -124,7 +124,7 @@ class Merge(Generic[Q]):
     @property
     def portion(self) -> int:
         """How many ids to read of each run in this round."""
-        return min(self._growing, self._max_portion)
+        return min(self._uncapped_portion, self._max_portion)
 
     def add(
         self,
@@ -158,7 +158,7 @@ class Merge(Generic[Q]):
 
     def end_round(self) -> None:
         """Update ``pending`` after all of its runs were read."""
-        self._growing *= 4
+        self._uncapped_portion *= 4
         self._open = [run for run in self._open if not run.is_done]
         if self._open and len(self._ids) >= self._about:
             self._bound = sorted(self._ids)[self._about - 1]

@@ -100,9 +100,9 @@ def with_additions(changes: Changeset, stored: Iterable[Relationship], time: flo
             raise FailedPrecondition(f"{key} cannot hold both {periods[key]} and {period}: it has only one period")
         periods[key] = joined
     additions = {key for key, _ in changes.additions}
-    joint = {key: periods[key] for key, _ in added}
-    written = [*(key for key in changes.tuples_written if key not in additions), *joint]
-    return replace(changes, tuples_written=written, periods={**changes.periods, **joint}, additions=())
+    joined_periods = {key: periods[key] for key, _ in added}
+    written = [*(key for key in changes.tuples_written if key not in additions), *joined_periods]
+    return replace(changes, tuples_written=written, periods={**changes.periods, **joined_periods}, additions=())
 
 
 def transitions_of(due: Iterable[ScheduleRow]) -> Sequence[Changeset]:

@@ -73,17 +73,17 @@ def restriction_of(where: DataFilter) -> Restriction:
         return {column: (value,) for column, value in zip(TUPLES.columns, where, strict=True)}
     if isinstance(where, TupleFilter):
         parts = {
-            "entity_type": _any_or(where.entity_type),
+            "entity_type": _as_values(where.entity_type),
             "entity_id": where.entity_ids,
-            "relation": _any_or(where.relation),
-            "subject_type": _any_or(where.subject_type),
+            "relation": _as_values(where.relation),
+            "subject_type": _as_values(where.subject_type),
             "subject_id": where.subject_ids,
-            "subject_relation": _any_or(where.subject_relation),
+            "subject_relation": _as_values(where.subject_relation),
         }
     else:
-        parts = {"entity_type": _any_or(where.entity_type), "entity_id": where.entity_ids, "name": where.names}
+        parts = {"entity_type": _as_values(where.entity_type), "entity_id": where.entity_ids, "name": where.names}
     return {column: values for column, values in parts.items() if values}
 
 
-def _any_or(value: str) -> Sequence[str]:
+def _as_values(value: str) -> Sequence[str]:
     return (value,) if value else ()

@@ -34,7 +34,7 @@ _HIGHEST = "SELECT coalesce(max({column}), 0) FROM (SELECT {column} FROM ringwar
 _LAST_GIVEN = "SELECT last_value - (NOT is_called)::int FROM {name}"
 _NEWEST = "ORDER BY created DESC LIMIT 1000"
 # The check at start-up reads only these rows of the large tables.
-_ROWS_AT_START = {"tuples": _NEWEST, "attributes": _NEWEST, "schedule": _NEWEST, "history": "LIMIT 1000"}
+_SAMPLED_ROWS = {"tuples": _NEWEST, "attributes": _NEWEST, "schedule": _NEWEST, "history": "LIMIT 1000"}
 
 
 class LaggingSequence(NamedTuple):
@@ -106,7 +106,7 @@ async def _examine(fetch: Fetch, *, is_quick: bool) -> tuple[list[LaggingSequenc
         if not may_read:
             unreadable.append(name)
             continue
-        rows = _ROWS_AT_START.get(table, "") if is_quick else ""
+        rows = _SAMPLED_ROWS.get(table, "") if is_quick else ""
         ((highest,),) = await fetch(_HIGHEST.format(table=table, column=column, rows=rows))
         ((last_given,),) = await fetch(_LAST_GIVEN.format(name=name))
         if last_given < highest:

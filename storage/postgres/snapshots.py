@@ -12,7 +12,7 @@ Wire = tuple[int, int, tuple[int, ...]]
 LIVE = 9223372036854775807
 """The ``expired`` of a live row: no snapshot sees a transaction of that number."""
 
-_EPOCH = 2**32  # the ids in one wraparound of PostgreSQL's 32-bit counter; unrelated to the epochs of timelines
+_WRAPAROUND = 2**32  # the ids in one wraparound of PostgreSQL's 32-bit counter; unrelated to the epochs of timelines
 
 
 def wire_of(snapshot: Snapshot) -> Wire:
@@ -28,9 +28,13 @@ def wire_of(snapshot: Snapshot) -> Wire:
     if not 0 < xmin <= xmax < LIVE:
         raise InvalidRequest(f"the snap token for {snapshot} was given by another kind of database")
     ids = sorted(in_progress)
-    if xmin % _EPOCH and xmax % _EPOCH:
+    if xmin % _WRAPAROUND and xmax % _WRAPAROUND:
         return xmin, xmax, tuple(ids)
-    return xmin + (xmin % _EPOCH == 0), xmax + (xmax % _EPOCH == 0), tuple(xid for xid in ids if xid % _EPOCH)
+    return (
+        xmin + (xmin % _WRAPAROUND == 0),
+        xmax + (xmax % _WRAPAROUND == 0),
+        tuple(xid for xid in ids if xid % _WRAPAROUND),
+    )
 
 
 def is_possible(snapshot: Snapshot) -> bool:
@@ -48,8 +52,11 @@ def text_of(snapshot: Snapshot) -> str:
 def snapshot_of(wire: Wire) -> Snapshot:
     """Return the snapshot in a ``pg_snapshot`` column."""
     xmin, xmax, in_progress = wire
-    if xmax > _EPOCH and 1 in (xmin % _EPOCH, xmax % _EPOCH):  # as wire_of sends them; PostgreSQL has no such bounds
-        xmin, xmax = (bound - (bound > _EPOCH and bound % _EPOCH == 1) for bound in (xmin, xmax))
+    if xmax > _WRAPAROUND and 1 in (
+        xmin % _WRAPAROUND,
+        xmax % _WRAPAROUND,
+    ):  # as wire_of sends them; PostgreSQL has no such bounds
+        xmin, xmax = (bound - (bound > _WRAPAROUND and bound % _WRAPAROUND == 1) for bound in (xmin, xmax))
     return Snapshot(xmin, xmax, frozenset(in_progress))
 
 

@@ -97,10 +97,10 @@ class SqliteSchemas:
 
     async def read_page(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
         """See SchemaStore."""
-        behind = self._sequence_of(tenant, page.token) + 1 if page.token else LIVE
+        below = self._sequence_of(tenant, page.token) + 1 if page.token else LIVE
 
         def turn(last: Row | None, limit: int) -> list[Row]:
-            return self._reader.rows(_NEWEST_FIRST, (tenant, last[0] if last else behind, limit))
+            return self._reader.rows(_NEWEST_FIRST, (tenant, last[0] if last else below, limit))
 
         rows = await rows_in_turns(turn, limit=page.size + 1)
         return page_of(rows, page.size, make=lambda row: _record(row[1:]), start=itemgetter(1))

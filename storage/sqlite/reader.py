@@ -150,7 +150,7 @@ class Reader:
                 self._abandon()
                 raise self._translated(error) from error
 
-    def together(self, turn: Callable[[Execute], T]) -> T:
+    def in_read_transaction(self, turn: Callable[[Execute], T]) -> T:
         """Call ``turn`` within one read transaction, and return its result.
 
         For seven point reads this costs a quarter less than a transaction for each. Raises as ``rows``.
@@ -233,7 +233,7 @@ async def run_in_turns(
         steps = steps or steps_of(execute)
         return _is_finished(steps)
 
-    while not reader.together(turn):
+    while not reader.in_read_transaction(turn):
         commit_range.ensure_readable(number)
         await give_way()
     # Checked after the read too: rows are removed only once the horizon has passed, so none can be missing.

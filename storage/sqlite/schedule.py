@@ -131,14 +131,14 @@ def record_times(connection: sqlite3.Connection, *, tenant: str, number: int, af
             connection.execute(_ADD_ENTRY, (tenant, is_deletion, value, *key))
 
     for key in old | new:
-        went = (True, key) in entries
-        came = (False, key) in entries
+        was_deleted = (True, key) in entries
+        was_created = (False, key) in entries
         state = old[key].state if key in old else None
         # A pending relationship has no tuple. It was cancelled if it has neither started nor got new times.
-        if went or (state == PENDING and not came and key not in new):
+        if was_deleted or (state == PENDING and not was_created and key not in new):
             record(key, old.get(key), is_deletion=True)
         # An active relationship that lost its times but kept its tuple has become permanent.
-        if key in new or (state == ACTIVE and not went):
+        if key in new or (state == ACTIVE and not was_deleted):
             record(key, new.get(key), is_deletion=False)
 
 

@@ -73,7 +73,7 @@ class SqliteTimeReader:
             if start:
                 await give_way()
             some = facts[start : start + _FACTS_PER_TURN]
-            found += self._reader.together(partial(_times_of, tenant=tenant, number=number, facts=some))
+            found += self._reader.in_read_transaction(partial(_times_of, tenant=tenant, number=number, facts=some))
         self._commit_range.ensure_readable(number)
         await self._feed.ensure_kept(tenant, snapshot)
         return found

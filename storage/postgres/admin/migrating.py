@@ -109,16 +109,18 @@ class Migrations:
         """
         end_s = asyncio.get_running_loop().time() + max_s
         while True:
-            late: AuthzError
+            last_error: AuthzError
             try:
                 missing = [step for step in await self.status() if step.applied_at is None]
                 if not missing:
                     return
-                late = StorageFailed(f"migrations are not applied yet, {missing[0].file} the first of {len(missing)}")
+                last_error = StorageFailed(
+                    f"migrations are not applied yet, {missing[0].file} the first of {len(missing)}"
+                )
             except Unavailable as error:
-                late = error
+                last_error = error
             if asyncio.get_running_loop().time() + pause_s > end_s:
-                raise late
+                raise last_error
             await asyncio.sleep(pause_s)
 
     async def _run(self, work: Callable[[Connection], Sequence[MigrationStep]]) -> Sequence[MigrationStep]:
@@ -214,7 +216,7 @@ class Migrations:
             raise InvalidRequest(f"there is no migration {number}; they go from 1 to {max(self._files)}")
 
     def _config(self, connection: Connection) -> Config:
-        config = Config(attributes={"connection": connection, "note": _note})
+        config = Config(attributes={"connection": connection, "note": _record_step})
         config.set_main_option("script_location", _escaped(readiness.STEPS_FOLDER.parent))
         config.set_main_option("version_locations", _escaped(self._folder))
         config.set_main_option("path_separator", "newline")
@@ -259,7 +261,7 @@ def _ensure_ledger(connection: Connection) -> None:
     )
 
 
-def _note(*, ctx: MigrationContext, step: MigrationInfo, **_: Any) -> None:
+def _record_step(*, ctx: MigrationContext, step: MigrationInfo, **_: Any) -> None:
     """Record in ``ringward.migrations`` that a step was applied or reverted; Alembic calls this."""
     statement = (
         "INSERT INTO ringward.migrations (number) VALUES (:number)"

@@ -115,10 +115,10 @@ def ensure_counter(*, next_id: int, newest_id: int) -> None:
 
 async def has_current_tables(fetch: Fetch) -> bool:
     """Return whether the tables are of this version, so that there is nothing to migrate."""
-    return await _tables(fetch) == max(step_files())
+    return await _current_step(fetch) == max(step_files())
 
 
-async def _tables(fetch: Fetch) -> int:
+async def _current_step(fetch: Fetch) -> int:
     """Return the number of the newest migration applied, 0 for none."""
     ((found,),) = await fetch("SELECT to_regclass('ringward.alembic_version') IS NOT NULL")
     versions = await fetch("SELECT version_num FROM ringward.alembic_version") if found else ()
@@ -141,7 +141,7 @@ def newest_step(required: int, applied: Iterable[Sequence[Any]]) -> int:
 
 
 async def _ensure_tables(fetch: Fetch) -> None:
-    current = await _tables(fetch)
+    current = await _current_step(fetch)
     known = max(step_files())
     if current < known:
         raise StorageFailed(

@@ -63,7 +63,7 @@ SELECT extract(epoch FROM clock_timestamp() - max(created_at))::float8 FROM (
 )
 """
 # Whether the newest row was inserted by the transaction that it names, and so was neither restored nor replicated.
-_IS_OWN = "SELECT xmin = id::xid FROM ringward.transactions ORDER BY id DESC LIMIT 1"
+_NEWEST_IS_LOCAL = "SELECT xmin = id::xid FROM ringward.transactions ORDER BY id DESC LIMIT 1"
 _REWRITE_HORIZON = "SET LOCAL lock_timeout = '1s'; CLUSTER ringward.horizon USING horizon_pkey"
 
 _FILLING = """
@@ -225,7 +225,7 @@ class Repair:
         """
         async with self._connection() as connection:
             # The newest transaction ran on this server, so nothing has been restored since.
-            if await connection.fetchval(_IS_OWN):
+            if await connection.fetchval(_NEWEST_IS_LOCAL):
                 return True
             before = await connection.fetchval(f"SELECT {TIMELINE}")
             with suppress(

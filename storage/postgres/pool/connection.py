@@ -103,13 +103,13 @@ class PooledConnection(asyncpg.Connection):
         except AttributeError:
             return None
 
-    def probe(self, silent_s: int) -> None:
+    def enable_keepalive(self, silent_s: int) -> None:
         """Enable TCP keepalive after ``silent_s`` without traffic, so that a lost server is noticed while idle too."""
         network = self.socket
         if network.family in {socket.AF_INET, socket.AF_INET6} and hasattr(socket, "TCP_KEEPIDLE"):
             network.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             network.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, silent_s)
-            network.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _apart_s(silent_s))
+            network.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _probe_interval_s(silent_s))
             network.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, _PROBES)
             if hasattr(socket, "TCP_USER_TIMEOUT"):
                 network.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _unanswered_ms(silent_s))
@@ -148,7 +148,7 @@ def keepalive_settings(silent_s: int) -> dict[str, str]:
     """Return settings that make the server probe us; otherwise it keeps a lost session and its locks for hours."""
     return {
         "tcp_keepalives_idle": str(silent_s),
-        "tcp_keepalives_interval": str(_apart_s(silent_s)),
+        "tcp_keepalives_interval": str(_probe_interval_s(silent_s)),
         "tcp_keepalives_count": str(_PROBES),
         "tcp_user_timeout": str(_unanswered_ms(silent_s)),
     }
@@ -163,14 +163,14 @@ def _note_warning(connection: object, message: asyncpg.PostgresLogMessage) -> No
         connection.warning = message.message
 
 
-def _apart_s(silent_s: int) -> int:
+def _probe_interval_s(silent_s: int) -> int:
     """Return the interval between keepalive probes."""
     return min(silent_s, _PROBES_APART_S)
 
 
 def _unanswered_ms(silent_s: int) -> int:
     """Return how long sent data may stay without acknowledgement, which probes do not cover."""
-    return 1000 * (silent_s + _PROBES * _apart_s(silent_s))
+    return 1000 * (silent_s + _PROBES * _probe_interval_s(silent_s))
 
 
 async def commit(connection: PooledConnection, *, patience_s: float) -> None:

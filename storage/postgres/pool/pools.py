@@ -91,7 +91,7 @@ class Pool:
         self._uses = self._waits = self._refused = 0
         self._waited_s = 0.0
         self._cleaning: set[asyncio.Task[None]] = set()
-        self._left_committing: set[PooledConnection] = set()
+        self._abandoned_commits: set[PooledConnection] = set()
         self._closing = asyncio.Lock()
         self._is_closed = False
 
@@ -175,7 +175,7 @@ class Pool:
         Commits whose callers have left are not waited for; the server finishes them.
         """
         self._is_closed = True
-        for connection in self._left_committing:
+        for connection in self._abandoned_commits:
             connection.terminate()
         # Taking every slot waits for all running callers. The lock keeps two calls of ``close`` from each taking some
         # slots and waiting for the other's.
@@ -333,19 +333,19 @@ class Pool:
 
     async def _wait_for_commit(self, connection: PooledConnection, sent: asyncio.Task[str]) -> None:
         """Wait for the answer to a COMMIT whose caller has left, until the connection is lost or the pool closed."""
-        self._left_committing.add(connection)
+        self._abandoned_commits.add(connection)
         try:
             # ``close`` may have run before this connection was in the set, and does not wait for such commits.
             if self._is_closed:
                 connection.terminate()
             # This wait has no time limit, so only keepalive probes end it if the server has disappeared.
             if not connection.is_closed():
-                connection.probe(_PROBE_COMMIT_S)
+                connection.enable_keepalive(_PROBE_COMMIT_S)
             await asyncio.wait([sent])
             # Retrieve the error, or the event loop would log it.
             sent.exception()
         finally:
-            self._left_committing.discard(connection)
+            self._abandoned_commits.discard(connection)
             connection.commit = None
 
     async def _wait_for_slot(self, code: ErrorCode) -> None:

@@ -129,7 +129,7 @@ class Opener:
             connection.refuses_writes = (
                 is_standby == "on" if is_standby else await self._holds(connection, "pg_is_in_recovery()")
             )
-            connection.probe(self._silent_s)
+            connection.enable_keepalive(self._silent_s)
         except BaseException:
             connection.terminate()
             raise

@@ -56,7 +56,7 @@ _TROUBLE = {
 _PAUSE_S = 5.0
 _PAUSE_WITHOUT_WRITER_S = 0.5  # while the writer is lost too
 _ARRIVAL_S = 1.0  # within which the start time of a new writer should reach the replica
-_SILENCE_S = 60.0  # the least time between two warnings
+_WARNING_INTERVAL_S = 60.0  # the least time between two warnings
 _BEFORE_ALL = Snapshot(1, 1)
 
 
@@ -217,16 +217,16 @@ class ReplicaReader:
         self._note_trouble(_TROUBLE[role == _STANDBY])
 
     def _note_trouble(self, reason: str) -> None:
-        """Store the reason, and log it at most once in ``_SILENCE_S``."""
+        """Store the reason, and log it at most once in ``_WARNING_INTERVAL_S``."""
         now_s = asyncio.get_running_loop().time()
         # If the address leads to several servers, the trouble comes and goes with every connection.
         if not self.trouble and now_s > self._silent_until:
             log.warning("the replica is not used, the writer answers", reason=reason)
-            self._silent_until = now_s + _SILENCE_S
+            self._silent_until = now_s + _WARNING_INTERVAL_S
         self.trouble = reason
 
 
-_MAX_NOTED = 1000  # heads that the replica does not show yet; further ones are not stored
+_MAX_UNSEEN_HEADS = 1000  # heads that the replica does not show yet; further ones are not stored
 
 
 class ReplicaLag:
@@ -242,10 +242,10 @@ class ReplicaLag:
         self._heads = heads
         self._replica = replica
         self._clock = clock
-        self._noted: deque[tuple[float, Snapshot]] = deque()
+        self._unseen_heads: deque[tuple[float, Snapshot]] = deque()
 
     def __repr__(self) -> str:
-        return f"<ReplicaLag over {len(self._noted)} heads>"
+        return f"<ReplicaLag over {len(self._unseen_heads)} heads>"
 
     async def measure_s(self) -> float:
         """Measure the lag now, and return it.
@@ -253,13 +253,13 @@ class ReplicaLag:
         The lag of a replica that does not answer, or is not used, keeps growing. Raises as ``HeadReader.read``.
         """
         head = (await self._heads.read("")).snapshot
-        is_new = not self._noted or self._noted[-1][1] != head
-        if is_new and len(self._noted) < _MAX_NOTED:
-            self._noted.append((self._clock(), head))
+        is_new = not self._unseen_heads or self._unseen_heads[-1][1] != head
+        if is_new and len(self._unseen_heads) < _MAX_UNSEEN_HEADS:
+            self._unseen_heads.append((self._clock(), head))
         try:
             view = await self._replica.read_view()
         except (Unavailable, StorageFailed):
             view = None
-        while view and self._noted and view.covers(self._noted[0][1]):
-            self._noted.popleft()
-        return self._clock() - self._noted[0][0] if self._noted else 0.0
+        while view and self._unseen_heads and view.covers(self._unseen_heads[0][1]):
+            self._unseen_heads.popleft()
+        return self._clock() - self._unseen_heads[0][0] if self._unseen_heads else 0.0

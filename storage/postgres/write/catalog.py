@@ -146,8 +146,8 @@ class PostgresSchemas(_CatalogPart):
 
     async def read_page(self, tenant: str, page: PageRequest) -> Page[SchemaRecord]:
         """See SchemaStore."""
-        behind = await self._sequence_of(tenant, page.token) + 1 if page.token else LIVE
-        rows = await self._pools.writer.fetch(_NEWEST_FIRST, tenant, behind, page.size + 1)
+        below = await self._sequence_of(tenant, page.token) + 1 if page.token else LIVE
+        rows = await self._pools.writer.fetch(_NEWEST_FIRST, tenant, below, page.size + 1)
         return page_of(rows, page.size, make=lambda row: SchemaRecord(*row[1:]), start=itemgetter("version"))
 
     async def version_at(self, tenant: str, time: datetime) -> str:

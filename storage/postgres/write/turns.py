@@ -77,8 +77,8 @@ class WriteTurns:
         Raises as ``Pool.transaction`` and the work do, LimitExceeded if too many are waiting, and Unavailable if it
         gets no turn or no lock in the time of a statement.
         """
-        now_s = asyncio.get_running_loop().time
-        began_s = now_s()
+        clock = asyncio.get_running_loop().time
+        began_s = clock()
         pause_s: float | None = 0.0
         while True:
             try:
@@ -87,11 +87,11 @@ class WriteTurns:
                 # Another short turn would time out too, so wait for a long one without a limit.
                 pause_s = None
             except _LockBusy:
-                if now_s() - began_s > self._patience_s:
+                if clock() - began_s > self._patience_s:
                     raise not_begun(self._patience_s) from None
                 # The lock may be free again before a long turn is. So wait for one only for a time that grows, and then
                 # try another short turn.
-                pause_s = min(now_s() - began_s, _MAX_PAUSE_S)
+                pause_s = min(clock() - began_s, _MAX_PAUSE_S)
 
     async def _attempt(self, kind: TransactionKind, work: Work[T], pause_s: float | None) -> T:
         """Run the transaction once, in a long turn if one becomes free and otherwise in a short one.
