@@ -76,9 +76,8 @@ class DecisionFile:
         try:
             self._make_folder()
             # Test the name too: /dev/stdout looks like a regular file when the output is redirected to one.
-            self._is_regular = not str(self._path).startswith("/dev/") and (
-                not self._path.exists() or stat.S_ISREG(self._path.stat().st_mode)
-            )
+            is_device = str(self._path).startswith("/dev/")
+            self._is_regular = not is_device and (not self._path.exists() or stat.S_ISREG(self._path.stat().st_mode))
             if self._is_regular:
                 os.close(self._open())
                 self._end_last_line()
@@ -295,7 +294,7 @@ class DecisionFile:
                 break
             # A file that was last written before ``since`` has no match, nor have older ones. The current file stays
             # open in any case, since the query may follow it.
-            if file.changed_s < since_s and number:
+            if file.changed_s < since_s and number > 0:
                 file.close()
                 break
             files.insert(0, file)

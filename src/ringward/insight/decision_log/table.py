@@ -82,13 +82,15 @@ class DecisionTable:
         if query.limit:
             rows = await self._rows.read_newest(query)
             for place, text in rows:
-                recent[place[1]] = place[0]
+                time, record_id = place
+                recent[record_id] = time
                 yield as_decision(text)
         else:
             while rows := await self._rows.read(query, place, _PER_PAGE):
                 for place, text in rows:
                     if query.follows:
-                        recent[place[1]] = place[0]
+                        time, record_id = place
+                        recent[record_id] = time
                     yield as_decision(text)
         while query.follows:
             yield None
@@ -100,8 +102,9 @@ class DecisionTable:
             place = (begin, "")
             while rows := await self._rows.read(query, place, _PER_PAGE):
                 for place, text in rows:
-                    if place[1] not in recent:
-                        recent[place[1]] = place[0]
+                    time, record_id = place
+                    if record_id not in recent:
+                        recent[record_id] = time
                         yield as_decision(text)
 
     async def remove_old(self) -> None:

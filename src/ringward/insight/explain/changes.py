@@ -104,26 +104,27 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
     evaluation = members.evaluation
     reverse = reverse_schema(evaluation.plan)
     leaves = ChangeLeaves(members)
+    distances: dict[EntityRef, int] = {}  # each entity's rank in the order of reading; the loop below fills it
 
     def nearest(facts: FactSet) -> tuple[object, ...]:
         changes = cast("frozenset[FactChange]", facts)
         distance = sum(distances.get(place_of(one)[0], 0) for one in changes)
-        return breadth_of(changes, evaluation), len(changes), distance, power(changes), sorted(map(str, changes))
+        return breadth_of(changes, evaluation), len(changes), distance, privilege(changes), sorted(map(str, changes))
 
-    def weakest(facts: FactSet) -> tuple[object, ...]:
+    def least_privileged(facts: FactSet) -> tuple[object, ...]:
         changes = cast("frozenset[FactChange]", facts)
-        return breadth_of(changes, evaluation), power(changes), nearest(facts)
+        return breadth_of(changes, evaluation), privilege(changes), nearest(facts)
 
-    def power(changes: frozenset[FactChange]) -> tuple[int, int]:
+    def privilege(changes: frozenset[FactChange]) -> tuple[int, int]:
         permissions = {kind for one in changes for kind in reverse.permissions_using(kind_of(place_of(one)))}
         return len(permissions), privileged_names_in(changes)
 
     def best(rank: Callable[[FactSet], tuple[object, ...]]) -> list[Changes]:
         return [*map(_sorted, Search(members.read, leaves, max_sets=_MAX_ALTERNATIVES, rank=rank).solve(place))]
 
-    distances: dict[EntityRef, int] = {}  # each entity's rank in the order of reading
     seen = {place}
-    frontier = waiting = [place]
+    waiting = [place]  # the members still to be read, of which the first form the frontier
+    frontier = waiting
     while True:
         for entity, _ in frontier:
             distances.setdefault(entity, len(distances))
@@ -139,7 +140,7 @@ async def candidate_changes(members: Members, place: Place, *, read_all: bool) -
         size = len(seen) if found else len(members.read)
         if not frontier or is_simple or size > MAX_MEMBERS:
             # A full list may have crowded out changes that grant less, so those get a search of their own.
-            return found if len(found) < _MAX_ALTERNATIVES else [*dict.fromkeys(found + best(weakest))]
+            return found if len(found) < _MAX_ALTERNATIVES else [*dict.fromkeys(found + best(least_privileged))]
 
 
 async def confirmed_changes(
@@ -220,7 +221,9 @@ async def _completed(evaluation: ExplainEvaluation, place: Place, changes: Chang
 
 async def _pruned(evaluation: ExplainEvaluation, place: Place, changes: Changes) -> Changes:
     """Return the changes without those that the place does not need."""
-    for change in changes if len(changes) > 1 else ():
+    if len(changes) <= 1:
+        return changes
+    for change in changes:
         fewer = tuple(one for one in changes if one != change)
         if await _allows(evaluation, place, fewer):
             return await _pruned(evaluation, place, fewer)

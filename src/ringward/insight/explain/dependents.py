@@ -60,6 +60,15 @@ class Edge(NamedTuple):
     is_everywhere: bool = False
 
 
+class _RemoteEdge(NamedTuple):
+    """An edge that leads to other entities, with the type that it starts from and the ``Influence`` that it carries."""
+
+    edge: Edge
+    source_type: str
+    grants: bool
+    on_others: bool
+
+
 class ReverseSchema:
     """The dependency graph of a schema, with edges from each member to its dependents.
 
@@ -160,7 +169,7 @@ async def influences_of(
     frontier = [one for change in changes for one in _direct_influences(change, evaluation)]
     while frontier:
         # Edges to other entities need the store, so they are collected and followed in one batch for each level.
-        remote: dict[tuple[Edge, str, bool, bool], list[str]] = defaultdict(list)
+        remote: dict[_RemoteEdge, list[str]] = defaultdict(list)
         for one in frontier:  # dependents on the same entity are appended while this runs
             entity = one.place[0]
             kind = kind_of(one.place)
@@ -182,8 +191,10 @@ async def influences_of(
                 elif edge.via is None:
                     frontier.append(Influence((entity, edge.kind[1]), grants, one.on_others))
                 else:
-                    remote[edge, entity.type, grants, one.on_others].append(entity.id)
-        frontier, is_all = await _follow(remote, evaluation, list_ids) if remote else ([], True)
+                    remote[_RemoteEdge(edge, entity.type, grants, one.on_others)].append(entity.id)
+        if not remote:
+            break
+        frontier, is_all = await _follow(remote, evaluation, list_ids)
         is_complete = is_complete and is_all
     return list(found), is_complete
 
@@ -207,7 +218,7 @@ def _direct_influences(change: FactChange, evaluation: ExplainEvaluation) -> Ite
 
 
 async def _follow(
-    remote: Mapping[tuple[Edge, str, bool, bool], Sequence[str]], evaluation: ExplainEvaluation, list_ids: ListIds
+    remote: Mapping[_RemoteEdge, Sequence[str]], evaluation: ExplainEvaluation, list_ids: ListIds
 ) -> tuple[list[Influence], bool]:
     """Follow edges over stored and contextual tuples, and return the influences found and whether that is all.
 

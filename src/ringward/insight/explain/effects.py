@@ -43,7 +43,10 @@ async def ranked_proposals(
     proposals: list[Proposal] = []
     for (_, is_cut), tier in sorted(tiers.items()):
         if len(proposals) < limit:  # later tiers are not shown, so they need no checks
-            checked = [await _proposal(evaluation, *one, is_complete=not is_cut) for one in tier.items()]
+            checked = [
+                await _proposal(evaluation, changes, influences, is_complete=not is_cut)
+                for changes, influences in tier.items()
+            ]
             proposals += sorted(checked, key=lambda proposal: _rank(evaluation, proposal))
     return proposals[:limit]
 

@@ -263,11 +263,11 @@ def _evidence(members: Members, facts: Iterable[Fact]) -> Sequence[Evidence]:
 def _obstacle(members: Members, place: Place, against: Iterable[Evidence]) -> str:
     """Return what it would take to allow a place for which no change of the stored data was found."""
     overlay = members.evaluation.overlay
-    brought = [str(one.fact) for one in against if one.is_contextual]
+    contextual = [str(one.fact) for one in against if one.is_contextual]
     if (value := overlay.attributes.get(EntityAttribute(*place[0], place[1]))) is not None:
-        brought.append(str(Attribute(*place[0], place[1], value)))
-    if brought:
-        return f"nothing short of a request without {' and '.join(brought)}"
+        contextual.append(str(Attribute(*place[0], place[1], value)))
+    if contextual:
+        return f"nothing short of a request without {' and '.join(contextual)}"
     subject = members.evaluation.subject
     schema = members.evaluation.plan.schema
     reach = schema.reach.get((place[0].type, place[1]))

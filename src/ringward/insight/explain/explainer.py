@@ -15,7 +15,15 @@ from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explain import explain, with_other_paths
-from ringward.insight.explain.explanation import Evidence, ExplainRequest, Explanation, Fact, Step, entities_in
+from ringward.insight.explain.explanation import (
+    Evidence,
+    ExplainRequest,
+    Explanation,
+    Fact,
+    FactChange,
+    Step,
+    entities_in,
+)
 from ringward.insight.explain.forecast import forecast_of
 from ringward.insight.explain.provenance import entry_of_times, event_of, evidence_of, revocations_of
 from ringward.insight.explain.unknown_ids import unknown_ids
@@ -177,11 +185,10 @@ class Explainer:
             row = event.relationship
             write = await entry_of_times(self._store.history, tenant, row, periods[row].ends_at, moment.past)
             events.append(event._replace(author=write.author if write else None))
-        # ``(True, row)`` equals the FactChange that adds the row.
-        proposals = [
-            replace(one, periods={row: times for row, times in periods.items() if (True, row) in one.changes})
-            for one in explanation.proposals
-        ]
+        proposals = []
+        for proposal in explanation.proposals:
+            own = {row: times for row, times in periods.items() if FactChange(adds=True, fact=row) in proposal.changes}
+            proposals.append(replace(proposal, periods=own))
         return replace(explanation, forecast=forecast, events=events, proposals=proposals)
 
     async def _dated_facts(self, tenant: str, moment: _Moment, explanation: Explanation) -> Mapping[Fact, Evidence]:

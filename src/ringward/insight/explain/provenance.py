@@ -52,7 +52,8 @@ async def evidence_of(
         # The schedule stored the row when its start came. Its real author is the caller who wrote it as pending.
         start = writes[0].period.starts_at
         began = writes[0].time if start is None else time_at(start)  # the entry only has when the start was applied
-        writes = _while_pending(_of_callers(await _last_writes(store, tenant, fact, until=writes[0].time, whole=True)))
+        earlier = await _last_writes(store, tenant, fact, until=writes[0].time, whole=True)
+        writes = _while_pending(_of_callers(earlier))
         evidence = Evidence(fact, since=began, author=writes[-1].author if writes else None)
         evidence = evidence._replace(rescheduled=writes[0] if len(writes) > 1 else None)
     # The end differs from the one that was written, so a later write changed it.
@@ -94,7 +95,8 @@ async def _last_writes(
     Args:
         whole: Whether to search a second time for older writes, even if a caller's write was found.
     """
-    where = HistoryFilter(fact[0], fact[1], fact[2], since=since, until=until)
+    entity_type, entity_id, name = fact[:3]
+    where = HistoryFilter(entity_type, entity_id, name, since=since, until=until)
     searches = [where]
     # The second search goes by subject, for an entity with more changes than one page scans.
     if isinstance(fact, RelationTuple):
@@ -103,8 +105,10 @@ async def _last_writes(
     writes: list[HistoryEntry] = []
     for search in searches:
         page = await store.read(tenant, search, _PAGE)
-        entries = list(dropwhile(lambda entry: entry.is_deletion, (one for one in page.items if one.item == fact)))
-        writes = max(writes, list(takewhile(lambda entry: not entry.is_deletion, entries)), key=len)
+        of_fact = (one for one in page.items if one.item == fact)
+        entries = list(dropwhile(lambda entry: entry.is_deletion, of_fact))
+        found = list(takewhile(lambda entry: not entry.is_deletion, entries))
+        writes = max(writes, found, key=len)
         # Stop if the search was exhaustive, reached the deletion before the writes, or found the write that is needed.
         if not page.next_token or len(writes) < len(entries) or (_of_callers(writes) and not whole):
             break

@@ -96,12 +96,13 @@ class Search:
 
         Sets for being false are too small until they have converged, and a cycle of true members would keep such a set.
         """
-        false, true = ([one for one in sides if one[1] is wanted] for wanted in (False, True))
-        for _ in range(_MAX_TURNS if false else 1):
-            for one in false:
+        false_goals = [(place, wanted) for place, wanted in sides if not wanted]
+        true_goals = [(place, wanted) for place, wanted in sides if wanted]
+        for _ in range(_MAX_TURNS if false_goals else 1):
+            for one in false_goals:
                 self._found.pop(one, None)
-            self._settle(false)
-            if not self._settle(true):
+            self._settle(false_goals)
+            if not self._settle(true_goals):
                 return
 
     def _settle(self, sides: Sequence[_Side]) -> bool:

@@ -270,8 +270,7 @@ def _shortened(way: Sequence[str]) -> Sequence[str]:
     """Return the links of a path, nearest to the subject first, with an ellipsis for the middle of a long one."""
     links = [*reversed(way)]
     if len(links) > _MAX_LINKS:
-        links[_MAX_LINKS - 2 : -1] = [f"… {links[-1]}"]
-        del links[-1]
+        return [*links[: _MAX_LINKS - 2], f"… {links[-1]}"]
     return links
 
 

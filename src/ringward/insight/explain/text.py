@@ -226,13 +226,14 @@ def _minute(moment: datetime) -> str:
 
 
 def _aligned(rows: Sequence[_TreeLine]) -> Iterator[str]:
-    whats = [len(row.what) for row in rows if row.found and len(row.what) <= _WIDEST_COLUMN]
-    founds = [max(len(row.what), max(whats, default=0)) + 3 + len(row.found) for row in rows if row.note]
-    first = max(whats, default=0) + 3
-    second = min(max(founds, default=0), 2 * _WIDEST_COLUMN) + 3
+    """Yield the lines with their columns aligned; a step longer than ``_WIDEST_COLUMN`` does not widen its column."""
+    widest_step = max((len(row.what) for row in rows if row.found and len(row.what) <= _WIDEST_COLUMN), default=0)
+    fact_start = widest_step + 3
+    fact_ends = [max(len(row.what), widest_step) + 3 + len(row.found) for row in rows if row.note]
+    note_start = min(max(fact_ends, default=0), 2 * _WIDEST_COLUMN) + 3
     for row in rows:
-        left = f"{row.what:<{first}}{row.found}" if row.found else row.what
-        yield (f"{left:<{second}}{row.note}" if row.note else left).rstrip()
+        left = f"{row.what:<{fact_start}}{row.found}" if row.found else row.what
+        yield (f"{left:<{note_start}}{row.note}" if row.note else left).rstrip()
 
 
 def _printable(line: str) -> str:

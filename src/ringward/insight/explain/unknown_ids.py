@@ -82,10 +82,11 @@ async def _similar_ids(store: Storage, tenant: str, snapshot: Snapshot, ref: Ent
     for size in (len(lower) - 2, len(lower) * 3 // 4, len(lower) // 2, 8, 6, 4, 3, 2, 1):
         prefixes += (ref.id[:size], lower[:size])
     # The type has more ids than were listed, so probe where similar ones would sort.
-    for prefix in dict.fromkeys(prefixes) if first.through is not None else ():
-        await give_way()
-        found = await _ids_from(store, tenant, snapshot, ref._replace(id=prefix), _IDS_PER_PROBE)
-        distances.update((one, distance(ref.id, one)) for one in found.ids)
+    if first.through is not None:
+        for prefix in dict.fromkeys(prefixes):
+            await give_way()
+            found = await _ids_from(store, tenant, snapshot, ref._replace(id=prefix), _IDS_PER_PROBE)
+            distances.update((one, distance(ref.id, one)) for one in found.ids)
     similar = sorted((far, one) for one, far in distances.items() if far is not None)
     return [one for far, one in similar[:_MAX_SIMILAR] if far == similar[0][0]]
 

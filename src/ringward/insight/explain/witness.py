@@ -71,7 +71,7 @@ async def known_witness_of(members: Members, place: Place) -> tuple[Search, Sequ
     A check tries the shortest paths first, so it ends before it has evaluated the longer ones.
     """
     search = await read_proofs(members, place)
-    (best, *_) = search.solve(place) or (None,)
+    best = _best_proof(search, place)
     return (search, _facts(best)) if best is not None and await _is_enough(members, place, best) else None
 
 
@@ -85,13 +85,13 @@ async def witness_of(members: Members, place: Place, *, read_all: bool = False) 
         LimitExceeded: It would read more than ``MAX_MEMBERS``.
     """
     search = await read_proofs(members, place, read_all=read_all)
-    (best, *_) = search.solve(place) or (None,)
+    best = _best_proof(search, place)
     if best is not None and await _is_enough(members, place, best):
         return search, _facts(best)
     # An exclusion may itself be kept from holding by facts, which the witness then needs too. So read everything
     # that counts, and prove the false members as well.
     await _read_everything(members, place)
-    (best, *_) = Search(members.read, Proof(members), max_sets=1, rank=rank_of_proof).solve(place) or (None,)
+    best = _best_proof(Search(members.read, Proof(members), max_sets=1, rank=rank_of_proof), place)
     if best is None or not await _is_enough(members, place, best):
         # As a last resort, all facts that were read: not minimal, but they are what the check was allowed with.
         best = frozenset(_all_facts(members))
@@ -128,6 +128,11 @@ async def read_proofs(members: Members, place: Place, *, read_all: bool = False)
             if proofs:
                 return search
             raise LimitExceeded(f"the explanation would read more than {MAX_MEMBERS} relations and permissions")
+
+
+def _best_proof(search: Search, place: Place) -> FactSet | None:
+    proofs = search.solve(place)
+    return proofs[0] if proofs else None
 
 
 def _is_proved_here(formula: Formula) -> bool:
@@ -228,7 +233,8 @@ def _find_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
         seen.add(one)
         usersets = (target for target in definition.relations.get(name, ()) if target.relation)
         stack += [((target.type, target.relation), negations) for target in usersets]
-        for leaf, further in negated_leaves(definition.permissions[name]) if name in definition.permissions else ():
+        leaves = negated_leaves(definition.permissions[name]) if name in definition.permissions else ()
+        for leaf, further in leaves:
             # Only none, one and more matter. Without the cap, a cycle through a ``not`` would never repeat a state.
             negated = min(2, negations + further)
             are_plain = are_plain and not (negated > 1 or (negated and isinstance(leaf, RuleCall)))

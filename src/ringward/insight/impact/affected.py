@@ -28,11 +28,12 @@ class AffectedMembers:
 
     def __init__(self, before: Plan, after: Plan) -> None:
         schemas = (after.schema, before.schema)
-        graphs = (ReverseSchema(after), ReverseSchema(before))
+        new_graph = ReverseSchema(after)
+        graphs = (new_graph, ReverseSchema(before))
         new, old = (dict(_definitions(schema)) for schema in schemas)
         redefined = (one for one in new | old if new.get(one) != old.get(one))
         # The draft's graph is enough: a member that has lost a dependency is itself redefined.
-        self.members = reachable(redefined, lambda one: graphs[0].edges[one] + graphs[0].arrows[one])
+        self.members = reachable(redefined, lambda one: new_graph.edges[one] + new_graph.arrows[one])
         self.linked = {one for graph in graphs for one, edges in graph.edges.items() if any(edge.via for edge in edges)}
         entities = [entity for schema in schemas for entity in schema.entities.values()]
         permissions = {(entity.name, name) for entity in entities for name in entity.permissions}

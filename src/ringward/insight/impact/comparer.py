@@ -72,7 +72,10 @@ class SchemaComparer:
             # The time limit includes the wait for other comparisons.
             timer = asyncio.get_running_loop().call_later(limit_s, work.cancel)
             try:
-                while not (await asyncio.wait([work], timeout=_PROGRESS_EVERY_S))[0]:
+                while True:
+                    done, _ = await asyncio.wait([work], timeout=_PROGRESS_EVERY_S)
+                    if done:
+                        break
                     yield response(progress=comparison.progress)
             finally:
                 timer.cancel()

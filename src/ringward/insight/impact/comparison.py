@@ -52,7 +52,7 @@ class SchemaComparison:
         self._affected = affected
         self._examples = examples
         self._changes: dict[MemberKind, list[pb.AccessChange]] = defaultdict(list)
-        self._passes_left = Counter((kind, name) for (_, kind), names in affected.passes.items() for name in names)
+        self._passes_left = Counter((type_, name) for (_, type_), names in affected.passes.items() for name in names)
         self._limits: dict[MemberKind, str] = {}
         self._done = self._total = 0
 
@@ -65,15 +65,15 @@ class SchemaComparison:
         """Compare everything that the limits allow; the reader's errors pass through."""
         passes = self._affected.passes
         lookup = None
-        entities = {kind: await self._entity_ids(kind) for kind in dict.fromkeys(kind for _, kind in passes)}
-        self._total = sum(len(entities[kind]) * len(names) for (_, kind), names in passes.items())
-        for (target, kind), names in passes.items():
+        entities = {type_: await self._entity_ids(type_) for type_ in dict.fromkeys(type_ for _, type_ in passes)}
+        self._total = sum(len(entities[type_]) * len(names) for (_, type_), names in passes.items())
+        for (target, entity_type), names in passes.items():
             # Passes are sorted by subject type, so consecutive ones share a lookup and its cache.
             if lookup is None or lookup.target != target:
                 lookup = BatchLookup(self._data, self._plans, self._affected, target)
-            members = [(kind, name) for name in names]
+            members = [(entity_type, name) for name in names]
             try:
-                await self._run_pass(lookup, kind, names, entities[kind])
+                await self._run_pass(lookup, entity_type, names, entities[entity_type])
             except LimitExceeded as error:
                 self._limits |= dict.fromkeys(members, str(error))
             else:
@@ -102,43 +102,43 @@ class SchemaComparison:
             impact.summary.extend(summary_of(impact, is_new=is_new, is_removed=is_removed))
             yield impact
 
-    async def _entity_ids(self, kind: str) -> list[str]:
+    async def _entity_ids(self, entity_type: str) -> list[str]:
         """Return the stored ids of a type, followed by STRANGER, which stands for all entities without data.
 
         If there are more than ``MAX_ENTITIES``, the list ends after that page and has no STRANGER.
         """
-        hidden = WILDCARD if any(kind in plan.schema.wildcard_types for plan in self._plans) else None
+        hidden = WILDCARD if any(entity_type in plan.schema.wildcard_types for plan in self._plans) else None
         ids: list[str] = []
-        async for page in self._data.pages(KnownEntities(kind)):
+        async for page in self._data.pages(KnownEntities(entity_type)):
             ids += [one for one in page if one != hidden]
             if len(ids) > MAX_ENTITIES:
                 return ids
         return [*ids, STRANGER]
 
-    async def _run_pass(self, lookup: BatchLookup, kind: str, names: Sequence[str], ids: Sequence[str]) -> None:
+    async def _run_pass(self, lookup: BatchLookup, entity_type: str, names: Sequence[str], ids: Sequence[str]) -> None:
         """Compare some members of all entities of a type, for one subject type.
 
         Raises:
             LimitExceeded: A single entity is too large, or there are too many.
         """
-        counters = {name: _ChangeCounter(lookup, self._changes[kind, name], self._examples) for name in names}
+        counters = {name: _ChangeCounter(lookup, self._changes[entity_type, name], self._examples) for name in names}
         for start in range(0, len(ids), _GROUPED_AT_ONCE):
             part = ids[start : start + _GROUPED_AT_ONCE]
-            groups = await self._data.group_alike(kind, part, plans=self._plans, target=lookup.target)
-            await self._compare(lookup, kind, groups, counters)
+            groups = await self._data.group_alike(entity_type, part, plans=self._plans, target=lookup.target)
+            await self._compare(lookup, entity_type, groups, counters)
         # ``_entity_ids`` cut the list. Raise only now, so that the changes among the listed entities are reported.
         if ids[-1] != STRANGER:
             raise LimitExceeded(f"there are more than {MAX_ENTITIES} entities of the type")
 
     async def _compare(
-        self, lookup: BatchLookup, kind: str, groups: Mapping[str, int], counters: Mapping[str, _ChangeCounter]
+        self, lookup: BatchLookup, entity_type: str, groups: Mapping[str, int], counters: Mapping[str, _ChangeCounter]
     ) -> None:
         """Compare the first entity of each group, in batches that get smaller if they reach a limit."""
         ids = list(groups)
         start = 0
         size = max(1, _PLACES_PER_BATCH // len(counters))
         while start < len(ids):
-            places = [(kind, one, name) for one in ids[start : start + size] for name in counters]
+            places = [(entity_type, one, name) for one in ids[start : start + size] for name in counters]
             try:
                 extents = await lookup.extents(places)
             except LimitExceeded:

@@ -143,11 +143,12 @@ class BatchLookup:
         """
         (stranger,) = await self._check(plan, name, [STRANGER])
         # -1 is everyone, and 0 is nobody.
-        extent = [-is_in for is_in in stranger]
+        extent = [-1 if is_allowed else 0 for is_allowed in stranger]
         async for page in self._data.pages(KnownEntities(self.target.type)):
             answers = dict(zip(page, await self._check(plan, name, page), strict=True))
-            for end, usual in enumerate(stranger):
-                extent[end] ^= self.bits.of(one for one, answer in answers.items() if answer[end] != usual)
+            # Bound 0 is the certain set, and bound 1 the possible set.
+            for bound, default in enumerate(stranger):
+                extent[bound] ^= self.bits.of(one for one, answer in answers.items() if answer[bound] != default)
         certain, possible = extent
         # If both sets are the same object, the solver evaluates them only once.
         return certain, certain if possible == certain else possible

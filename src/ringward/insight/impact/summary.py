@@ -55,8 +55,10 @@ def _sentence(impact: pb.PermissionImpact, change: pb.AccessChange) -> str:
         who = f"{at_least}{_counted(change.subjects, _noun(change))} {of_one if change.subjects == 1 else of_several}"
     places = [at_least + _counted(change.entities, kind)] if change.entities else []
     places += [f"every {kind} without stored data"] if change.unstored_entities else []
-    named = " on ".join(filter(None, (example.subject_id, example.entity_id and f"{kind}:{example.entity_id}")))
-    text = f"{verdict}: {who} it on {' and '.join(places)}{named and ', such as '}{named}"
+    entity = f"{kind}:{example.entity_id}" if example.entity_id else ""
+    named = " on ".join(filter(None, (example.subject_id, entity)))
+    such_as = f", such as {named}" if named else ""
+    text = f"{verdict}: {who} it on {' and '.join(places)}{such_as}"
     return f"{text}; these checks need context data, or fail" if verdict == "unknown" else text
 
 

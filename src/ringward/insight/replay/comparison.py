@@ -25,10 +25,8 @@ from ringward.proto.base.v1.base_pb2 import (
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 
 _METHOD = "/ringward.v1.Insight/Replay"
-_BATCH_TOO_LARGE = (
-    grpc.StatusCode.DEADLINE_EXCEEDED,
-    grpc.StatusCode.OUT_OF_RANGE,
-)  # the batch is too slow or too large
+# The statuses of a batch that is too slow or too large.
+_BATCH_TOO_LARGE = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.OUT_OF_RANGE)
 
 
 class AccessChange(StrEnum):

@@ -105,11 +105,11 @@ def declare_checks(metrics: Metrics, answering: CheckStack) -> None:
 
 
 def _declare_evaluations(metrics: Metrics, answering: CheckStack) -> None:
-    tallies = answering.evaluator
-    metrics.histogram("ringward_check_rounds", "Rounds of an evaluation.", lambda: tallies.rounds)
-    metrics.histogram("ringward_check_reads", "Batches of reads of an evaluation.", lambda: tallies.reads)
+    evaluator = answering.evaluator
+    metrics.histogram("ringward_check_rounds", "Rounds of an evaluation.", lambda: evaluator.rounds)
+    metrics.histogram("ringward_check_reads", "Batches of reads of an evaluation.", lambda: evaluator.reads)
     metrics.histogram(
-        "ringward_check_entities_read", "Entities an evaluation read facts of.", lambda: tallies.entities_read
+        "ringward_check_entities_read", "Entities an evaluation read facts of.", lambda: evaluator.entities_read
     )
     metrics.counter("ringward_checks_ahead_total", "Always 0; kept for existing dashboards.", lambda: 0)
 
