@@ -1,6 +1,7 @@
 """Converts protobuf messages to the types of ``model/`` and back.
 
-Messages must have passed the API's validation. That does not look into the Any of an attribute, so it is checked here.
+Messages must have passed the API's validation. That validation does not unpack an attribute's value, which is an Any,
+so this module checks the value.
 """
 
 from __future__ import annotations

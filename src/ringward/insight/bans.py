@@ -1,9 +1,12 @@
 """Finds the bans among a subject's relationships and attributes: those whose deletion can widen access.
 
-The search starts at a fact and follows the schema in reverse, over stored and pending relationships, until it reaches
-an exclusion. So a membership is a ban only if that very group is excluded somewhere. From a member that the schema
-reads only behind a ``not``, it needs no relationships. Nothing is evaluated: a ban counts even if nothing grants what
-it denies, and so does an attribute that a rule reads, since a rule can negate it.
+With ``permission view = viewer not blocked``, the relationship ``doc:1#blocked@user:ann`` is a ban. The search starts
+at such a fact and follows the schema in reverse, over stored and pending relationships, until it reaches an exclusion.
+So ann's membership in a group is a ban only if that very group is blocked somewhere. But if the schema uses a relation
+for nothing except exclusions, the search follows the schema alone, and every relationship of it is a ban.
+
+No check is evaluated. So a ban counts even while nothing grants what it denies. An attribute that a rule reads counts
+too, since the rule may negate it.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ class SubjectFact(NamedTuple):
 
 
 class FactReader:
-    """Reads a tenant's facts at one snapshot, and lets the store's errors pass."""
+    """Reads a tenant's facts at one snapshot; errors of the store propagate."""
 
     def __init__(self, storage: Storage, tenant: str, snapshot: Snapshot) -> None:
         self._tuples = partial(storage.read_tuples, tenant, snapshot)
@@ -121,10 +124,13 @@ class BanFinder:
         yield Edge((item.entity_type, item[2]))
         if isinstance(item, Attribute):
             return
+        # The subject is the entity, as in ``user:ann#manager@user:bob``. Any arrow over the relation loses a target.
         if item.subject[:2] != self._subject:
             yield from self._reverse.arrows[item.entity_type, item.relation]
+        # The relationship points at the subject, as in ``doc:1#owner@user:ann``. An arrow such as ``owner.suspended``
+        # matters only if that member can hold on ann: it is a permission, or she has a fact for it.
         elif definition := self._schema.entities.get(item.subject_type):
-            for name in (*sorted(self._own_members), *definition.permissions):  # the others are empty for the subject
+            for name in (*sorted(self._own_members), *definition.permissions):
                 for edge in self._reverse.edges[item.subject_type, name]:
                     if edge.kind[0] == item.entity_type and edge.via == (item.relation, item.subject_relation):
                         yield edge

@@ -22,8 +22,8 @@ from ringward.proto.ringward.v1 import erasure_pb2 as pb
 from ringward.storage.base import AppliedChange, AtomicChange, Changeset, Storage
 from ringward.storage.reads import PageRequest
 
-SETTLE_S = 2.0
-_ROWS_PER_SETTLING = 20_000  # a large deletion takes watchers longer
+SETTLE_S = 2.0  # the minimum pause between the deletion and the removal of its rows
+_ROWS_PER_SETTLING = 20_000  # so many deleted rows add another ``SETTLE_S``, since watchers need longer for them
 
 _DRY_RUN = "dry-run:"  # marks a node in ``erased_at`` that has erased nothing
 _OUT_OF_REACH = (
@@ -145,10 +145,11 @@ class ErasureService:
             return applied._replace(deleted=len(keys))
 
     async def _mentions_of(self, tenant: str, subject: EntityRef, plan: Plan | None) -> SubjectMentions:
-        """Return a matcher for the subject's mentions, having decided where its bare id counts as one.
+        """Return a matcher for the subject's mentions, and decide whether its bare id counts as one.
 
-        An entity of another type may have the same id. A plain value could mean any such entity. A caller's name or a
-        distinctive id could only mean one that is an actor.
+        ``user:sales`` always means the subject, but ``sales`` alone may mean ``team:sales``. So a value that equals the
+        id counts only if no entity of another type has that id. For a caller's name, and for a distinctive id such as
+        an e-mail address, only the types of ``_actor_types`` are considered as other meanings.
         """
         others = [type_ for type_ in plan.schema.entities if type_ != subject.type] if plan else []
         sharing = {
@@ -166,7 +167,10 @@ class ErasureService:
 
 
 def _actor_types(plan: Plan) -> set[str]:
-    """Return the types that relations hold as subjects in their own right, unlike groups and parents."""
+    """Return the types that act, such as ``user``.
+
+    A relation holds them directly: not as a userset, like a group, and not for an arrow to follow, like a parent.
+    """
     arrows = reverse_schema(plan).arrows
     return {
         target.type
@@ -182,6 +186,7 @@ def _key_of(fact: SubjectFact) -> RelationTuple | EntityAttribute:
 
 
 def _author_of(erasure: Erasure) -> Author:
+    """Return the current call's author without the subject's id, which the erasure would otherwise store again."""
     caller, *texts = erasure.mentions.redact_author(current_author())
     return Author(caller, *map(erasure.mentions.redact_own, texts))
 

@@ -58,13 +58,16 @@ _PROBE_ADDRESSES = (
     ("2001:db8::1", socket.AF_INET6),
 )
 _MAX_TAKEN_OVER = 20_000  # hot questions, of all owners together
-_HEAD_AGE_S = 1.0  # a member reads an older head again, even if no call needs it
+_HEAD_AGE_S = 1.0  # once the head is older than this, the node reads it again, even if no call needs it
 _LEAVING_S = 1.0  # the timeout for notifying the other members of a leave
 _MAX_TENANTS = 2_000  # busy tenants that are considered for a joining node
 
 
 class RingView:
-    """A node's view of the ring, which is created before the check pipeline since that needs the placement.
+    """A node's view of the ring.
+
+    It is separate from ``Cluster`` because of the order of creation: the check pipeline needs the placement, and the
+    cluster needs the check pipeline.
 
     Attributes:
         info: This node as others see it once it serves.

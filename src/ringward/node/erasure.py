@@ -1,7 +1,8 @@
 """Erases from a node's decision log, and finds out whether other nodes may have logs of their own.
 
-A node that logs to a file or a collector puts its name into the application name of its PostgreSQL sessions. These and
-the ring show the running nodes. Unless they show that this one is alone, the caller must say how many there are.
+A node that logs to a file or a collector puts its name into the application name of its PostgreSQL sessions. So the
+running nodes can be seen in ``pg_stat_activity`` and in the ring. Unless both show that this node is alone, the caller
+must say how many nodes there are.
 """
 
 from __future__ import annotations
@@ -18,7 +19,8 @@ from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSetting
 from ringward.storage.base import Storage
 
 _WITH_OWN_LOG = "ringward decisions "
-_MAY_HAVE_A_LOG = {"ringward", "pooler"}  # a node of 0.2.0 does not announce its log
+# Session names that may hide a log: a node of 0.2.0 does not announce its own, and a connection pooler may hide sessions.
+_MAY_HAVE_A_LOG = {"ringward", "pooler"}
 
 
 def new_node_name() -> str:

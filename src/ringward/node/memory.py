@@ -21,7 +21,7 @@ _POLL_INTERVAL_S = 0.1
 A full cache frees an object for each new one, so Python's count of new objects stands still while they pile up.
 """
 
-_LOOKS_PER_COUNT = 50
+_LOOKS_PER_COUNT = 50  # polls between two tests of whether a full collection is due
 
 _MIN_GROWTH = 500_000  # objects; garbage among fewer, at most some 50 MB, is not worth a pause
 
@@ -99,7 +99,7 @@ class ShortCollections:
         return self._survivors > max(self._kept, _MIN_GROWTH)
 
     def _keep_survivors(self, phase: str, result: dict[str, int]) -> None:
-        """Freeze what a collection left, and estimate its number; ``_watch`` counts before it acts.
+        """Freeze the objects that survived a collection, and add an estimate of their number to ``_survivors``.
 
         ``gc.get_objects()`` would be exact, but its list refers to tuples that other threads are still building, and
         Python then fails to resize them with SystemError.
@@ -115,8 +115,8 @@ class ShortCollections:
             for _ in range(_LOOKS_PER_COUNT):
                 await asyncio.sleep(_POLL_INTERVAL_S)
                 gc.collect(0)
-            # The estimate includes objects that have since been freed or untracked. Count them first, which takes a
-            # tenth of the time of collecting.
+            # The estimate includes objects that have since been freed or untracked. So replace it by a real count,
+            # which takes a tenth of the time of collecting, and collect only if that count is too high as well.
             if self.is_due:
                 self._survivors = gc.get_freeze_count() - self._kept
             if self.is_due:

@@ -50,7 +50,7 @@ class GrpcTransport(Enum):
 
 @dataclass(frozen=True, slots=True)
 class GarbageCollection:
-    """When expired rows are removed; without garbage collection, they grow with every change.
+    """When deleted and replaced rows are removed; without garbage collection, the tables grow with every change.
 
     Attributes:
         window_s: How long old snap tokens stay readable. A longer window costs disk space.

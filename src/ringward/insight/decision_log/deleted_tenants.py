@@ -2,8 +2,8 @@
 
 A sink keeps a tenant's records after its deletion, so searches filter them. The time of the deletion is not enough:
 checks that began before it are recorded after it, clocks differ, and the former owner's application may go on sending
-checks. So a record must also name a schema version that the tenant has now. A failed check may name none; it must be
-younger than the tenant.
+checks. So a record must also name a schema version that the tenant has now. The record of a failed request may have no
+version, and is shown only if it was made after the present tenant was created.
 """
 
 from __future__ import annotations

@@ -85,7 +85,7 @@ class DecisionRecorder:
     def record_cached(
         self, request: CheckRequest, results: CheckResults, *, call: CallHead, caller: Caller, began_s: float
     ) -> bool:
-        """Record a Check whose response is replayed, if it is sampled.
+        """Record a Check that was answered with a cached response, if it is sampled.
 
         Returns:
             False if it would have to wait for the log. Nothing is recorded then.

@@ -70,6 +70,7 @@ class DecisionEncoder:
             self._begin = f'{{"id":"{id_prefix(int(self._second))}{self._process}'
             self._time = f'","time":"{datetime.fromtimestamp(int(self._second), UTC):%Y-%m-%dT%H:%M:%S}.'
         duration_us = int((perf_counter() - began_s) * 1e6)
+        # The parts are: {"id":"…","time":"…" + ,"node":…,"cost":{…"duration_us": + 42} + ,"caller":… + }
         return f'{self._begin}{next(self._numbers)}{self._time}{now[-9:-3]}Z"{answer}{duration_us}}}{rest}}}'
 
     def cached_answer(self, request: CheckRequest, results: CheckResults, rate: float) -> str:

@@ -11,7 +11,7 @@ from ringward.insight.explain.members import AllOf, AnyOf, Formula, Leaf, Member
 
 
 class Barrier(NamedTuple):
-    """A denied intersection of which some operands hold.
+    """A denied intersection of which some operands hold, such as ``owner not banned`` for a banned owner.
 
     Attributes:
         place: The member whose formula contains it.
@@ -50,7 +50,8 @@ def _way_to(place: Place | None, reached_from: dict[Place, Place | None]) -> Ite
 def _partly_true(members: Members, formula: Formula) -> AllOf | None:
     """Return the first intersection in a formula with one operand that holds and one that does not.
 
-    An intersection is skipped if a failing operand is a permission of the same entity: the barrier lies inside that.
+    An intersection is skipped if a failing operand is itself a permission, as ``edit`` may be in ``owner and edit``.
+    The search then goes on in that permission's formula.
     """
     if members.outcome(formula) == ALLOWED or not isinstance(formula, AllOf | AnyOf):
         return None

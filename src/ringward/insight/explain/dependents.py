@@ -223,7 +223,7 @@ async def _follow(
     """Follow edges over stored and contextual tuples, and return the influences found and whether that is all.
 
     Args:
-        remote: The ids to start from, by edge, their entity type, ``grants`` and ``on_others``.
+        remote: For each edge, the ids of the entities to start from.
     """
     listings = [
         EntitiesHolding(edge.kind[0], edge.via[0], subject_type, edge.via[1], tuple(sorted(ids)))

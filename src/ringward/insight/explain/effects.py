@@ -56,7 +56,8 @@ def _rank(evaluation: ExplainEvaluation, proposal: Proposal) -> tuple[int, ...]:
     effects = [one for one in proposal.effects if reverse.is_permission((one.entity.type, one.name))]
     gained = [(one.entity.type, one.name) for one in effects if one.grants]
     lost = [(one.entity.type, one.name) for one in effects if not one.grants]
-    # Counts that were cut off say little, so those proposals are compared by the kinds of permission.
+    # If the list of effects was cut off, its length says little. Then count each permission of the schema only once,
+    # on however many entities it changes.
     gains, losses = (len(kinds if proposal.is_complete else set(kinds)) for kinds in (gained, lost))
     return gains, privileged_names_in(proposal.changes), losses
 

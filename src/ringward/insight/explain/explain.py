@@ -188,7 +188,7 @@ async def _read_what_holds(members: Members, place: Place, barrier: Barrier | No
     """
     facts: list[Fact] = []
     holding = list(_holding(members, members.read[place].formula, {place}))
-    # ``_holding`` follows no link, so a barrier on another entity needs a call of its own.
+    # ``_operands_to_prove`` follows no link, so a barrier on another entity needs a call of its own.
     if barrier is not None and barrier.place[0] != place[0]:
         holding += _holding(members, barrier.intersection, {barrier.place})
     for operand, is_excluded in holding:

@@ -2,7 +2,7 @@
 
 An answer depends only on what its evaluation read, so it holds until the next start or end among those relationships.
 The check is evaluated again as of that time, and so on until the answer differs or no start or end is left. A wide
-check skips only entities to which neither stored nor pending relationships lead from the subject.
+check prunes entities without reading them. That loses no start, because pruning here sees pending relationships too.
 
 A relation that stands behind no ``not`` can only add access. So its ends cannot change a denial, and its starts cannot
 change an allowed check; nor can its ends, if the check is allowed without them.
@@ -94,8 +94,8 @@ async def _next_times(timeline: _Timeline, time: int, verdict: Verdict, rows: Se
     bounds: list[int | None] = []
     for row in rows:
         start, end = periods[row]
-        # A relationship that only grants can end an access by its end, and a denial by its start. Others can do either
-        # at both.
+        # If a relationship only grants, then only its end can revoke access, and only its start can give it. For any
+        # other relationship, both times matter.
         bounds += [end if verdict is Verdict.ALLOWED else start] if timeline.only_grants(row) else [start, end]
     return [bound for bound in bounds if bound is not None and bound > time]
 

@@ -135,7 +135,12 @@ class Members:
     """The members that have been read so far, and the outcome of each member that they refer to.
 
     Args:
-        evaluates: Whether to evaluate members that no check has decided. If False, their outcome is FAILED.
+        evaluates: Whether to evaluate members that no check has decided. If False, they get the outcome FAILED, which
+            then stands for "unknown".
+
+    Attributes:
+        read: The members whose formulas have been built.
+        outcomes: The outcomes of those, and of the unread members that their formulas refer to.
     """
 
     def __init__(self, evaluation: ExplainEvaluation, *, evaluates: bool = True) -> None:

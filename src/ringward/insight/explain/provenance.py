@@ -98,7 +98,7 @@ async def _last_writes(
     entity_type, entity_id, name = fact[:3]
     where = HistoryFilter(entity_type, entity_id, name, since=since, until=until)
     searches = [where]
-    # The second search goes by subject, for an entity with more changes than one page scans.
+    # A page scans a limited number of changes. If the entity has more, a second search by subject may still find them.
     if isinstance(fact, RelationTuple):
         where = replace(where, subject_type=fact.subject_type, subject_id=fact.subject_id)
         searches = [where, replace(where, entity_id="")]

@@ -92,9 +92,10 @@ class Search:
         return self._of_member(place, wanted=wanted)
 
     def _alternate(self, sides: Sequence[_Side]) -> None:
-        """Iterate the sides that are to be false and those that are to be true in turns, each to its fixed point.
+        """Solve goals that depend on each other: first the false goals to their fixed point, then the true, and repeat.
 
-        Sets for being false are too small until they have converged, and a cycle of true members would keep such a set.
+        A false goal starts as needing nothing, so its sets are too small until they have converged. If true goals were
+        updated meanwhile, they would take over such a set, and a cycle of them would never drop it.
         """
         false_goals = [(place, wanted) for place, wanted in sides if not wanted]
         true_goals = [(place, wanted) for place, wanted in sides if wanted]
@@ -122,7 +123,7 @@ class Search:
         return changed
 
     def _needed(self, root: _Side) -> tuple[Sequence[_Side], bool]:
-        """Return the sides that a root depends on, in post-order, and whether they have a cycle."""
+        """Return the goals that a root depends on, in post-order, and whether they have a cycle."""
         done: dict[_Side, bool] = {}  # False while its operands are being visited
         in_cycle = False
         stack = [root]

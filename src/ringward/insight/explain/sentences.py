@@ -122,7 +122,7 @@ class Sentences:
         A clause names the fact at the subject's end of the path, then the links back to the formula. There is one
         clause, or one for each operand of an intersection.
         """
-        way: list[str] = []
+        way: list[str] = []  # a clause for each link, from the formula towards the subject
         first: Place | None = None
         place: Place | None = None
         while True:
@@ -250,9 +250,10 @@ def _unmarked(text: str) -> str:
 
 
 def _complemented(formula: Formula) -> Sequence[str]:
-    """Return the excluded names of a formula like ``always() not allows``; empty for any other.
+    """Return ``["allows"]`` for a formula like ``always() not allows``; empty for any other formula.
 
-    Its rule is constant, and so explains nothing.
+    The schema language has no unary ``not``, so a complement is written with a rule that is always true. That rule
+    explains nothing, so the sentence names what is excluded instead.
     """
     match formula:
         case AllOf((Leaf(formula=RuleResult(call)), *others)) if call.rule.body == "true":

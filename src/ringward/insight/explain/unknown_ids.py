@@ -79,6 +79,7 @@ async def _similar_ids(store: Storage, tenant: str, snapshot: Snapshot, ref: Ent
     distances = {one: distance(ref.id, one) for one in first.ids}
     lower = ref.id.lower()
     prefixes = [lower, ref.id.upper(), ref.id.title(), ref.id.capitalize()]
+    # A stored id with a typo still shares the characters before that typo, so try ever shorter prefixes.
     for size in (len(lower) - 2, len(lower) * 3 // 4, len(lower) // 2, 8, 6, 4, 3, 2, 1):
         prefixes += (ref.id[:size], lower[:size])
     # The type has more ids than were listed, so probe where similar ones would sort.

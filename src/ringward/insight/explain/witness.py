@@ -88,8 +88,8 @@ async def witness_of(members: Members, place: Place, *, read_all: bool = False) 
     best = _best_proof(search, place)
     if best is not None and await _is_enough(members, place, best):
         return search, _facts(best)
-    # An exclusion may itself be kept from holding by facts, which the witness then needs too. So read everything
-    # that counts, and prove the false members as well.
+    # Some facts are needed only to keep an exclusion false, as ``verified`` is in ``member not (member not verified)``.
+    # So read everything that counts, and prove the false members as well.
     await _read_everything(members, place)
     best = _best_proof(Search(members.read, Proof(members), max_sets=1, rank=rank_of_proof), place)
     if best is None or not await _is_enough(members, place, best):

@@ -10,7 +10,10 @@ from ringward.insight.explain.dependents import MemberKind, ReverseSchema, reach
 from ringward.schema.compiled import CompiledSchema, RelationTarget, Rewrite, RewriteOperator, RuleCall, SetOperation
 
 OTHER_SUBJECTS = RelationTarget("")
-"""The types of subject that only an attribute or a rule can allow. No entity has an empty name."""
+"""Stands for all subject types that no relation leads to, and that only an attribute or a rule can allow.
+
+Its empty name is that of no entity type.
+"""
 
 
 class AffectedMembers:
@@ -20,7 +23,7 @@ class AffectedMembers:
 
     Attributes:
         members: The members that are defined differently, or depend on one that is.
-        linked: All members that other entities can refer to.
+        linked: The members that an arrow or a userset of another entity can refer to, affected or not.
         reported: Every permission, and every affected relation.
         passes: The names of the affected ones among ``reported``, by subject type and entity type. Plain subject types
             come first.

@@ -148,7 +148,7 @@ class SchemaComparison:
                 continue
             for (_, entity_id, name), (before, after) in zip(places, extents, strict=True):
                 self._done += groups[entity_id]
-                # Equal extents may still hide a change if they have undecided subjects.
+                # Equal extents may still hide a change if some subjects are undecided: possible, but not certain.
                 if before != after or before[0] != before[1]:
                     counters[name].add(entity_id, before, after, alike=groups[entity_id])
                     await give_way()
@@ -173,6 +173,7 @@ class _ChangeCounter:
         """
         if entity_id == STRANGER and self._lookup.target.relation:
             return  # it contains only its own usersets, which are empty
+        # An extent is (certain, possible), and the first set is part of the second. So XOR leaves the undecided.
         was_allowed = before[0]
         was_undecided = before[0] ^ before[1]
         was_denied = ~before[1]

@@ -20,7 +20,7 @@ _ENTITIES_PER_READ = 100
 
 @dataclass(frozen=True, slots=True)
 class TenantSnapshot:
-    """One tenant's data at one snapshot, whose methods let the reader's errors pass."""
+    """One tenant's data at one snapshot; errors of the reader propagate."""
 
     reader: GraphReader
     tenant: str

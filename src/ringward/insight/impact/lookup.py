@@ -32,7 +32,7 @@ _CACHE_BYTES = 32 << 20
 _ENTRY_BYTES = 500
 _LISTINGS_PER_READ = 200
 _CHECKS_AT_ONCE = 32
-_DEEP = 100_000  # as in a lookup of subjects
+_DEEP = 100_000  # the same as in engine/lookup/subjects.py
 
 _Key = tuple[Plan | None, Place]
 """A place, and its schema unless it means the same under both."""

@@ -21,7 +21,7 @@ def replay_checks(
     *,
     calls: int,
 ) -> None:
-    """Replay checks, and pass the outcome of each batch to ``settle``, in order.
+    """Replay checks, and pass the outcome of each batch to ``on_batch``, in order.
 
     Args:
         calls: How many calls run at a time.

@@ -162,8 +162,8 @@ class ReplayComparison:
         batch.counts.checks = len(checks)
         batch.counts.at_present = sum(answer.at_present for answer in answers)
         batch.counts.masked = sum(decision.masked for decision in decisions)
-        # The record is no baseline if the data differs from that of then, or if the check had failed. Evaluate those
-        # checks under their recorded schema version too.
+        # The recorded answer is no baseline if the check was replayed over newer data, or if it had failed. Evaluate
+        # those checks under their recorded schema version too.
         unrepeatable = [
             place
             for place, (decision, answer) in enumerate(zip(decisions, answers, strict=True))
@@ -250,7 +250,7 @@ def _why_unjudged(decision: pb.Decision, then: pb.ReplayedDecision | None, now: 
     """Return why two answers cannot be compared; empty if they can.
 
     Args:
-        then: The answer under the recorded schema version; None if the recorded answer is the baseline.
+        baseline: The answer under the recorded schema version; None if the recorded answer is the baseline.
     """
     if not decision.permission:
         return "the call failed before its permissions were known"

@@ -154,7 +154,7 @@ class RecordReader:
 
 
 def _values(lines: Iterator[str]) -> Iterator[tuple[int, str, bool]]:
-    """Yield the text of each JSON value, after its first line number and before whether the file cuts it off.
+    """Yield for each JSON value the number of its first line, its text, and whether the file ends within it.
 
     A value is on one line, or spread over several, as ``jq`` prints it by default.
     """

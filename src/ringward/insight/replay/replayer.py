@@ -22,7 +22,7 @@ from ringward.model.check import CheckRequest, Context, Question, Verdict
 from ringward.model.errors import AuthzError, InvalidRequest, LimitExceeded, NotFound, RuleFailed, SnapshotExpired
 from ringward.model.snapshot import is_of_store
 
-_ANY_VERSION = "any"  # each check has its own, and a draft needs no stored one
+_ANY_VERSION = "any"  # a placeholder, since only the state is resolved: each check gets its plan from ``_Plans``
 _CHECKS_AT_ONCE = 32
 
 _Plans = dict[str, tuple[str, Plan] | NotFound]

@@ -13,8 +13,8 @@ from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED, CHECK_RESULT_D
 MAX_LISTED = 2_000
 """How many questions are listed for each permission and change; further ones are only counted."""
 
-_MAX_LISTED_TOTAL = 50_000  # listed questions, of about 1 KB each; beyond these, a group lists only its ``_FIRST``
-_FIRST = 20
+_MAX_LISTED_TOTAL = 50_000  # listed questions of all groups, of about 1 KB each
+_FIRST = 20  # questions that a group may list even beyond that total; also the limit on listed unjudged checks
 
 _ORDER = [*AccessChange]
 
