@@ -84,7 +84,7 @@ class KeyRing:
         self._allowance = FetchAllowance(settings)
         self._clock = clock
         self._wanted = asyncio.Event()
-        self._fetched: asyncio.Future[None] | None = None  # set while a fetch is requested or in progress
+        self._fetched: asyncio.Future[None] | None = None  # None unless a fetch is requested or in progress
         self._waiting = 0
         self._is_source_silent = False
 

@@ -155,12 +155,12 @@ class AdmissionControl:
 class Admission:
     """The admission of one call, as a context."""
 
-    __slots__ = ("_began_s", "_call", "_control", "_deadline_s", "_flow", "_places")
+    __slots__ = ("_began_s", "_call", "_control", "_deadline_s", "_flow", "_concurrency_limit")
 
-    def __init__(self, call: CallOrigin, control: AdmissionControl, places: ConcurrencyLimit) -> None:
+    def __init__(self, call: CallOrigin, control: AdmissionControl, concurrency_limit: ConcurrencyLimit) -> None:
         self._call = call
         self._control = control
-        self._places = places
+        self._concurrency_limit = concurrency_limit
 
     async def __aenter__(self) -> None:
         control = self._control
@@ -183,13 +183,13 @@ class Admission:
         control.bucket.take(rpc, flow_tenant)
         if control.cluster_limit is not None:
             await self._take_of_cluster(control.cluster_limit)
-        self._places.take(rpc, flow_tenant)
+        self._concurrency_limit.take(rpc, flow_tenant)
         self._flow: Flow | None = control.overload.enter(flow, self._began_s) if rpc in _SHED_RPCS else None
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._places.release()
+        self._concurrency_limit.release()
         if self._flow is not None:
             is_given_up = isinstance(error, asyncio.CancelledError)
             self._control.overload.leave(self._flow, self._began_s, 0.0 if is_given_up else self._deadline_s)
@@ -337,13 +337,13 @@ class ConcurrencyLimit:
                 raise LimitExceeded(text, retry_after_s=PLACE_RETRY_S)
         self._taken += 1
 
-    def take_all(self, places: int) -> bool:
+    def take_all(self, slots: int) -> bool:
         """Take this many slots, either all or none, and return whether they were taken."""
-        if 0 < self.max_calls < self._taken + places:
+        if 0 < self.max_calls < self._taken + slots:
             return False
-        self._taken += places
+        self._taken += slots
         return True
 
-    def release(self, places: int = 1) -> None:
+    def release(self, slots: int = 1) -> None:
         """Release slots."""
-        self._taken -= places
+        self._taken -= slots
