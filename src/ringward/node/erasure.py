@@ -19,7 +19,7 @@ from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSetting
 from ringward.storage.base import Storage
 
 _WITH_OWN_LOG = "ringward decisions "
-# Session names that may hide a log: a node of 0.2.0 does not announce its own, and a connection pooler may hide sessions.
+# Session names that may hide a log: a node of 0.2.0 announces none, and a connection pooler may hide sessions.
 _MAY_HAVE_A_LOG = {"ringward", "pooler"}
 
 
