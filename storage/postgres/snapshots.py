@@ -30,11 +30,11 @@ def wire_of(snapshot: Snapshot) -> Wire:
     ids = sorted(in_progress)
     if xmin % _WRAPAROUND and xmax % _WRAPAROUND:
         return xmin, xmax, tuple(ids)
-    return (
-        xmin + (xmin % _WRAPAROUND == 0),
-        xmax + (xmax % _WRAPAROUND == 0),
-        tuple(xid for xid in ids if xid % _WRAPAROUND),
-    )
+    if xmin % _WRAPAROUND == 0:
+        xmin += 1
+    if xmax % _WRAPAROUND == 0:
+        xmax += 1
+    return xmin, xmax, tuple(xid for xid in ids if xid % _WRAPAROUND)
 
 
 def is_possible(snapshot: Snapshot) -> bool:
@@ -52,10 +52,8 @@ def text_of(snapshot: Snapshot) -> str:
 def snapshot_of(wire: Wire) -> Snapshot:
     """Return the snapshot in a ``pg_snapshot`` column."""
     xmin, xmax, in_progress = wire
-    if xmax > _WRAPAROUND and 1 in (
-        xmin % _WRAPAROUND,
-        xmax % _WRAPAROUND,
-    ):  # as wire_of sends them; PostgreSQL has no such bounds
+    # A bound such as 2**32 + 1 can only come from ``wire_of``, which has added 1 to it.
+    if xmax > _WRAPAROUND and 1 in (xmin % _WRAPAROUND, xmax % _WRAPAROUND):
         xmin, xmax = (bound - (bound > _WRAPAROUND and bound % _WRAPAROUND == 1) for bound in (xmin, xmax))
     return Snapshot(xmin, xmax, frozenset(in_progress))
 
