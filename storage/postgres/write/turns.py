@@ -1,8 +1,7 @@
 """Limits how many write transactions use the pool at once, so that those of one tenant hold up no other.
 
-A transaction needs a *turn*, a permit of a semaphore. There are half as many turns as connections, which leaves
-connections for reading heads. To wait for a lock, or to delete without a time limit, it also needs a *long turn*, of
-which there are half as many again.
+A transaction needs a *turn*, a permit of a semaphore. To wait for a lock, or to delete without a time limit, it also
+needs a *long turn*. A pool of 20 connections has 10 turns and 5 long turns, which leaves connections for reading heads.
 
 A transaction that gets no long turn runs anyway, with short time limits, since most are quick. If it exceeds them, it
 is rolled back, and waits for a long turn without holding a connection.
