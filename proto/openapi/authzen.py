@@ -56,7 +56,7 @@ _PROPERTIES = {
     "`context.data.resource_role` or `context.data.action_role`, depending on which object has it.",
 }
 _CONTEXT = {"type": "object", "description": "Values for rules. A rule reads the key `ip` as `context.data.ip`."}
-_REMARKS = {
+_RESPONSE_CONTEXT = {
     "type": "object",
     "description": "If an error, such as an unknown type, caused a denial or an empty result, `error` describes it.",
 }
@@ -75,7 +75,7 @@ SCHEMAS: Mapping[str, Schema] = {
         (
             "Decision",
             "The result of one check. `decision` is true if access is allowed.",
-            _object({"decision": {"type": "boolean"}}, context=_REMARKS),
+            _object({"decision": {"type": "boolean"}}, context=_RESPONSE_CONTEXT),
         ),
         (
             "Page",
@@ -112,7 +112,7 @@ class _AuthzenEndpoint(NamedTuple):
 def _search(part: str, summary: str, result: Schema, example: Mapping[str, Any]) -> _AuthzenEndpoint:
     parts = {name: _TYPE if name == part else _PARTS[name] for name in example}
     request = _object(parts, context=_CONTEXT, page=_reference("Page"))
-    response = _object({"results": _array(result)}, page=_reference("NextPage"), context=_REMARKS)
+    response = _object({"results": _array(result)}, page=_reference("NextPage"), context=_RESPONSE_CONTEXT)
     return _AuthzenEndpoint(f"search/{part}", summary, request, response, example)
 
 

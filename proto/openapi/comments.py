@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from google.protobuf.descriptor_pb2 import DescriptorProto, EnumDescriptorProto, FileDescriptorProto
 
-_Step = tuple[int, ...]
+_SourcePath = tuple[int, ...]
 
 # Field numbers in descriptor.proto.
 _FILE_MESSAGES = 4
@@ -38,7 +38,7 @@ def _joined(comment: str) -> str:
     return "\n\n".join(" ".join(line.strip() for line in paragraph.split("\n")) for paragraph in paragraphs)
 
 
-def _named(file: FileDescriptorProto) -> Iterator[tuple[_Step, str]]:
+def _named(file: FileDescriptorProto) -> Iterator[tuple[_SourcePath, str]]:
     """Yield the source path and the full name of each definition in a file.
 
     A path alternates field numbers of descriptor.proto with indexes; see its ``SourceCodeInfo.Location``.
@@ -54,7 +54,7 @@ def _named(file: FileDescriptorProto) -> Iterator[tuple[_Step, str]]:
             yield (_FILE_SERVICES, index, _MEMBERS, at), f"{name}.{method.name}"
 
 
-def _in_message(place: _Step, name: str, message: DescriptorProto) -> Iterator[tuple[_Step, str]]:
+def _in_message(place: _SourcePath, name: str, message: DescriptorProto) -> Iterator[tuple[_SourcePath, str]]:
     yield place, name
     yield from (((*place, _MEMBERS, at), f"{name}.{field.name}") for at, field in enumerate(message.field))
     for at, nested in enumerate(message.nested_type):
@@ -63,6 +63,6 @@ def _in_message(place: _Step, name: str, message: DescriptorProto) -> Iterator[t
         yield from _in_enum((*place, _NESTED_ENUMS, at), f"{name}.{enum.name}", enum)
 
 
-def _in_enum(place: _Step, name: str, enum: EnumDescriptorProto) -> Iterator[tuple[_Step, str]]:
+def _in_enum(place: _SourcePath, name: str, enum: EnumDescriptorProto) -> Iterator[tuple[_SourcePath, str]]:
     yield place, name
     yield from (((*place, _MEMBERS, at), f"{name}.{value.name}") for at, value in enumerate(enum.value))

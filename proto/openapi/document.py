@@ -32,7 +32,7 @@ May this subject do this to that entity? Write a schema, write relationships, an
 
 _JSON = "application/json"
 _HEALTH_TAG = {"name": "Health", "description": "The state of the node, for load balancers and probes."}
-_SWITCHED_OFF = ("Watch", "Decisions", "Validate")
+_OPTIONAL_RPCS = ("Watch", "Decisions", "Validate")
 """The RPCs that a node's settings can switch off."""
 
 
@@ -106,10 +106,10 @@ def document_of(files: FileDescriptorSet) -> dict[str, Any] | None:
     services = [
         pool.FindServiceByName(f"{file.package}.{service.name}") for file in files.file for service in file.service
     ]
-    rpcs = [rpc for service in services for rpc in service.methods if _bound(rpc)]
+    rpcs = [rpc for service in services for rpc in service.methods if _http_binding(rpc)]
     if not rpcs:
         return None
-    bound = [service for service in services if any(map(_bound, service.methods))]
+    bound = [service for service in services if any(map(_http_binding, service.methods))]
     comments = comments_of(files.file)
     return {
         "openapi": "3.1.0",
@@ -133,7 +133,7 @@ def print_document(document: Mapping[str, Any]) -> str:
     return json.dumps(document, indent=1, ensure_ascii=False) + "\n"
 
 
-def _bound(rpc: MethodDescriptor) -> tuple[str, str] | None:
+def _http_binding(rpc: MethodDescriptor) -> tuple[str, str] | None:
     """Return the HTTP method and path of an RPC, or None if it has no binding."""
     rule = rpc.GetOptions().Extensions[annotations_pb2.http]
     method = rule.WhichOneof("pattern")
@@ -147,7 +147,7 @@ def _tag(service: ServiceDescriptor, comments: Mapping[str, str]) -> Schema:
 def _paths(rpcs: Sequence[MethodDescriptor], comments: Mapping[str, str]) -> dict[str, dict[str, Any]]:
     paths: dict[str, dict[str, Any]] = {}
     for rpc in rpcs:
-        method, path = _bound(rpc) or ("", "")
+        method, path = _http_binding(rpc) or ("", "")
         paths.setdefault(path, {})[method] = _operation(rpc, comments)
     return paths
 
@@ -183,7 +183,7 @@ def _has_body(rpc: MethodDescriptor) -> bool:
 
 
 def _path_fields(rpc: MethodDescriptor) -> Iterator[FieldDescriptor]:
-    _, path = _bound(rpc) or ("", "")
+    _, path = _http_binding(rpc) or ("", "")
     return (field for field in rpc.input_type.fields if f"{{{field.name}}}" in path)
 
 
@@ -220,7 +220,7 @@ def _refusals(rpc: MethodDescriptor) -> dict[str, Schema]:
     left_out = set()
     if rpc.name not in ("Apply", "Add"):
         left_out.add(409)
-    if rpc.name not in _SWITCHED_OFF:
+    if rpc.name not in _OPTIONAL_RPCS:
         left_out.add(501)
     return {
         str(status): {"$ref": f"#/components/responses/{error.name}"}

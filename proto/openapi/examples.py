@@ -50,7 +50,7 @@ def _tuple(text: str) -> dict[str, Any]:
     return {"entity": _entity(entity), "relation": relation, "subject": _subject(subject)}
 
 
-_WALK = {"depth": 20}
+_METADATA = {"depth": 20}
 _ANA = _subject("user:ana")
 _PLAN = _entity("document:plan")
 
@@ -87,9 +87,9 @@ EXAMPLES: Mapping[str, Any] = {
         "page_size": 50,
     },
     "base.v1.Data.ReadAttributes": {"metadata": {}, "filter": {"entity": {"type": "document"}}, "page_size": 50},
-    "base.v1.Permission.Check": {"metadata": _WALK, "entity": _PLAN, "permission": "view", "subject": _ANA},
+    "base.v1.Permission.Check": {"metadata": _METADATA, "entity": _PLAN, "permission": "view", "subject": _ANA},
     "base.v1.Permission.BulkCheck": {
-        "metadata": _WALK,
+        "metadata": _METADATA,
         "items": [
             {"entity": _PLAN, "permission": "view", "subject": _ANA},
             {"entity": _PLAN, "permission": "edit", "subject": _ANA},
@@ -97,26 +97,26 @@ EXAMPLES: Mapping[str, Any] = {
     },
     "base.v1.Permission.Expand": {"metadata": {}, "entity": _PLAN, "permission": "view"},
     "base.v1.Permission.LookupEntity": {
-        "metadata": _WALK,
+        "metadata": _METADATA,
         "entity_type": "document",
         "permission": "view",
         "subject": _ANA,
         "page_size": 50,
     },
     "base.v1.Permission.LookupEntityStream": {
-        "metadata": _WALK,
+        "metadata": _METADATA,
         "entity_type": "document",
         "permission": "view",
         "subject": _ANA,
     },
     "base.v1.Permission.LookupSubject": {
-        "metadata": _WALK,
+        "metadata": _METADATA,
         "entity": _PLAN,
         "permission": "view",
         "subject_reference": {"type": "user"},
         "page_size": 50,
     },
-    "base.v1.Permission.SubjectPermission": {"metadata": _WALK, "entity": _PLAN, "subject": _ANA},
+    "base.v1.Permission.SubjectPermission": {"metadata": _METADATA, "entity": _PLAN, "subject": _ANA},
     "ringward.v1.Changes.Apply": {
         "preconditions": [{"must_exist": {"tuple": _tuple("document:plan#folder@folder:plans")}}],
         "deletes": [{"tuple_filter": {"entity": {"type": "document", "ids": ["plan"]}, "relation": "owner"}}],
@@ -127,21 +127,21 @@ EXAMPLES: Mapping[str, Any] = {
     },
     "ringward.v1.Changes.Delete": {"filters": [{"tuple_filter": {"entity": {"type": "document", "ids": ["draft"]}}}]},
     "ringward.v1.Checks.Decide": {
-        "metadata": _WALK,
+        "metadata": _METADATA,
         "items": [
             {"entity": _PLAN, "permission": "view", "subject": _ANA},
             {"entity": _PLAN, "permission": "edit", "subject": _ANA},
         ],
     },
     "ringward.v1.Lookup.Subjects": {
-        "metadata": _WALK,
+        "metadata": _METADATA,
         "entity": _entity("document:handbook"),
         "permission": "view",
         "subject_reference": {"type": "user"},
         "page_size": 50,
     },
     "ringward.v1.Lookup.Filter": {
-        "metadata": _WALK,
+        "metadata": _METADATA,
         "entity_type": "document",
         "permission": "view",
         "subject": _entity("user:max"),
@@ -151,7 +151,7 @@ EXAMPLES: Mapping[str, Any] = {
     "ringward.v1.Relationships.Count": {"filter": {"entity": {"type": "document"}}, "relations": ["owner", "folder"]},
     "ringward.v1.Bundles.List": {"page_size": 50},
     "ringward.v1.Insight.Explain": {
-        "metadata": _WALK,
+        "metadata": _METADATA,
         "entity": _PLAN,
         "permission": "view",
         "subject": _subject("user:troll"),

@@ -20,7 +20,7 @@ ATTRIBUTE_VALUE = "AttributeValue"
 """The name of the schema of every Any: the contract has them for attribute values alone."""
 
 _RULES: Any = validate_pb2.rules  # the stubs do not know what it extends
-_OWN_PACKAGE = "base.v1."
+_BASE_PACKAGE = "base.v1."
 _WELL_KNOWN: Mapping[str, Schema] = {
     "google.protobuf.Any": {"$ref": f"#/components/schemas/{ATTRIBUTE_VALUE}"},
     "google.protobuf.Duration": {"type": "string", "examples": ["1.5s"]},
@@ -49,7 +49,7 @@ _SCALARS: Mapping[int, Schema] = {
 def schema_name(kind: Descriptor | EnumDescriptor) -> str:
     """Return the name of a type in the document."""
     name: str = kind.full_name
-    return name.removeprefix(_OWN_PACKAGE)
+    return name.removeprefix(_BASE_PACKAGE)
 
 
 def reference(kind: Descriptor | EnumDescriptor) -> Schema:
@@ -81,7 +81,7 @@ def schemas_of(
             schema: Schema = {"type": "string", "enum": [value.name for value in kind.values]}
             schema["x-enum-descriptions"] = [comments.get(f"{kind.full_name}.{name}", "") for name in schema["enum"]]
         else:
-            schema = _Message(kind, comments, is_asked=kind in asked, is_answered=kind in answered).schema(left_out)
+            schema = _Message(kind, comments, in_requests=kind in asked, in_responses=kind in answered).schema(left_out)
         found[schema_name(kind)] = _described(schema, comments.get(kind.full_name))
     if has_attribute_values:
         found[ATTRIBUTE_VALUE] = _attribute_value(requests, comments)
@@ -117,15 +117,15 @@ class _Message:
     """Builds the schema of one message type.
 
     Args:
-        is_asked: Whether the type occurs in requests.
-        is_answered: Whether the type occurs in responses.
+        in_requests: Whether the type occurs in requests.
+        in_responses: Whether the type occurs in responses.
     """
 
-    def __init__(self, kind: Descriptor, comments: Mapping[str, str], *, is_asked: bool, is_answered: bool) -> None:
+    def __init__(self, kind: Descriptor, comments: Mapping[str, str], *, in_requests: bool, in_responses: bool) -> None:
         self._kind = kind
         self._comments = comments
-        self._is_asked = is_asked
-        self._is_answered = is_answered
+        self._in_requests = in_requests
+        self._in_responses = in_responses
 
     def schema(self, left_out: Callable[[FieldDescriptor], bool]) -> Schema:
         fields = [field for field in self._kind.fields if not left_out(field)]
@@ -136,9 +136,9 @@ class _Message:
 
     def _property(self, field: FieldDescriptor) -> Schema:
         schema = field_schema(field)
-        may_be_null = _is_single_message(field) and not _is_needed(field)
+        may_be_null = _is_single_message(field) and not _is_required_in_request(field)
         # A response prints an unset message as null, except in a oneof, where it is left out.
-        if self._is_answered and may_be_null and field.containing_oneof is None:
+        if self._in_responses and may_be_null and field.containing_oneof is None:
             schema = {"anyOf": [schema, {"type": "null"}]}
         comment = self._comments.get(field.full_name, "")
         group = field.containing_oneof.fields if field.containing_oneof else ()
@@ -148,7 +148,7 @@ class _Message:
 
     def _is_required(self, field: FieldDescriptor) -> bool:
         """Return whether a request must have the field or, for a type of responses only, whether it is always sent."""
-        return _is_needed(field) if self._is_asked else field.containing_oneof is None
+        return _is_required_in_request(field) if self._in_requests else field.containing_oneof is None
 
 
 def field_schema(field: FieldDescriptor) -> Schema:
@@ -194,7 +194,7 @@ def _is_single_message(field: FieldDescriptor) -> bool:
     return field.message_type is not None and not field.is_repeated
 
 
-def _is_needed(field: FieldDescriptor) -> bool:
+def _is_required_in_request(field: FieldDescriptor) -> bool:
     """Return whether a request without the field is refused."""
     rules = _rules(field)
     if field.containing_oneof is not None:
@@ -209,7 +209,7 @@ def _is_needed(field: FieldDescriptor) -> bool:
 
 def _attribute_value(requests: Iterable[Descriptor], comments: Mapping[str, str]) -> Schema:
     """Return the schema of an attribute value: one alternative for each message whose only field is ``data``."""
-    file = next(kind.file for kind in _reachable(requests) if kind.full_name == _OWN_PACKAGE + "Attribute")
+    file = next(kind.file for kind in _reachable(requests) if kind.full_name == _BASE_PACKAGE + "Attribute")
     kinds = [kind for kind in file.message_types_by_name.values() if [field.name for field in kind.fields] == ["data"]]
     return {
         "description": "An attribute value: an object with the name of its type in `@type` and the value in `data`.",

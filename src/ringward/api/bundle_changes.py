@@ -43,7 +43,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class _TextField(Generic[T]):
+class _TemplateSyntax(Generic[T]):
     """The syntax of one kind of template: a tuple or an attribute.
 
     Attributes:
@@ -145,7 +145,7 @@ def _changeset(operation: BundleOperation, arguments: Mapping[str, str]) -> Chan
     )
 
 
-def _check_list(name: str, texts: Sequence[str], form: _TextField[T]) -> None:
+def _check_list(name: str, texts: Sequence[str], form: _TemplateSyntax[T]) -> None:
     seen: set[str] = set()
     for text in texts:
         if text in seen:
@@ -159,11 +159,11 @@ def _check_list(name: str, texts: Sequence[str], form: _TextField[T]) -> None:
             _read(text, form, {})
 
 
-def _read_list(texts: Sequence[str], form: _TextField[T], arguments: Mapping[str, str]) -> tuple[T, ...]:
+def _read_list(texts: Sequence[str], form: _TemplateSyntax[T], arguments: Mapping[str, str]) -> tuple[T, ...]:
     return tuple(_read(text, form, arguments) for text in texts)
 
 
-def _read(text: str, form: _TextField[T], arguments: Mapping[str, str]) -> T:
+def _read(text: str, form: _TemplateSyntax[T], arguments: Mapping[str, str]) -> T:
     template = Template.parse(form.trim(text))
     try:
         return form.read(template, arguments)
@@ -262,14 +262,14 @@ def _named(bundle: Bundle) -> Iterator[None]:
         raise type(error)(f"bundle {clipped(bundle.name)}: {error}", error.code) from error
 
 
-_TUPLE = _TextField(
+_TUPLE = _TemplateSyntax(
     written="type:id#relation@type:id[#relation]",
     trim=str.strip,
     separators=re.compile("[:@]*#@[:@]*#?|:?#?@?:?#?"),
     no_separator=re.compile("[^:#@]"),
     read=_read_tuple,
 )
-_ATTRIBUTE = _TextField(
+_ATTRIBUTE = _TemplateSyntax(
     written="type:id$name|kind:value",
     trim=str.lstrip,
     separators=re.compile(r"[:|]*\$\|:\$*|:?\$?\|?:?\$*"),

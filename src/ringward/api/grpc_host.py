@@ -137,11 +137,13 @@ class GrpcHost:
             (CHECK_HEALTH, health.check, MethodKind.UNARY),
             (WATCH_HEALTH, health.watch, MethodKind.SERVER_STREAMING),
         )
-        yield from (self._open_method(name, handle, kind) for name, handle, kind in public if is_public(name))
+        yield from (
+            self._health_or_reflection_method(name, handle, kind) for name, handle, kind in public if is_public(name)
+        )
         reflection = Reflection(self._context.names, self._context.admission)
         for service in REFLECTION_SERVICES:
             name = f"/{service}/ServerReflectionInfo"
-            yield self._open_method(name, reflection.handler(name), MethodKind.BIDI_FROM_FIRST)
+            yield self._health_or_reflection_method(name, reflection.handler(name), MethodKind.BIDI_FROM_FIRST)
 
     def _unary_method(self, endpoint: UnaryEndpoint) -> Method:
         name = endpoint.rpc.name
@@ -153,7 +155,7 @@ class GrpcHost:
         route = CheckRoute(name, endpoint.handler, admission, observation.records_of(EdgeTransport.GRPC, name))
         return Method(name, handler.handle, batched=partial(GrpcChecks, route, endpoint.reader.of_bytes))
 
-    def _open_method(self, name: str, handle: Handle, kind: MethodKind) -> Method:
+    def _health_or_reflection_method(self, name: str, handle: Handle, kind: MethodKind) -> Method:
         """Return a method of health or reflection.
 
         Their requests are small. Their calls wait most of the time, so they have a limit of their own, and end as soon
@@ -161,13 +163,13 @@ class GrpcHost:
         """
 
         async def handle_limited(call: ServerCall) -> None:
-            async with self._place_of(call.peer):
+            async with self._slot_for(call.peer):
                 await handle(call)
 
         return Method(name, self._observed(name, handle_limited), kind, max_message_bytes=SMALL_MESSAGE_BYTES)
 
     @asynccontextmanager
-    async def _place_of(self, connection: str) -> AsyncIterator[None]:
+    async def _slot_for(self, connection: str) -> AsyncIterator[None]:
         """Hold a slot for a call of health or reflection.
 
         Raises LimitExceeded if there are too many open calls, and Unavailable when the node stops.

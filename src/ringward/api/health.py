@@ -76,7 +76,7 @@ class Health:
         self._patience_s = patience_s
         self._stage = NodeStatus.SERVING if ping else NodeStatus.OPENING
         self._flights: SingleFlight[str, NodeStatus] = SingleFlight()
-        self._found = NodeStatus.SERVING
+        self._last_ping_status = NodeStatus.SERVING
         self._is_read_only = False
         self.ping_s = 0.0
 
@@ -112,7 +112,7 @@ class Health:
     @property
     def last_seen(self) -> NodeStatus:
         """The status as of the last ping; reading it never waits."""
-        return self._found if self._stage is NodeStatus.SERVING else self._stage
+        return self._last_ping_status if self._stage is NodeStatus.SERVING else self._stage
 
     def describe(self, status: NodeStatus) -> str:
         """Return the text of a status.
@@ -164,12 +164,12 @@ class Health:
 
     def _note(self, found: NodeStatus, reason: str) -> None:
         """Store the status, and log it if it has changed; only the log gets the reason."""
-        if found is not self._found and found is NodeStatus.SERVING:
+        if found is not self._last_ping_status and found is NodeStatus.SERVING:
             log.info("the store answers again, the node is ready")
-        elif found is not self._found:
+        elif found is not self._last_ping_status:
             event = "the node is degraded" if found.is_ready else "the node is not ready"
             log.warning(event, standing=self.describe(found), reason=reason)
-        self._found = found
+        self._last_ping_status = found
 
 
 def _no_warning() -> str:

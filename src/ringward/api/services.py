@@ -80,7 +80,7 @@ class Rpc:
             raise InvalidRequest(f"the body is not a {name} message") from error
 
 
-class _Taking(Protocol):
+class _HandlerWithForm(Protocol):
     form: Form
 
 
@@ -117,7 +117,7 @@ class RequestReader:
         self._parse = rpc.parse
         self._tenant_field = tenant_field_of(rpc.name)
         self._form: Form | None = getattr(handler, "form", None)
-        self._known = lru_cache(MAX_CACHED_REQUESTS)(self._read)
+        self._read_cached = lru_cache(MAX_CACHED_REQUESTS)(self._read)
 
     def of_bytes(self, raw: bytes) -> ParsedRequest:
         """Parse and validate a serialized request.
@@ -126,7 +126,7 @@ class RequestReader:
         """
         if self._form is None or len(raw) > MAX_CACHED_REQUEST_BYTES:
             return self._read(raw)
-        return self._known(raw)
+        return self._read_cached(raw)
 
     def of_message(self, message: Message) -> ParsedRequest:
         """Validate a parsed request, and convert it for the handler.

@@ -32,7 +32,7 @@ from ringward.api.settings import TlsSettings
 from ringward.model.errors import Misconfigured
 from ringward.text.encoding import in_plain_utf8
 
-Follower = Callable[[bytes, bytes, bytes | None], None]
+CertificateSubscriber = Callable[[bytes, bytes, bytes | None], None]
 """Takes certificates, key and client CA, all in PEM."""
 
 log = structlog.get_logger(__name__)
@@ -51,7 +51,7 @@ class ListenerTls:
         self._identity = Identity.read(settings)
         self._context = _ssl_context(settings, self._identity)
         self._last_error = ""
-        self._followers: list[Follower] = []
+        self._subscribers: list[CertificateSubscriber] = []
         _warn_if_expired(settings, self._identity)
 
     def __repr__(self) -> str:
@@ -62,18 +62,18 @@ class ListenerTls:
         """When the current certificate expires."""
         return self._identity.expires
 
-    def subscribe(self, follower: Follower) -> None:
+    def subscribe(self, subscriber: CertificateSubscriber) -> None:
         """Pass the certificates, the key and the client CA, if any, to a listener: now and whenever they change.
 
         The listener raises ValueError for what it cannot use. That becomes Misconfigured now, and a line in the log
         later.
         """
-        self._give(self._identity, follower)
-        self._followers.append(follower)
+        self._notify(self._identity, subscriber)
+        self._subscribers.append(subscriber)
 
-    def _give(self, identity: Identity, follower: Follower) -> None:
+    def _notify(self, identity: Identity, subscriber: CertificateSubscriber) -> None:
         try:
-            follower(identity.cert, identity.key, identity.client_ca)
+            subscriber(identity.cert, identity.key, identity.client_ca)
         except ValueError as error:
             raise Misconfigured(f"cannot use the certificate {self._settings.cert}: {error}") from error
 
@@ -102,8 +102,8 @@ class ListenerTls:
         try:
             identity, context = await asyncio.to_thread(self._load)
             if identity != self._identity:
-                for follower in self._followers:
-                    self._give(identity, follower)
+                for subscriber in self._subscribers:
+                    self._notify(identity, subscriber)
         except Misconfigured as error:
             if self._last_error != str(error):
                 self._last_error = str(error)

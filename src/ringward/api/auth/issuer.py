@@ -73,10 +73,10 @@ async def opened_issuer(settings: OidcSettings) -> AsyncIterator[tuple[Issuer, I
     """
     timeout = aiohttp.ClientTimeout(total=settings.fetch_timeout_s)
     async with aiohttp.ClientSession(timeout=timeout, trust_env=False, cookie_jar=aiohttp.DummyCookieJar()) as session:
-        yield await _found(session, settings)
+        yield await _discover_with_retries(session, settings)
 
 
-async def _found(session: aiohttp.ClientSession, settings: OidcSettings) -> tuple[Issuer, IssuerKeys]:
+async def _discover_with_retries(session: aiohttp.ClientSession, settings: OidcSettings) -> tuple[Issuer, IssuerKeys]:
     for retries in range(settings.start_tries):
         try:
             issuer = Issuer(session, await _discover(session, settings.issuer))

@@ -86,7 +86,7 @@ class KeyRing:
         self._wanted = asyncio.Event()
         self._fetched: asyncio.Future[None] | None = None  # None unless a fetch is requested or in progress
         self._waiting = 0
-        self._is_source_silent = False
+        self._has_last_fetch_failed = False
 
     def __repr__(self) -> str:
         return f"<KeyRing of {len(self.keys.ids)}, {self._waiting} waiting>"
@@ -109,7 +109,7 @@ class KeyRing:
             await self._next_fetch()
         if key_id in self.keys.ids:
             return True
-        if self._is_source_silent:
+        if self._has_last_fetch_failed:
             raise Unavailable("the key of the token is unknown, and the issuer's keys cannot be fetched now")
         return False
 
@@ -151,15 +151,15 @@ class KeyRing:
         try:
             keys = await self._source.fetch_keys()
         except AuthzError as error:
-            self._is_source_silent = True
+            self._has_last_fetch_failed = True
             log.warning("the keys of the token issuer cannot be fetched; the known ones stay", error=str(error))
             return
         except Exception as error:
             # A bug in reading keys must not end the node.
-            self._is_source_silent = True
+            self._has_last_fetch_failed = True
             log.exception("fetching the keys of the token issuer failed", exc_info=error)
             return
-        self._is_source_silent = False
+        self._has_last_fetch_failed = False
         if not keys.ids <= self.keys.ids:
             self._allowance.reset()
         # Keep the old object if nothing has changed: a new one invalidates the cache of valid tokens.

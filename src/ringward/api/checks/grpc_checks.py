@@ -56,7 +56,7 @@ class GrpcChecks:
         self.transport = transport
         self.answers = None
         self._refused: list[native.Call] = []
-        self._group_headers = (*_GROUP_HEADERS, *route.records.tell_apart)
+        self._group_headers = (*_GROUP_HEADERS, *route.records.grouping_headers)
         if route.handler.is_replayable and route.records.may_begin_together:
             self.answers = transport.known_answers(self._group_headers, MAX_CACHED_REQUESTS)
 

@@ -30,8 +30,8 @@ from ringward.model.current_call import EXACT, StalenessBound, note_queue_wait
 from ringward.model.errors import LimitExceeded, Unauthenticated
 from ringward.proto.served import SERVICE_FILES
 
-PLACE_RETRY_S = 1.0
-_ONE = 1 - 1e-6  # one token, less rounding: a client that retries after the advised time must get in
+SLOT_RETRY_S = 1.0
+_ONE_TOKEN = 1 - 1e-6  # one token, less rounding: a client that retries after the advised time must get in
 _MAX_TENANT_CHARACTERS = 128
 _SHED_RPCS = frozenset(
     {"/base.v1.Permission/Expand", *(rpc for rpc, needs in REQUIREMENTS.items() if needs.role is Role.CHECK)}
@@ -155,7 +155,7 @@ class AdmissionControl:
 class Admission:
     """The admission of one call, as a context."""
 
-    __slots__ = ("_began_s", "_call", "_control", "_deadline_s", "_flow", "_concurrency_limit")
+    __slots__ = ("_began_s", "_call", "_concurrency_limit", "_control", "_deadline_s", "_flow")
 
     def __init__(self, call: CallOrigin, control: AdmissionControl, concurrency_limit: ConcurrencyLimit) -> None:
         self._call = call
@@ -271,7 +271,7 @@ class TokenBucket:
         if self.per_s <= 0:
             return
         tokens = self._refill()
-        if tokens < _ONE and tokens + self._contenders.allowance(rpc, tenant, self.per_s) < _ONE:
+        if tokens < _ONE_TOKEN and tokens + self._contenders.allowance(rpc, tenant, self.per_s) < _ONE_TOKEN:
             self.refused += 1
             text = f"{rpc} is rejected: this node accepts {self.per_s} calls per second, please retry later"
             raise LimitExceeded(text, retry_after_s=(1 - tokens) / self.per_s)
@@ -334,7 +334,7 @@ class ConcurrencyLimit:
             if self._taken - self.max_calls >= allowance:
                 self.refused += 1
                 text = f"{rpc} is rejected: this node has {self.max_calls} {self._what} in progress, please retry later"
-                raise LimitExceeded(text, retry_after_s=PLACE_RETRY_S)
+                raise LimitExceeded(text, retry_after_s=SLOT_RETRY_S)
         self._taken += 1
 
     def take_all(self, slots: int) -> bool:

@@ -41,7 +41,7 @@ LEASE_S = 0.1  # how long a leased token is valid
 AHEAD_S = 0.05  # tokens are leased for this much demand in advance
 PAUSE_S = 0.005  # the shortest pause after the shared bucket ran empty
 
-_TRIP_S = 0.05
+_ROUND_TRIP_S = 0.05
 _CONNECT_S = 1.0
 
 _FIRST_PAUSE_S = 1.0
@@ -93,7 +93,7 @@ class ClusterLimit:
         per_s: int,
         *,
         clock: Callable[[], float] = time.monotonic,
-        trip_s: float = _TRIP_S,
+        trip_s: float = _ROUND_TRIP_S,
         pause_s: float = _FIRST_PAUSE_S,
     ) -> None:
         self._tokens = tokens
@@ -130,13 +130,13 @@ class ClusterLimit:
                 self._is_needed.set()
             return
         # During a pause the bucket is known to be empty, so refuse without asking it.
-        refused_s = self._lease.pause_s(now_s)
-        if not refused_s:
-            refused_s = await self._answer_from_bucket()
-        if refused_s:
+        retry_after_s = self._lease.pause_s(now_s)
+        if not retry_after_s:
+            retry_after_s = await self._answer_from_bucket()
+        if retry_after_s:
             self.refused += 1
             text = f"{rpc} is rejected: the cluster accepts {self._per_s} calls per second, please retry later"
-            raise LimitExceeded(text, retry_after_s=refused_s)
+            raise LimitExceeded(text, retry_after_s=retry_after_s)
 
     async def connect(self) -> None:
         """Try the shared bucket once, so that the limit applies to the first calls too.

@@ -102,7 +102,7 @@ class QueueLimit:
     def __init__(self, now_s: float, *, min_calls: int) -> None:
         self.max_calls = self.since_s = self.until_s = inf
         self._min_calls = min_calls
-        self._fitting = float(min_calls)  # estimated all the time, but used as the limit only under overload
+        self._estimate = float(min_calls)  # estimated all the time, but used as the limit only under overload
         self._window = _LoadWindow(now_s)
         self._late_since_s = inf
         self.last_arrival_s = self._growing_since_s = self._grown_at_s = now_s
@@ -147,18 +147,18 @@ class QueueLimit:
         if now_s - window.from_s >= _WINDOW_S:
             self._window = _LoadWindow(now_s)
             # Little's law: calls in progress = throughput * latency.
-            fitting = max(self._min_calls, window.wanted_s / (now_s - window.from_s))
+            estimate = max(self._min_calls, window.wanted_s / (now_s - window.from_s))
             # Lower the estimate only if calls were too slow. Otherwise there were just fewer of them.
-            if fitting > self._fitting or window.took_s > window.wanted_s:
-                self._fitting = (self._fitting + fitting) / 2
+            if estimate > self._estimate or window.took_s > window.wanted_s:
+                self._estimate = (self._estimate + estimate) / 2
             # The second sign of overload: much of the waiting is spent on calls that miss their deadlines.
             is_overloaded |= window.waited_s > window.calls * NOTED_WAIT_S and window.missed_s > window.waited_s / 4
             if not window.has_late_call:
                 self._late_since_s = inf
         if self.max_calls < inf:
-            self.max_calls = self._fitting
+            self.max_calls = self._estimate
         elif is_overloaded:
-            self.max_calls = self._fitting
+            self.max_calls = self._estimate
             self.until_s = now_s + _CALM_S
             self.since_s = now_s
 

@@ -97,7 +97,7 @@ class CallIds:
     only_sets_context = True
 
     def __init__(self) -> None:
-        self._makes = RequestIds()
+        self._request_ids = RequestIds()
 
     def of(self, transport: EdgeTransport, rpc: str) -> CallIds:  # noqa: ARG002 - a port
         """See ``CallObserver``."""
@@ -105,7 +105,7 @@ class CallIds:
 
     def began(self, call: CallHead) -> None:
         """Set the current call in the context; nothing needs undoing at its end."""
-        set_call(CurrentCall(call, self._makes))
+        set_call(CurrentCall(call, self._request_ids))
 
 
 class Observation:
@@ -139,10 +139,10 @@ class RpcRecords:
         # one.
         self._only_context = tuple(each.began for each in observers if getattr(each, "only_sets_context", False))
         others = [each for each in observers if each.began not in self._only_context]
-        self._groups = cast("Sequence[GroupObserver]", others)
+        self._group_observers = cast("Sequence[GroupObserver]", others)
         self.may_begin_together = all(hasattr(each, "began_together") for each in others)
         """False if an observer has to see each call."""
-        self.tell_apart = tuple(name for each in others if (name := getattr(each, "tells_apart", None)))
+        self.grouping_headers = tuple(name for each in others if (name := getattr(each, "tells_apart", None)))
         """The headers in which the calls of a group must be equal."""
 
     def must_see_each(self, call: CallHead, calls: int) -> bool:
@@ -150,18 +150,18 @@ class RpcRecords:
 
         The calls must begin right after this, singly or together: an observer may keep its decisions for them.
         """
-        return any(observer.wants_each(call, calls) for observer in self._groups)
+        return any(observer.wants_each(call, calls) for observer in self._group_observers)
 
     def begin_together(self, calls: int) -> GroupRecord:
         """Start the record of a group of calls."""
-        return GroupRecord(self._groups, calls)
+        return GroupRecord(self._group_observers, calls)
 
     def count_refused(self) -> None:
         """Count a call that was refused for overload.
 
         It gets no record, which would cost more than the refusal.
         """
-        for observer in self._groups if self.may_begin_together else ():
+        for observer in self._group_observers if self.may_begin_together else ():
             if ended := observer.began_together(1):
                 ended("RESOURCE_EXHAUSTED", None, 0.0)
 

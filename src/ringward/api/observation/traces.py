@@ -57,7 +57,7 @@ class RpcTraces:
         self._decided: list[Sampled | None] = []  # for the calls that begin next
         self._name = rpc.removeprefix("/")
         service, _, method = self._name.rpartition("/")
-        self._notes = {
+        self._attributes = {
             "rpc.system": "grpc",
             "rpc.service": service,
             "rpc.method": method,
@@ -86,7 +86,7 @@ class RpcTraces:
     def _traced(self, call: CallHead, sampled: Sampled) -> Ended:
         tracestate = (call.header("tracestate") or "") if sampled.parent else ""
         span = self._traces.begin(self._name, sampled, tracestate=tracestate)
-        for name, value in self._notes.items():
+        for name, value in self._attributes.items():
             span.set_attribute(name, value)
         if given := _given_id(current_call()):
             span.set_attribute("ringward.request_id", given)

@@ -54,7 +54,7 @@ _FORMATS: dict[str, tuple[Callable[..., bytes | str], str, str]] = {
     "text": (profiles.cpu_as_text, "text/plain; charset=utf-8", ""),
 }
 
-Make = Callable[[Request, int], Awaitable[Response]]
+MakeProfile = Callable[[Request, int], Awaitable[Response]]
 
 
 class ProfilerHost(HttpServer):
@@ -88,9 +88,9 @@ class ProfilerHost(HttpServer):
         self._is_over.set()
         await super().stop(grace_s, end_requests)
 
-    def _one_at_a_time(self, usual_s: int, make: Make) -> Callable[[Request], Awaitable[Response]]:
+    def _one_at_a_time(self, default_s: int, make: MakeProfile) -> Callable[[Request], Awaitable[Response]]:
         async def answer(request: Request) -> Response:
-            text = request.query_params.get("seconds", str(usual_s))
+            text = request.query_params.get("seconds", str(default_s))
             if not text.isascii() or not text.isdigit() or not 1 <= int(text) <= MAX_S:
                 return PlainTextResponse(f"seconds: expected 1 to {MAX_S}, got {text[:20]!r}\n", 400)
             if self._making.locked():
@@ -121,13 +121,13 @@ class ProfilerHost(HttpServer):
         """Wait until the time is over, the client has left, or the node stops."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds), asyncio.TaskGroup() as group:
-                ends = {group.create_task(_left(request)), group.create_task(self._is_over.wait())}
+                ends = {group.create_task(_wait_for_disconnect(request)), group.create_task(self._is_over.wait())}
                 await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
                 for end in ends:
                     end.cancel()
 
 
-async def _left(request: Request) -> None:
+async def _wait_for_disconnect(request: Request) -> None:
     while (await request.receive())["type"] != "http.disconnect":
         pass
 

@@ -75,13 +75,13 @@ def cpu_as_pprof(session: Session) -> bytes:
     writer = ProfileWriter(SampleType("samples", "count"), _CPU)
     for stack, count in counts.items():
         writer.add([_source_line(frame) for frame in stack], count, round(times_s[stack] * 1e9))
-    writer.times(
+    writer.set_times(
         began_ns=round(session.start_time * 1e9),
         taken_ns=round(session.duration * 1e9),
         kind=_CPU,
         period=round(_SAMPLE_INTERVAL_S * 1e9),
     )
-    return writer.written()
+    return writer.serialize()
 
 
 def cpu_as_speedscope(session: Session) -> str:
@@ -126,7 +126,7 @@ def heap_as_pprof(snapshot: tracemalloc.Snapshot) -> bytes:
             SourceLine(f"{frame.filename}:{frame.lineno}", frame.filename, frame.lineno) for frame in found.traceback
         ]
         writer.add(stack[::-1], found.count, found.size)
-    return writer.written()
+    return writer.serialize()
 
 
 def describe_tasks() -> str:
@@ -199,14 +199,14 @@ class ProfileWriter:
         """Add a stack, the innermost frame first, with a value of each kind."""
         self._profile.sample.append(Sample(location_id=[self._location(place) for place in stack], value=values))
 
-    def times(self, *, began_ns: int, taken_ns: int, kind: SampleType, period: int) -> None:
+    def set_times(self, *, began_ns: int, taken_ns: int, kind: SampleType, period: int) -> None:
         """Set the profile's start, its duration, and its sampling period in units of ``kind``."""
         self._profile.time_nanos = began_ns
         self._profile.duration_nanos = taken_ns
         self._profile.period_type.CopyFrom(self._value_type(kind))
         self._profile.period = period
 
-    def written(self) -> bytes:
+    def serialize(self) -> bytes:
         """Return the profile, serialized and gzipped."""
         profile = Profile()
         profile.CopyFrom(self._profile)

@@ -74,7 +74,7 @@ class HttpConnection(asyncio.Protocol):
         self._idle_timeout_s, age_s, self._is_draining = keep_alive
         self._loop = asyncio.get_running_loop()
         self._active_at_s = self._loop.time()  # when data last arrived, or a response ended
-        self._old_at_s = self._active_at_s + age_s * random.uniform(0.9, 1.1)  # noqa: S311 - spreads reconnects
+        self._max_age_at_s = self._active_at_s + age_s * random.uniform(0.9, 1.1)  # noqa: S311 - spreads reconnects
         self._parser = RequestParser(self)
         self._queued = self._parser.queued
         self._answering: HttpRequest | None = None
@@ -159,7 +159,7 @@ class HttpConnection(asyncio.Protocol):
 
     def begin_response(self, request: HttpRequest) -> None:
         """If the connection is to end, mark the newest request that has arrived as its last."""
-        if self._active_at_s >= self._old_at_s or self._is_draining():
+        if self._active_at_s >= self._max_age_at_s or self._is_draining():
             (self._queued[-1] if self._queued else request).keep_alive = False
 
     def end_response(self, request: HttpRequest) -> None:

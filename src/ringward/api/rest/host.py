@@ -72,7 +72,7 @@ class RestHost:
 
     def __init__(
         self,
-        edge: ApiContext,
+        api: ApiContext,
         settings: RestSettings,
         *,
         host: str,
@@ -81,14 +81,14 @@ class RestHost:
         connection_age_s: float = math.inf,
     ) -> None:
         self._limits = TimeLimits()
-        long_lines = LongLines(edge.admission.memory.max_received)
-        context = HttpCallContext(edge.admission, self._limits, max_message_bytes, long_lines)
+        long_lines = LongLines(api.admission.memory.max_received)
+        context = HttpCallContext(api.admission, self._limits, max_message_bytes, long_lines)
         self._server = HttpServer(
-            _HttpRouter(edge, context, settings, is_encrypted=ssl_context is not None).handle,
+            _HttpRouter(api, context, settings, is_encrypted=ssl_context is not None).handle,
             host=host,
             port=settings.port,
             ssl_context=ssl_context,
-            keep_alive=KeepAlive(settings.idle_timeout_s, connection_age_s, edge.health.is_leaving),
+            keep_alive=KeepAlive(settings.idle_timeout_s, connection_age_s, api.health.is_leaving),
             max_connections=min(MAX_CONNECTIONS, max_open_files() // 8),  # gRPC may take three quarters
         )
 
@@ -119,26 +119,26 @@ class _HttpRouter:
     """
 
     def __init__(
-        self, edge: ApiContext, context: HttpCallContext, settings: RestSettings, *, is_encrypted: bool
+        self, api: ApiContext, context: HttpCallContext, settings: RestSettings, *, is_encrypted: bool
     ) -> None:
         self._routes: list[_RpcRoute] = []
-        for endpoint in edge.services.endpoints.values():
+        for endpoint in api.services.endpoints.values():
             binding = Binding.of(endpoint.rpc.descriptor)
             handler: _RpcHandler
             if isinstance(endpoint, StreamEndpoint):
-                handler = StreamCall(endpoint, binding, context, edge.observation)
+                handler = StreamCall(endpoint, binding, context, api.observation)
             elif isinstance(endpoint.handler, CheckHandler):
-                handler = RestChecks.of(endpoint, binding, context, edge.observation)
+                handler = RestChecks.of(endpoint, binding, context, api.observation)
             else:
-                handler = UnaryCall(endpoint, binding, context, edge.observation)
+                handler = UnaryCall(endpoint, binding, context, api.observation)
             self._routes.append(_RpcRoute(binding.method, compile_path(binding.path)[0], handler))
-        for path, handler in authzen_handlers(edge, context).items():
+        for path, handler in authzen_handlers(api, context).items():
             for template in (path, "/{tenant}" + path):
                 self._routes.append(_RpcRoute("POST", compile_path(template)[0], handler, AuthzenExchange))
         self._match_cached = lru_cache(_PATHS_REMEMBERED)(self._match)
         discovery = discovery_routes(settings.public_url, is_encrypted=is_encrypted)
         console = console_routes(is_enabled=settings.console)
-        others = (*health_routes(edge.health), *description_routes(), *console, *discovery)
+        others = (*health_routes(api.health), *description_routes(), *console, *discovery)
         app = Starlette(
             # Starlette's routes pass no admission, so only those that the table of roles marks as public are served.
             routes=[route for route in others if isinstance(route, Route | Mount) and is_public(route.path)],

@@ -34,8 +34,8 @@ from ringward.text.encoding import in_plain_utf8
 
 M = TypeVar("M", bound=Message)
 _ANY = "google.protobuf.Any"
-_WAY = re.compile(r"^(Failed to parse \S+ field: )+")
-_MORE_THAN_PARSE_ERRORS = (json_format.ParseError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
+_FIELD_PREFIXES = re.compile(r"^(Failed to parse \S+ field: )+")
+_PARSE_ERRORS = (json_format.ParseError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 
 
 def to_json(message: Message) -> bytes:
@@ -91,7 +91,7 @@ def from_json(body: bytes, kind: type[M], *, is_strict: bool = False, dropped: l
         if not isinstance(error.__cause__, UnicodeEncodeError):
             raise
         raise InvalidRequest("the body has a name with an unpaired surrogate") from error
-    except _MORE_THAN_PARSE_ERRORS as error:  # json_format lets some errors of its conversions escape
+    except _PARSE_ERRORS as error:  # json_format lets some errors of its conversions escape
         raise InvalidRequest(f"the body is not a {kind.DESCRIPTOR.name}: {_cleaned(error)}") from error
     return message
 
@@ -253,11 +253,11 @@ def _cleaned(error: Exception) -> str:
     """Return the text of a parse error in plain words, with its location stated only once."""
     if isinstance(error, LookupError):
         return f"{error} is missing"
-    way = _WAY.match(str(error))
-    text = _WAY.sub("", str(error)).rstrip(".")
-    if way and " at " not in text:
+    prefixes = _FIELD_PREFIXES.match(str(error))
+    text = _FIELD_PREFIXES.sub("", str(error)).rstrip(".")
+    if prefixes and " at " not in text:
         # Turn "Failed to parse a field: Failed to parse b field: " into "a.b". The name is the fourth of five words.
-        names = way[0].split()[3::5]
+        names = prefixes[0].split()[3::5]
         text = f"{'.'.join(names)}: {text}"
     for pythonish, plain in _PLAIN_WORDS.items():
         text = text.replace(pythonish, plain)

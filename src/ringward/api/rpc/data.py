@@ -155,7 +155,7 @@ class DataService:
         """
         tenant = request.tenant_id
         bundle = await find_bundle(self._storage.bundles, tenant, request.name)
-        self._bound(count_changes(bundle))
+        self._ensure_within_limit(count_changes(bundle))
         changesets = changes_of(bundle, request.arguments)
         warn_of_lists(tenant, bundle.name, mistyped_results(changesets))
 
@@ -183,7 +183,7 @@ class DataService:
         change = AtomicChange(preconditions, deletes, [writes])
         filters = [*(precondition.where for precondition in change.preconditions), *change.deletes]
         written = len(writes.tuples_written) + len(writes.attributes_written)
-        self._bound(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
+        self._ensure_within_limit(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
         not_after = _not_after_of(request)
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
@@ -210,7 +210,7 @@ class DataService:
         # Without times a plain write does the same, and does not lock out nodes of earlier releases.
         if any(each.period != ALWAYS for each in relationships):
             changes = replace(changes, additions=relationships)
-        self._bound(len(request.relationships) + len(changes.attributes_written))
+        self._ensure_within_limit(len(request.relationships) + len(changes.attributes_written))
 
         async def commit(schema: CompiledSchema, required: RequiredSchema) -> ApplyResponse:
             change = AtomicChange(writes=[changes])
@@ -274,7 +274,7 @@ class DataService:
         for attribute in await _converted(messages, attribute_from_proto):
             first_values.setdefault(attribute.key, attribute)
         changes = Changeset(tuple(dict.fromkeys(tuples)), tuple(first_values.values()))
-        self._bound(len(changes.tuples_written) + len(changes.attributes_written))
+        self._ensure_within_limit(len(changes.tuples_written) + len(changes.attributes_written))
         return changes
 
     async def _under_schema(
@@ -305,7 +305,7 @@ class DataService:
         version = self._latest_versions[tenant] = latest_version(tenant, head)
         return version
 
-    def _bound(self, items: int, kinds: str = "tuples and attributes") -> None:
+    def _ensure_within_limit(self, items: int, kinds: str = "tuples and attributes") -> None:
         if items > self._max_data_per_write:
             message = f"{items} {kinds} in one write; at most {self._max_data_per_write} are accepted"
             raise InvalidRequest(message, ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)

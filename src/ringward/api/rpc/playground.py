@@ -116,7 +116,7 @@ class _PlaygroundWorker(NamedTuple):
         """
         limit = asyncio.timeout(_START_S + TIME_LIMIT_S)
 
-        def hurry(_result: object) -> None:
+        def shorten_limit(_result: object) -> None:
             with suppress(RuntimeError):  # the job has ended
                 limit.reschedule(asyncio.get_running_loop().time() + _ABANDONED_S)
 
@@ -124,7 +124,7 @@ class _PlaygroundWorker(NamedTuple):
             async with limit:
                 await self.reader.readexactly(len(READY))
                 # The future is done early only if the caller has left.
-                job.result.add_done_callback(hurry)
+                job.result.add_done_callback(shorten_limit)
                 self.writer.write(LENGTH.pack(len(job.request)) + job.request)
                 return await self.reader.readexactly(*LENGTH.unpack(await self.reader.readexactly(LENGTH.size)))
         except (EOFError, OSError, RuntimeError) as error:  # uvloop raises the last for a closed connection

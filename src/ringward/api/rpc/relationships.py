@@ -58,8 +58,8 @@ class RelationshipService:
         """Return a page of the active relationships, followed by the pending ones."""
         size = page_request(request.page_size, "").size
         selection = _selection_of(request)
-        is_validated = selection.is_narrowed and not request.continuous_token
-        before = partial(self._ensure_can_match, selection) if is_validated else None
+        must_validate = selection.is_narrowed and not request.continuous_token
+        before = partial(self._ensure_can_match, selection) if must_validate else None
         while True:
             read = partial(self._read, request, selection, size)
             token = _cursor_of(request)[0]

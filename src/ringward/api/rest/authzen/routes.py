@@ -47,14 +47,14 @@ _RPCS = (
 
 
 def authzen_handlers(
-    edge: ApiContext, context: HttpCallContext
+    api: ApiContext, context: HttpCallContext
 ) -> Mapping[str, Callable[[Exchange], Coroutine[Any, Any, None] | None]]:
     """Return the handler of each path; empty for a host that lacks one of the RPCs behind them.
 
     The path also names its calls in the table of roles, in metrics and in traces.
     """
-    endpoints = edge.services.endpoints
-    observation = edge.observation
+    endpoints = api.services.endpoints
+    observation = api.observation
     if not all(rpc in endpoints for rpc in _RPCS):
         return {}
     handlers: list[Any] = [endpoints[rpc].handler for rpc in _RPCS]
