@@ -88,7 +88,7 @@ def takes(form: Form) -> Callable[[F], F]:
     """Return a decorator which declares that a handler takes the result of ``form`` instead of the message."""
 
     def marked(handler: F) -> F:
-        cast("_Taking", handler).form = form
+        cast("_HandlerWithForm", handler).form = form
         return handler
 
     return marked
