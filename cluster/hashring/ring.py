@@ -75,12 +75,12 @@ class Ring:
         """
         ordered = tuple(sorted(members))
         _validate_members(ordered)
-        had = {} if known is None else known._points  # noqa: SLF001 - of the same class
-        points = {member.address: had.get(member.address) or _points_of(member.address) for member in ordered}
-        arcs = _arcs_of_equals if len({member.weight for member in ordered}) == 1 else _arcs_of_unequals
-        ends, owners = arcs(ordered, points)
-        whole = sum(member.weight for member in ordered)
-        fair_shares = {member.address: member.weight / whole for member in ordered}
+        reused = {} if known is None else known._points  # noqa: SLF001 - of the same class
+        points = {member.address: reused.get(member.address) or _points_of(member.address) for member in ordered}
+        find_arcs = _arcs_of_equals if len({member.weight for member in ordered}) == 1 else _arcs_of_unequals
+        ends, owners = find_arcs(ordered, points)
+        total_weight = sum(member.weight for member in ordered)
+        fair_shares = {member.address: member.weight / total_weight for member in ordered}
         zones = {member.address: member.zone for member in ordered}
         zone_shares = dict.fromkeys(zones.values(), 0.0)
         for address, zone in zones.items():
@@ -176,7 +176,8 @@ def _arcs_of_unequals(members: Sequence[Member], points: Mapping[str, Sequence[i
     of the space.
     """
     sweep = _Sweep()
-    for point in sorted(((points[m.address][0] + SPACE, m.weight, m.address) for m in members), reverse=True):
+    wrapped = ((points[m.address][0] + SPACE, m.weight, m.address) for m in members)
+    for point in sorted(wrapped, reverse=True):
         sweep.meet(*point)
     sweep.begin()
     for low, high in reversed(_parts(points)):
@@ -269,8 +270,8 @@ def _overtaking(position: int, weight: int, heavier: _Claim) -> int:
 
 def _parts(points: Mapping[str, Sequence[int]]) -> Sequence[tuple[int, int]]:
     """Divide the space, in ascending order, into parts with few enough points to sort at once."""
-    many = sum(map(len, points.values())) // _SORTED_AT_ONCE + 1
-    bounds = [SPACE * part // many for part in range(many + 1)]
+    count = sum(map(len, points.values())) // _SORTED_AT_ONCE + 1
+    bounds = [SPACE * part // count for part in range(count + 1)]
     return tuple(pairwise(bounds))
 
 

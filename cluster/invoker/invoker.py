@@ -160,8 +160,9 @@ class Invoker:
                 self._cache.keep(self._cache.answers, keys[number], at, decision)
         if len(keys) == len(cached):
             return new
-        rest = iter(new.decisions)
-        return results_of([one or next(rest) for one in cached], at, new.tally, [one is not None for one in cached])
+        evaluated = iter(new.decisions)
+        decisions = [one or next(evaluated) for one in cached]
+        return results_of(decisions, at, new.tally, [one is not None for one in cached])
 
     def _answer_cheaply(self, request: CheckRequest, at: ResolvedRequest) -> Checked | None:
         """Return the results if this node finds them within ``CHEAP_STEPS`` and without I/O, else None."""
@@ -198,9 +199,11 @@ class Invoker:
             first: The state of the attempt that was begun.
             rest: Runs the remainder of that attempt.
         """
-        return self._retrying(
-            wanted, arrived, lambda at: PendingResult(rest) if at is first else self._route(request, wanted, at), first
-        )
+
+        def attempt(at: ResolvedRequest) -> Checked:
+            return PendingResult(rest) if at is first else self._route(request, wanted, at)
+
+        return self._retrying(wanted, arrived, attempt, first)
 
     async def _retrying(
         self,

@@ -54,6 +54,7 @@ _UNLISTED_S = 3.0  # a member that is not listed
 _RENEWAL_S = 60.0  # any other member, give or take a quarter; each node sends one probe per member in this time
 
 _TIMEOUTS = 3  # in a row, after which a listed member leaves
+_UNLISTED_TIMEOUTS = 2  # the same for a member that is no longer listed
 _STAY_S = 60.0  # a member that leaves earlier is flapping
 _KEPT_OUT_S = 10.0  # for a member that flaps twice in a row; doubled each further time
 _MAX_KEPT_OUT_S = 120.0
@@ -227,7 +228,7 @@ class MemberTable:
             return
         if not node.timeouts:
             node.first_timeout_at_s = now_s
-        node.timeouts = node.timeouts + 1
+        node.timeouts += 1
         node.refusal = ""
         doublings = min(node.timeouts - 1, 10)
         node.probe_by(now_s + min(_TIMED_OUT_S * 2**doublings, _MAX_TIMED_OUT_S))
@@ -328,7 +329,7 @@ class MemberTable:
         if self._is_backend_lost:
             return False
         if node.listed is None:
-            return node.timeouts >= 2
+            return node.timeouts >= _UNLISTED_TIMEOUTS
         return node.timeouts >= _TIMEOUTS and self._answered_at_s > node.first_timeout_at_s
 
     def _probe_another(self, now_s: float) -> None:
@@ -347,7 +348,9 @@ class MemberTable:
         for address, node in tuple(self._nodes.items()):
             if node.is_unused and now_s >= node.remembered_until_s:
                 del self._nodes[address]
-        self._vanished = {address: one for address, one in self._vanished.items() if now_s < one[1] + _VANISHED_S}
+        self._vanished = {
+            address: (member, at_s) for address, (member, at_s) in self._vanished.items() if now_s < at_s + _VANISHED_S
+        }
 
     def _settle(self, now_s: float) -> None:
         """Adopt the decided members, once no other change has followed for long enough."""

@@ -120,9 +120,10 @@ class Peer:
         """Whether the peer is so slow that this node should answer calls itself."""
         now_s = self._clock()
         avoidance = self._avoidance
-        return now_s < avoidance.trial_until_s and avoidance.avoids(
-            now_s, self._stream.in_flight if self._stream else 0
-        )
+        # The usual case: the peer has not been slow recently.
+        if now_s >= avoidance.trial_until_s:
+            return False
+        return avoidance.avoids(now_s, self._stream.in_flight if self._stream else 0)
 
     def ask(self, ask: Ask) -> None:
         """Send a call.

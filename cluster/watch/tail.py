@@ -262,8 +262,10 @@ class ChangeCursor(Generic[T]):
             if not commits:
                 self.at = ahead
                 return None
+            # The running total of changes. An empty commit counts too, so the total is never 0.
             totals = [*accumulate(1 + len(commit.with_times or commit.changes) for commit in commits)]
-            self._at_once = max(1, min(2 * len(commits), _CHANGES_READ_AHEAD * len(commits) // totals[-1]))
+            fitting_commits = _CHANGES_READ_AHEAD * len(commits) // totals[-1]
+            self._at_once = max(1, min(2 * len(commits), fitting_commits))
             # A large commit among small ones is read again when it is the first.
             self._read_ahead.extend(commits[: max(1, bisect_right(totals, 2 * _CHANGES_READ_AHEAD))])
             return await self._take_read_ahead()

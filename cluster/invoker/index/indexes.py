@@ -86,7 +86,7 @@ class Indexes:
     def needed_bytes(self) -> int:
         """The approximate budget that would hold all loaded tenants in use completely; 0 if none lacks a type."""
         missing_bytes = sum(one.missing_bytes for one in self._loaded.values() if not self._is_idle(one))
-        return missing_bytes and round(self._budget.needed_for(missing_bytes))
+        return round(self._budget.needed_for(missing_bytes)) if missing_bytes else 0
 
     @property
     def loads(self) -> int:
@@ -222,9 +222,10 @@ class Indexes:
 
         That helps only after garbage collection has moved the horizon, and is done at most every ``_RELOAD_S``.
         """
-        is_full = loaded.records.dropped and not loaded.packed
-        is_collected = is_full and loaded.shared.horizon not in (None, loaded.head.reading.head.horizon)
-        return bool(is_collected) and self._heads.now() - loaded.loaded_at > _RELOAD_S
+        if not loaded.records.dropped or loaded.packed:
+            return False
+        has_horizon_moved = loaded.shared.horizon not in (None, loaded.head.reading.head.horizon)
+        return has_horizon_moved and self._heads.now() - loaded.loaded_at > _RELOAD_S
 
     def _update(self, loaded: LoadedTenant) -> None:
         """Count a tenant's memory, and queue the work that it needs."""

@@ -65,7 +65,9 @@ class Placement:
     def place(self, tenant: str, question: Question) -> str:
         """Count a caller's question, and return the address of its owner."""
         ring = self._rings.ring
-        owners = self._owners(ring, tenant, self._tenants.count(tenant, PLACEMENT_KEYS / len(ring.members)))
+        # The second argument is the share of all requests that the owners of the first placement keys should get.
+        tenant_parts = self._tenants.count(tenant, PLACEMENT_KEYS / len(ring.members))
+        owners = self._owners(ring, tenant, tenant_parts)
         subject = routing_key(tenant, question.subject)
         owner = _owner_of(subject, ring, owners)
         parts = self._subjects.count(subject, ring.fair_share(owner))

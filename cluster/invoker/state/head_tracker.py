@@ -457,8 +457,8 @@ class HeadTracker:
             changes = Versions()
         has_changed = changes is None or bool(changes.tuples or changes.attributes)
         # An answer can change although no row did: by a new schema, or because its token has expired or is outdated.
-        known = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by, tenant.deleted_by
-        if has_changed or known != (update.schema_version, head.horizon, update.timed_by, update.deleted_by):
+        old_inputs = tenant.schema_version, tenant.reading.head.horizon, tenant.timed_by, tenant.deleted_by
+        if has_changed or old_inputs != (update.schema_version, head.horizon, update.timed_by, update.deleted_by):
             tenant.revision = object()
         tenant.reading = reading
         tenant.schema_version = update.schema_version

@@ -276,10 +276,12 @@ def offer_for(
         state: The state that this node has chosen; None if it cannot read the head.
     """
     if state is not None and not state.is_writer_lost:
+        # A token that no head confirms has no database for the owner to compare, so it is not forwarded.
+        if state.database is None:
+            return None
         head = None if state.is_at_token else state.snapshot
         bound = EXACT if state.age_s is None else wanted.bound
-        # A token that no head confirms has no database for the owner to compare, so it is not forwarded.
-        return state.database and Offer(PeerTerms(state.database, head, state.schema_version, bound), state)
+        return Offer(PeerTerms(state.database, head, state.schema_version, bound), state)
     tenant = heads.known(wanted.tenant)
     written_at = heads.written_at(wanted.tenant)
     # This node has acknowledged a write since its last head read. That write may have gone to a promoted standby,
@@ -406,7 +408,8 @@ def _classify(wanted: StateRequest, known: Known, *, advances: bool) -> tuple[Sn
     if advances:
         return token, TokenKind.VALID
     # A token must not keep a grant alive that has ended since (docs/adr/0020).
-    if tenant.has_times and wanted.use not in _PAST_USES and (token.time or tenant.is_due or tenant.is_outdated(token)):
+    times_matter = tenant.has_times and wanted.use not in _PAST_USES
+    if times_matter and (token.time or tenant.is_due or tenant.is_outdated(token)):
         return token, TokenKind.OUTDATED
     return token, TokenKind.EXPIRED if tenant.expiry_of(token) else TokenKind.VALID
 

@@ -64,7 +64,8 @@ class Transitions:
             return 5 * _RETRY_S
         started = [self.start(tenant) for tenant in tenants if tenant not in self._tasks]
         # Starts and ends are whole seconds, so wake up just after the database's next second.
-        return min(_BUSY_PAUSE_S if started else 1.01, 1.01 - now % 1)
+        next_second_s = 1.01 - now % 1
+        return min(_BUSY_PAUSE_S, next_second_s) if started else next_second_s
 
     async def _apply(self, tenant: str) -> None:
         try:

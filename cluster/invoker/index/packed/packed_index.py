@@ -140,7 +140,8 @@ class PackedIndex:
 
     def resize_cache(self, size_bytes: int) -> Iterator[None]:
         """Resize the cache of decoded records, and return the steps that free the former records."""
-        if 1 / _CACHE_TOLERANCE < (size_bytes + _USUAL_RECORD_BYTES) / self._cache_bytes < _CACHE_TOLERANCE:
+        growth = (size_bytes + _USUAL_RECORD_BYTES) / self._cache_bytes
+        if 1 / _CACHE_TOLERANCE < growth < _CACHE_TOLERANCE:
             return iter(())
         former = self._decoded
         self._make_cache(size_bytes)

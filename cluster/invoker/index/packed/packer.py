@@ -106,8 +106,14 @@ class Packer:
         texts = (TextColumn(column, is_kept) for column in columns[:6])
         entity_types, entity_ids, relations, subject_types, subject_ids, subject_relations = texts
         # Rows have few combinations of types and relations, so Python handles each combination once, not each row.
+        # ``kinds`` has those combinations, and ``kind`` has for each row the position of its own.
         kinds, kind = distinct_rows(entity_types, relations, subject_types, subject_relations)
-        slots = [slot_of(*names[1:]) if names[2] else intern(names[1]) for names in kinds]
+        # A row without a subject type is an attribute, whose name is in the column of relations.
+        slots = [
+            slot_of(relation, subject_type, subject_relation) if subject_type else intern(relation)
+            for _, relation, subject_type, subject_relation in kinds
+        ]
+        # In the order of _COLUMNS.
         rows = (
             self._keys.add_texts([names[0] for names in kinds], kind, entity_ids),
             np.array([self._slots.setdefault(slot, len(self._slots)) for slot in slots])[kind],
@@ -124,7 +130,10 @@ class Packer:
 
         Raises OverflowError if there are too many keys and slots for one sort key.
         """
-        live, expired = ({name: each.pop(name).values for name in list(each)} for each in (self._live, self._expired))
+        # Take the columns out of the packer, so that each is freed as soon as a step has replaced it.
+        live = {name: self._live.pop(name).values for name in list(self._live)}
+        expired = {name: self._expired.pop(name).values for name in list(self._expired)}
+        # Attributes are listed under these two keys, so they need numbers even if no row has them.
         values = [self._keys.add("", np.array([key[1:]], f"S{width_of(len(key) - 1)}")) for key in (TRUE, OTHER_VALUE)]
         used = (table[side] for table in (live, expired) for side in ("entity", "subject"))
         keys, numbers = self._keys.finish([*values, *used])
