@@ -1,7 +1,8 @@
 """Routes each check to the node that owns it, so that the cluster evaluates and caches it once.
 
-If the owner fails, the called node answers. Nodes send each other no invalidations: each one proves its memory current
-by reading the database. Start at invoker/invoker.py. A single node needs only invoker/ and watch/.
+The *called node* is the one that received a call from the client. If the owner fails, the called node answers. Nodes
+send each other no invalidations: each one reads the database to learn whether its memory is current. Start at
+invoker/invoker.py. A single node needs only invoker/ and watch/.
 
     invoker/     answers requests: state, routing, cache, and the tenants in memory
     hashring/    finds the owner of a key

@@ -106,6 +106,7 @@ def joined_address(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+# For ``shown_form``: the scheme with "://", the text up to the first "?" or "#", that character, and the rest.
 _PARTS = re.compile(r"((?:[A-Za-z][A-Za-z0-9+.-]*://)?)([^?#]*)([?#]?)(.*)", re.DOTALL)
 _URL = re.compile(
     r"(?P<scheme>[A-Za-z][A-Za-z0-9+.-]*)://(?:(?P<user>[^?#]*)@)?(?P<authority>[^/?#@]*)(?P<path>/[^?#@]*)?"

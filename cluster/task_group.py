@@ -55,4 +55,5 @@ async def all_results(work: Iterable[Awaitable[T]]) -> Sequence[T]:
 
 
 async def _run(loop: Callable[[], Awaitable[None]]) -> None:
+    """Await a loop in a coroutine, since ``create_task`` accepts no other awaitable."""
     await loop()

@@ -45,7 +45,8 @@ _STRIPS = SPACE >> _STRIP_BITS  # parts of the space with an index of their own:
 class Ring:
     """An immutable assignment of all keys to members.
 
-    Each change of members makes a new ring. Rings with equal members are equal.
+    An *arc* is a range of positions with one owner. Each change of members makes a new ring. Rings with equal members
+    are equal.
 
     Attributes:
         members: Sorted by address. Never empty, and no address occurs twice.
@@ -194,7 +195,7 @@ class _Claim(NamedTuple):
     """A point that owns, or may own, positions below it.
 
     Attributes:
-        overtaken_at: The position from which on the claim beneath it on the stack wins.
+        overtaken_at: At this position and below it, the next claim on the stack wins.
     """
 
     position: int
@@ -224,7 +225,7 @@ class _Sweep:
         self._stack: list[_Claim] = []
 
     def begin(self) -> None:
-        """Descend to the end of the space, from which on arcs are kept."""
+        """Descend to the highest position of the space, and start recording arcs there."""
         self.descend(SPACE - 1)
         self._end(SPACE - 1)
 
@@ -265,6 +266,8 @@ class _Sweep:
 
 def _overtaking(position: int, weight: int, heavier: _Claim) -> int:
     """Return the highest position at which a heavier claim further up wins against a point."""
+    # The heavier claim wins at x if (heavier.position - x) / heavier.weight < (position - x) / weight. This is that
+    # inequality, solved for x in integers.
     return (position * heavier.weight - heavier.position * weight - 1) // (heavier.weight - weight)
 
 

@@ -8,8 +8,9 @@ Most questions are never repeated, so a cheap entry starts on *probation*, a sho
 of the queue it is dropped, unless it was used again or the ghost filter shows that its key was dropped before.
 
 Answers and sub-checks may each fill the whole cache while the others need no room. Otherwise each gets half, so that
-the many sub-checks never evict what callers ask for. The windows of lookups (``lookup_cache.py``) may use free room
-too, and up to a quarter of a full cache. Answers and sub-checks then divide the rest.
+the many sub-checks never evict what callers ask for. The *windows* of lookups are the candidates for their next pages
+(``lookup_cache.py``). They may use free room too, and up to a quarter of a full cache. Answers and sub-checks then
+divide the rest.
 """
 
 from __future__ import annotations
@@ -37,12 +38,14 @@ CacheKey = str
 
 _ENTRY_BYTES = 440  # an entry and its decision, its place in a table, and its key and tuple when empty
 _ENTITY_BYTES = 8  # the keys themselves mostly belong to the index
-_TEXT_BYTES = 57
+_TEXT_BYTES = 57  # a string without its characters, and its place in a tuple
 
+# The lengths of the probation queues. Their entries together take about 10 MB.
 _PROBATION_ANSWERS = 10_000
-_PROBATION_SUB_CHECKS = 5_000  # both together take about 10 MB
+_PROBATION_SUB_CHECKS = 5_000
 _COSTLY_COUNT = 100  # visited predicates; a check of a document in nested folders and groups visits up to 50
 _MAX_GHOSTS = 4_000_000
+# All ways to set three bits of a word. A key's hash selects one word of the ghost filter, and one of these masks.
 _GHOST_MASKS = [1 << a | 1 << b | 1 << c for a, b, c in combinations(range(30), 3)]
 
 
@@ -180,6 +183,7 @@ class CacheTable(OrderedDict[CacheKey, CacheEntry]):
         """Remove the least recently used entry."""
         self.size_bytes -= self.popitem(last=False)[1].size_bytes
         self.evicted += 1
+        # An evicted key stays in the queue, so shorten that too once it is longer than the table.
         if len(self.probation) > len(self):
             self.probation.popleft()
 
@@ -285,6 +289,7 @@ class AnswerCache:
             # A slow evaluation must not replace the result of a later one.
             if known.log is entry.log and known.until > entry.until:
                 return
+            # The key was asked for again. Count that as a hit, so that the entry survives its probation.
             entry.hits = known.hits + 1
             table.size_bytes -= table.pop(key).size_bytes
         elif decision.count < _COSTLY_COUNT and not at.has_read:

@@ -39,6 +39,7 @@ store would take the CPU from reading the gap, and at a high rate the index woul
 """
 
 _WARNING_INTERVAL_S = 60
+# The bounds of the histograms' buckets.
 _FEW = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 50)
 _MANY = (0, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 5_000, 20_000, 100_000)
 

@@ -38,7 +38,11 @@ CHEAP_STEPS = 100
 """The number of search steps that cost about as much as forwarding a check to an owner that has it cached."""
 
 CACHE = "ringward.cache"
-"""The span attribute that says where a check's answer came from: hit, near, miss or joined."""
+"""The span attribute that says where a check's answer came from.
+
+It is "hit" or "miss" for the cache, "joined" for a shared evaluation, or "near" if this node answered in place of the
+owner.
+"""
 
 Flights = SingleFlight[Hashable, CheckResults]
 _Cached = Sequence[Decision | None]  # for each question of a request

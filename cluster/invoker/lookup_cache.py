@@ -96,4 +96,5 @@ class LookupCache:
 def _bytes_of(window: Window) -> int:
     text = "".join(window.ids) + window.beyond + (window.through or "")
     ids_bytes = len(text) + _ID_BYTES * len(window.ids)
+    # Outside ASCII, Python may store four bytes for each character.
     return _WINDOW_BYTES + (ids_bytes if text.isascii() else 4 * ids_bytes) + getsizeof(window.unsure)

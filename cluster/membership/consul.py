@@ -27,10 +27,10 @@ from ringward.model.errors import Unavailable
 log = structlog.get_logger(__name__)
 
 _CHECK_S = 6.0
-_DEREGISTER_S = 60  # the minimum in Consul
-_ANSWER_S = 2.0
+_DEREGISTER_S = 60  # until Consul removes an unhealthy instance; the minimum that it allows
+_ANSWER_S = 2.0  # the timeout of a request to the agent
 _WITHDRAWING_S = 1.0
-_WAIT_S = 10
+_WAIT_S = 10  # how long a blocking query waits for a change
 _LATE_S = _WAIT_S / 16 + _ANSWER_S  # Consul adds up to a sixteenth to a wait, so that not all return at once
 _PAUSE_S = 0.1  # between two queries, since many nodes may start at once
 _SERVICE = "ringward"

@@ -103,8 +103,8 @@ class MemberTable:
         self._chance = chance
         self._nodes: dict[str, _NodeRecord] = {}
         self._vanished: dict[str, tuple[Member, float]] = {}  # with the time of the first timeout
-        self._members = frozenset({me.member})
-        self._published = self._members
+        self._members = frozenset({me.member})  # follows ``_decided`` once a change has settled
+        self._published = self._members  # as of the last ``advance``
         self._change: _PendingMembers | None = None
         self._has_view = False
         self._is_backend_lost = True
@@ -370,6 +370,7 @@ class MemberTable:
         """Return the nodes that serve, each once, even if the backend lists it under several names."""
         serving: dict[str, Member] = {}
         for listed_as, node in sorted(self._nodes.items()):
+            # Of several records for one node, prefer the one that is listed under the node's own address.
             if node.member is not None and (listed_as == node.address or node.address not in serving):
                 serving[node.address] = node.member
         # A ring is never empty, so a node that leaves stays in its own if it is the last.
@@ -379,6 +380,7 @@ class MemberTable:
 
     def _remove(self, address: str) -> None:
         """Remove one member at once; other changes still have to settle."""
+        # A ring is never empty. If this was the last member, adopt the decided members without waiting.
         self._members = frozenset(member for member in self._members if member.address != address) or self._decided()
 
 

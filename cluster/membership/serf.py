@@ -31,8 +31,8 @@ _GATHER_S = 0.05  # changes within this time are reported together
 _BACKOFF = Backoff(0.5, 15.0)
 _JOINING_S = 12.0  # the agent allows 10 s for an address
 _WITHDRAWING_S = 1.0
-_STARTING_S = 10.0
-_ATTEMPTS_APART_S = 0.05
+_STARTING_S = 10.0  # for the node's own agent to come up
+_ATTEMPTS_APART_S = 0.05  # between attempts to connect to it meanwhile
 _FIRST_JOIN_S = 1.0  # how long a silent address may delay the first view
 
 _GOSSIP_PORT = 7946
@@ -186,6 +186,7 @@ class SerfMembership:
 
     def _log_failed_join(self, address: str, reason: str) -> None:
         """Log a failed join, with at most one warning for an address."""
+        # Serf wraps the cause in a list of errors: "1 error occurred: * Failed to join …".
         reason = reason.rpartition("occurred: * ")[2]
         if address not in self._failing_since_s:
             self._failing_since_s[address] = _now_s()

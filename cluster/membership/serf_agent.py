@@ -26,9 +26,9 @@ from ringward.model.errors import Misconfigured
 
 log = structlog.get_logger(__name__)
 
-_LEAVING_S = 5.0  # serf gives itself 3
-_DYING_S = 1.0
-_REJOINING_S = 15.0
+_LEAVING_S = 5.0  # the wait after SIGINT; serf gives itself 3
+_DYING_S = 1.0  # the wait after SIGKILL
+_REJOINING_S = 15.0  # for this long after its start, the agent may have to refute that it is dead
 _LINES_KEPT = 3
 _MAX_LINE_BYTES = 8192
 _LOG_LINE = re.compile(r"\S+ \S+ \[(?P<level>[A-Z]+)\] (?P<text>.*)")

@@ -23,9 +23,10 @@ from math import inf
 
 from ringward.model.backoff import Backoff
 
+# For ``Avoidance``.
 _PAUSES = Backoff(1.0, 16.0)
-_TRIAL_S = 1.0
-_REMEMBERED_S = 3.0
+_TRIAL_S = 1.0  # after a pause, the peer gets one call at a time for this long
+_REMEMBERED_S = 3.0  # a peer that is slow again within this time is slow "twice in a row"
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +66,7 @@ class Breaker:
     def __init__(self, settings: BreakerSettings) -> None:
         self._settings = settings
         self._strikes = 0.0
-        self._attempts = 0
+        self._attempts = 0  # how often it has opened since the last answer; sets the backoff
         self._has_trial_call = False
         self.state = BreakerState.CLOSED
 
@@ -142,6 +143,7 @@ class Avoidance:
         # No calls are sent during a pause, so this is about one from before it, and must not lengthen it.
         if now_s < self.pause_until_s:
             return False
+        # Measure from the end of the last trial if that is later, or every long pause would reset the backoff.
         before_s = max(self._slow_at_s, self.trial_until_s)
         self._slow_at_s = now_s
         if now_s - before_s > _REMEMBERED_S:

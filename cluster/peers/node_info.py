@@ -67,7 +67,7 @@ class PeerRefused(NoAnswer):
 
 SERVICE = pb.DESCRIPTOR.services_by_name["Peer"].full_name
 FORWARD = f"/{SERVICE}/Answer"
-CARD = f"/{SERVICE}/Card"
+CARD = f"/{SERVICE}/Card"  # returns the node's info
 WARM = f"/{SERVICE}/Warm"
 HOLDINGS = f"/{SERVICE}/Holdings"
 LEAVE = f"/{SERVICE}/Leave"

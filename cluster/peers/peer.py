@@ -215,7 +215,7 @@ class Peer:
     def _call_failed(self, stream: PeerStream, ask: Ask) -> None:
         """Report a call without an answer to the breaker, and abandon the stream if that opens it."""
         self._failed += 1
-        # A peer that is busy or about to leave still refuses at once, so that does not count against it.
+        # A refusal counts for the breaker only if the peer itself has failed, and not if it is busy or leaving.
         has_failed = ask.cause == pb.AnswerDetails.CAUSE_FAILURE and not stream.is_leaving
         if not self._is_current(stream):
             return

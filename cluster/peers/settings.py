@@ -13,7 +13,7 @@ KEEP_ALIVE_S = 0.05
 PING_S = 10.0
 """How often connections are pinged, to detect a dead one even while no call is sent on it."""
 
-PONG_S = 5.0
+PONG_S = 5.0  # how long the answer to a ping may take
 
 _STREAMS_PER_CONNECTION = 16  # a peer needs one, and some for node info and for warming up
 _METADATA_BYTES = 8 * 1024

@@ -108,7 +108,7 @@ def error_from_proto(message: pb.Error) -> AuthzError:
 def hot_question_to_proto(request: CheckRequest) -> pb.KeptAnswer:
     """Convert a request with one hot question to a message."""
     (question,) = request.questions
-    scope = (request.tenant, request.schema_version, "")
+    scope = (request.tenant, request.schema_version, "")  # the last is the digest of a context, which it never has
     key = (*scope, *question.entity, question.permission, *question.subject, *question.arguments)
     return pb.KeptAnswer(key=key, depth=request.depth, outcome=_DENIED)
 

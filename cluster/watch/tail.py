@@ -4,8 +4,7 @@ A tail starts at the current head and reads on from there. It keeps commits in o
 limit; then it drops the oldest. Followers are cursors that pull, so the memory of a tail does not depend on how many
 follow it, or how slowly.
 
-    base                                   position
-     │  entry first, first + 1, …, end - 1  │  (next commits)
+    base ── entry first ── entry first + 1 ── … ── entry end - 1 ── position ── commits that are not read yet
 
 ``base`` is the snapshot before the first entry, ``position`` the one up to which everything has been read. An idle tail
 moves its position up to the head now and then, since the store refuses to read on from a snapshot behind its horizon.

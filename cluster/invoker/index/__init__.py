@@ -4,6 +4,10 @@ The index never changes an answer: what it cannot show at a request's snapshot i
 one memory budget, and holds the entity types of a tenant that fit (docs/adr/0018, 0031, 0032, 0033). Start at
 indexes.py.
 
+A *part* is the index of some entity types of a tenant. A *gap* is a change with too many rows for a head read, so its
+rows are fetched later. A *hot* entity is one that is cached although its type is not loaded. A *lane* is a queue of
+background jobs, and *chores* is the lane for those that can wait.
+
     reading    reader.py reads for one request; hot_entities.py caches entities of types that are not loaded
     tenants    indexes.py has all tenants, loaded_tenant.py one of them, and part.py some of its types
     rows       tenant_index.py, versioned_records.py and former_holders.py as Python objects; packed/ as arrays

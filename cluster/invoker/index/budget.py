@@ -14,12 +14,17 @@ from ringward.cluster.invoker.index.loaded_tenant import LoadedTenant
 _INDEX_SHARE = 0.9  # of the budget; hot entities have the rest, except while changes or packing need it
 _SPARE_SHARE = 0.8  # of the index's share; a fuller index takes no tenant that is placed elsewhere
 _ROOMY_SHARE = 1 / 3  # of the budget; with no more in use, even the largest type has room for its merge
-_UNMERGED_SHARE = 1 / 32
+_UNMERGED_SHARE = 1 / 32  # of the budget; up to _ROOMY_SHARE in use, a part's changes may take this much unmerged
 _HEADROOM = 1.1  # the margin in the budget that is recommended to operators
 
 
 class _Size(NamedTuple):
-    """The memory of a tenant: in total, and of its indexes without journals and packing."""
+    """The memory of a tenant.
+
+    Attributes:
+        used_bytes: All of it, including journals, unread changes, and what is reserved for packing.
+        index_bytes: That of its indexes alone.
+    """
 
     used_bytes: int = 0
     index_bytes: int = 0
@@ -135,7 +140,10 @@ class IndexBudget:
         return int(self.max_bytes * _INDEX_SHARE) - self._index_bytes
 
     def _excess_bytes(self, more_bytes: int) -> int:
-        """Return by how much the budget would be exceeded with ``more_bytes``, or the index's share is already."""
+        """Return how many bytes must be freed before ``more_bytes`` can be added; 0 or less if none.
+
+        There are two limits: all memory must fit into the budget, and the indexes alone into ``_INDEX_SHARE`` of it.
+        """
         return max(self.used_bytes + more_bytes - self.max_bytes, -self._free_index_bytes)
 
     def _count(self, loaded: LoadedTenant, size: _Size) -> None:
@@ -145,6 +153,7 @@ class IndexBudget:
         self._index_bytes += size.index_bytes - before.index_bytes
 
     def _evictable_for(self, name: str) -> list[LoadedTenant]:
+        """Return the tenants that may be evicted for this one; none unless it is placed on this node."""
         return [one for one in self._evictable() if one.head.name != name] if self.is_placed_here(name) else []
 
     def _evictable(self) -> list[LoadedTenant]:

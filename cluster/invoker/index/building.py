@@ -23,8 +23,8 @@ T = TypeVar("T")
 _MIN_BATCH_BYTES = 2**19
 _MAX_BATCH_BYTES = 2**24
 _SORTING_BYTES = 12  # for each row of a merge, beside the new arrays; 10 were measured with UUIDs
-_BATCHES = 64  # a batch takes this share of the memory so far
-_BATCH_COPIES = 5  # the memory for parsing a batch while the next one is read
+_BATCHES = 64  # a batch has 1/64 of the memory that the packer needs so far, within the two limits above
+_BATCH_COPIES = 5  # parsing a batch while the next one is read takes this many times the size of a batch
 
 
 class Overflow(NamedTuple):

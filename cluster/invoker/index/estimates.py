@@ -1,8 +1,8 @@
 """Estimates the memory of an entity type that is not held, so that a load which ran out of room is not repeated.
 
-A wrong estimate could keep a type out for ever, so each part of one ends with its cause. The live rows are counted
-again before each attempt. The share of deleted rows ends when garbage collection moves the horizon. And all of it ends
-after ``LIFETIME_S``, since new rows may be shorter than those that were measured.
+An estimate that is too high could keep a type out for ever, so estimates expire. The live rows are counted again before
+each attempt. The memory of expired rows no longer counts once garbage collection has moved the horizon. And the whole
+estimate is discarded after ``LIFETIME_S``, since new rows may be shorter than those that were measured.
 """
 
 from __future__ import annotations

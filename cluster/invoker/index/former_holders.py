@@ -9,7 +9,7 @@ from ringward.cluster.invoker.index.versioned_records import MAX_EXPIRED, untrac
 from ringward.engine.records import EntityKey
 from ringward.model.snapshot import Snapshot
 
-_DROPPED = ""  # stands for the entities that did not fit
+_DROPPED = ""  # a pseudo-entity, with the newest transaction among a key's rows that were dropped for MAX_EXPIRED
 _KEY_BYTES = 330  # a key without its characters, its place in the table, and an empty dict
 _ROW_BYTES = 100
 _KEYS_PER_STEP = 500
@@ -76,4 +76,5 @@ class FormerHolders(OrderedDict[str, dict[EntityKey, int]]):
 
 
 def _type_of(key: str) -> str:
+    """Return the entity type in a ``holders_key``: "document" for "@document#viewer@user:user:1"."""
     return key[1 : key.index("#")]

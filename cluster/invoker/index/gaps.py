@@ -39,11 +39,12 @@ MIN_GAP_ROWS = 200_000
 """If a gap has more rows than this, and more than the tenant had, reloading its types costs less than reading it."""
 
 _MAX_READ_ROWS = 5_000_000  # half of what a statement reads within its usual time limit
-_MAX_COUNTED_ROWS = 4 * _MAX_READ_ROWS
-_MAX_LOGGED_BYTES = 2**23
-_MIN_ROW_BYTES = 25  # in a page
+_MAX_COUNTED_ROWS = 4 * _MAX_READ_ROWS  # the index gives up on a larger gap
+_MAX_LOGGED_BYTES = 2**23  # of the rows that are read only for the invalidation log
+# The size of a row in a page.
+_MIN_ROW_BYTES = 25
 _USUAL_ROW_BYTES = 150
-_ATTEMPTS = 20
+_ATTEMPTS = 20  # to read a gap, before the index gives up on it
 _RETRY_S = 0.5
 _PAGES_PER_TURN = 20  # noted in under two milliseconds
 _UNREADABLE = "a large change could not be read into memory"

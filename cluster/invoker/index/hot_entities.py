@@ -65,6 +65,7 @@ class HotEntities:
         size = _ENTRY_BYTES + len(entity)
         if versions is not None:
             record = _record_of(versions)
+            # ``record_bytes`` leaves out the subjects' keys (columns 3 and 4), and the plain dict of a wide slot.
             size += record_bytes(record) + sum([_SUBJECT_BYTES + len(row[3]) + len(row[4]) for row in versions.tuples])
             size += 32 * len(versions.tuples) if len(versions.tuples) > MAX_NARROW else 0
         if (before := self._entries.get((log, entity))) is None:

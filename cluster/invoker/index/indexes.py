@@ -110,8 +110,12 @@ class Indexes:
 
     @property
     def tenants(self) -> dict[str, int]:
-        """The number of tenants that are loading, complete, and partial: with only some types, or hot entities."""
+        """The number of tenants in each state: "loading", "complete" and "partial".
+
+        A partial tenant lacks some types, or has nothing in memory but hot entities.
+        """
         names = self._wanted.union(self._loaded)
+        # Hot entities know their tenant only by its invalidation log.
         logs = {head.log for head in map(self._heads.known, names) if head}
         only_hot = sum(not (one.is_closed or one in logs) for one in self.hot.tenants)
         lacking = [bool(loaded.missing) for name, loaded in self._loaded.items() if name not in self._wanted]

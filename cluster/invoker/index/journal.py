@@ -14,9 +14,9 @@ from ringward.cluster.invoker.index.packed.packed_keys import zeroed
 from ringward.storage.versions import VersionPage
 
 AS_SUBJECT = "@"
-"""The prefix of a subject's key.
+"""The prefix that tells a subject's key from an entity's: "@user:1" is user:1 as a subject.
 
-Followed by only a colon, it stands for the value of any attribute.
+"@:" stands for the value of any attribute.
 """
 
 _ROWS_PER_STAMP = 3
@@ -66,6 +66,7 @@ class Journal:
         count = len(self._stamps)
         number = self._applied + len(self.pending)
         keys = page.entities()
+        # Columns 3 and 4 are the subjects' types and ids. An attribute has no subject type, so its key becomes "@:".
         subjects = zip(page.texts(3), page.texts(4), strict=True)
         keys.update([f"{AS_SUBJECT}{kind}:{kind and name}" for kind, name in subjects])
         for hashed in map(hash, keys):
@@ -96,6 +97,8 @@ class Journal:
 
         All other pages become pending for it.
         """
+        # This becomes the number of the last packed page. It goes down if the old index has applied later pages, so
+        # that their stamps count as pending again.
         self._applied += packed - len(self._kept)
         self.pending = deque(self.pages[packed:])
         self._kept = []

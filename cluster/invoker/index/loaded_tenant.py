@@ -157,6 +157,7 @@ class LoadedTenant:
         found = self.part_of(entity_type, snapshot)
         if unread is None or unread.first_gap is None or found is None:
             return None
+        # A part that was scanned after the gap shows its rows already.
         is_before = snapshot == unread.first_gap.gap.since and found.scanned_step < unread.changes[0].step
         return found if is_before and unread.is_untouched_since_first(entity_type) else None
 
@@ -218,8 +219,8 @@ class LoadedTenant:
     def reclaimable_bytes(self, rows: int) -> int:
         """Return how much more room a missing type with this many rows would find if the tenant were reloaded.
 
-        Types with more rows would be loaded after it, and types that take more memory would be dropped before it.
-        Smaller ones would no longer have their collected rows and unmerged changes.
+        A reload would free all memory of a type with more rows, which would be loaded later, and of one that takes more
+        memory, which would be dropped first. Of a smaller type, it would free collected rows and unmerged changes.
         """
         horizon = self.head.reading.head.horizon
         is_repacked = self.form is PACKED and self.shared.rows > SHARED_SHARE * MIN_PACKED_ROWS
@@ -363,7 +364,7 @@ class LoadedTenant:
             return False
         self.head = head
         # Unread gaps are read again through the new head. They keep their places in the queue, since some types may
-        # have got later changes already.
+        # have got later changes already. Their step is 0, since they all precede the new head's invalidation log.
         for each in unread_gaps:
             again = UnreadGap(Gap(each.gap.since, new._replace(snapshot=each.gap.until.snapshot)), 0, each.before)
             assert self.unread is not None, "it has these gaps"

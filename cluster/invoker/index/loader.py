@@ -34,14 +34,14 @@ log = structlog.get_logger(__name__)
 NO_ROOM_S = 60.0
 """The shortest pause after an attempt that found no room."""
 
-_NO_ROOM_PAUSE = 100  # times the time that an attempt wasted, so that such attempts take 1 % of the time
+_NO_ROOM_PAUSE = 100  # the pause is this many times what an attempt wasted, so that such attempts take 1 % of the time
 _MAX_PAUSE_S = 3_600.0  # an attempt can also be slow because the database was
 _RETRY_S = 1.0
 _REPACK_PAUSE_S = 60.0  # after a merge has failed, or found no room
 _MIN_RECLAIMED_SHARE = 1 / 10  # of the budget; a reload that frees less is not worth it
 _MAX_NAMED_TYPES = 20  # in a warning
-_MAX_COUNTED_ROWS = 10_000_000  # counting so many is seconds of work for the database
-_MAX_REPORTED_ROWS = 100_000_000
+_MAX_COUNTED_ROWS = 10_000_000  # in a type's first count; counting so many is seconds of work for the database
+_MAX_REPORTED_ROWS = 100_000_000  # in the second count, of a type that has reached the first limit
 _WARNING_INTERVAL_S = 3_600.0
 
 

@@ -156,6 +156,7 @@ class IndexReader:
                 if self._current(listing.entity_type) is not part or part.index is not index:
                     return None
         ids = [key[len(prefix) :] for key in smallest.sorted()]
+        # One id more than ``about`` was kept, to tell whether the list goes on.
         return IdRange(ids[:about], ids[about - 1]) if len(ids) > about else IdRange(ids, None)
 
     def _record(self, loaded: LoadedTenant, peeks: dict[str, Peek], entity: EntityKey) -> Record | None:
@@ -224,6 +225,7 @@ class IndexReader:
         if at.step == at.tenant.log.step:
             loaded = self._indexes.find(at.tenant)
             return None if loaded is None else loaded.part_of(entity_type, at.snapshot)
+        # The request is at an earlier step. A part still shows that step if the later changes are held behind a gap.
         loaded = self._indexes.find(at.tenant) if at.tenant.unread_gaps else None
         return None if loaded is None else loaded.part_before_gap(entity_type, at.snapshot)
 

@@ -1,7 +1,8 @@
 """Indexes a tenant's rows as Python objects: by entity, and by subject for lookups and wide checks.
 
-Loading and following the store are the same operation: apply row versions. Large tables are split into shards, since a
-dict of a million entries blocks the event loop for 50 ms when it grows.
+Loading a tenant and following its changes are the same operation: both apply row versions. The *holders* of a subject
+are the entities that have it in a slot: in document:1#viewer@user:a, document:1 holds user:a. Large tables are split
+into shards, since a dict of a million entries blocks the event loop for 50 ms when it grows.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ IndexedListing = EntitiesHolding | SubjectsHeld | WithAttribute
 MIN_EXPIRED_ROWS = 10_000
 """A tenant keeps this many expired rows, or as many as it has live ones."""
 
-_LIVE_ROWS_PER_FORMER = 5  # the reverse index keeps fewer expired rows
+_LIVE_ROWS_PER_FORMER = 5  # ``FormerHolders`` keeps one expired row for this many live ones
 _ROWS_PER_SHARD = 30_000
 _FREED_PER_STEP = 1_000
 _ENTRY_BYTES = 90  # a string without its characters, and its place in a dict
@@ -260,6 +261,7 @@ class TenantIndex:
                 self._unlink(entity_type, slot, subject, entity)
                 self.relationships -= 1
             self._keep_expired(editor, slot, subject, created, expired)
+            # Remember the former holder too, for the reverse index at older snapshots.
             rows = max(MIN_EXPIRED_ROWS, max(self._expected_rows, self.relationships) // _LIVE_ROWS_PER_FORMER)
             former = self._former[hash(subject) % self._shards]
             key = holders_key(entity_type, slot, subject)
@@ -317,7 +319,7 @@ class TenantIndex:
             untrack(table)
             self._bytes += _LIST_BYTES + len(subject)
         insort(holders, entity, 1)
-        self._bytes += 10
+        self._bytes += 10  # the entity's place in the list
         return holders[0]
 
     def _unlink(self, entity_type: str, slot: str, subject: str, entity: EntityKey) -> None:
@@ -329,6 +331,7 @@ class TenantIndex:
             return
         del holders[bisect_left(holders, entity, 1)]
         self._bytes -= 10
+        # The list has only the subject's key and one entity left, so store that entity alone; see ``_Holders``.
         if len(holders) == 2:
             table[subject] = holders[1]
             self._bytes -= _LIST_BYTES + len(subject)

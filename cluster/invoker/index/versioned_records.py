@@ -1,9 +1,18 @@
 """Stores row versions in entity records, so that they can be read at older snapshots too.
 
 Beside its slots and attributes (``engine/records.py``) a record has its versions under the empty key. For an entity
-that one transaction wrote, that is the transaction id. Otherwise it is a tuple: the newest transaction that changed the
-entity, the newest whose expired rows were dropped, the expired rows, then the creating transaction of each live row in
-the order of the record. Slots are tuples, or ``WideSlot`` with versions of their own.
+that one transaction wrote, that is the transaction id. Otherwise it is a tuple:
+
+    [0]   the newest transaction that changed the entity
+    [1]   the newest transaction whose expired rows were dropped
+    [2]   the expired rows
+    [3:]  the transaction that created each live row, in the order of the record
+
+If transaction 7 added user:1 and transaction 9 added user:2, the record is
+
+    {"owner@user": ("user:1", "user:2"), "": (9, 0, (), 7, 9)}
+
+A *narrow* slot is a tuple. One with many subjects is a ``WideSlot``, which has the versions of its rows itself.
 """
 
 from __future__ import annotations

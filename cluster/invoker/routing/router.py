@@ -139,6 +139,6 @@ class Router:
 def _is_large(context: Context) -> bool:
     """Return whether a context is too large to forward.
 
-    Such a context stays within the request memory that admitted it, and sending it would cost more than a cache miss.
+    It stays on this node, whose limit for request memory has admitted it. Sending it would cost more than a cache miss.
     """
     return len(context.tuples) + len(context.attributes) > _MAX_FORWARDED_CONTEXT

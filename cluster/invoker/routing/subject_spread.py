@@ -26,7 +26,9 @@ busy its subjects are have been taken into account already.
 """
 EVERYWHERE = 1 << 16
 """A number of parts so large that each node owns its fair share of them."""
-_MERGED_BELOW = 2 / 3  # of the largest part; hysteresis, so that a subject near the bound is not divided repeatedly
+# Parts are merged in pairs once a merged part would be below this share of the largest that is allowed. With this
+# hysteresis, a subject near the bound is not divided and merged repeatedly.
+_MERGED_BELOW = 2 / 3
 
 
 class SubjectSpread:
@@ -67,6 +69,7 @@ class SubjectSpread:
     def parts(self, subject: Hashable, fair_share: float) -> int:
         """Return into how many parts the questions about a subject are divided now: a power of two."""
         parts = self._parts.get(subject, 1)
+        # A subject with more parts than half the number of nodes is spread over all nodes.
         is_for_most_nodes = parts > 1 and 2 * parts * fair_share > 1
         return EVERYWHERE if is_for_most_nodes else parts
 

@@ -1,7 +1,8 @@
 """Chooses the database, snapshot and schema version at which a request is answered.
 
 By default, that state shows every write that was acknowledged before the call arrived. A call gets an older one only
-through a snap token or a staleness bound (docs/design/consistency.md). Start at state.py.
+through a snap token or a staleness bound (docs/design/consistency.md). The *head* is the newest snapshot of the
+database, and the *writer* is the database server that takes writes, unlike a replica. Start at state.py.
 
     state.py              the rules, as functions without I/O
     snapshot_resolver.py  does the reads that the rules ask for, and retries work at another state

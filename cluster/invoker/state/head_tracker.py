@@ -47,8 +47,8 @@ Beyond it, the least recently used lose their index and their cached answers.
 """
 
 _MAX_PAST_READINGS = 10_000  # for a replica that lags
-_BUSY_S = 0.2  # for so long after a change, a tenant is expected to change again
-_TRANSITION_S = 0.03  # checks wait for a transition until so long after it is due, to avoid reading the store
+_BUSY_S = 0.2  # for this long after a change, a tenant is expected to change again
+_TRANSITION_S = 0.03  # checks wait for a start or end until it is this much overdue, to avoid reading the store
 _READ_BACK_S = 2.0  # between tests that the writer is still up, while a write waits for a gap
 _CLOCK_DRIFT = 1.001  # how much faster than ours the clock of the database may run
 
@@ -119,7 +119,7 @@ class TenantHead:
     It is replaced by a new object, with a new log, whenever changes may have been missed.
 
     Attributes:
-        changed_at: Every snapshot between this one and the head shows the same data.
+        changed_at: The head at which its last change was found. All snapshots from that one on show the same data.
         used_at: When a call last used the tenant.
         deleted_by: See ``TenantUpdate``.
         revision: Replaced whenever an answer may change.

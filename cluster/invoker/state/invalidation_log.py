@@ -26,7 +26,7 @@ MAX_KEYS = 100_000
 MAX_GAP_ROWS = 20_000
 """A larger gap invalidates everything, since its entities would push the others out of the log."""
 
-_MAX_SHARES = 1_000  # so that each log remembers some writes, however many tenants there are
+_MAX_SHARES = 1_000  # MAX_KEYS is divided by at most this, so that each log remembers some writes among many tenants
 _ALL_CHECKS = ""  # the aspect of usersets, wildcards and attributes
 
 _Key = EntityKey | tuple[EntityKey, str]
@@ -48,8 +48,8 @@ class InvalidationLog:
         self.is_closed = False
         self._forgotten = 0  # changes up to this step may be missing
         self._open_gaps: tuple[int, ...] = ()  # the steps whose changes are still to be recorded
-        self._known_from = 0  # the latest of those steps; all changes after it are recorded
-        self._last_gap = 0
+        self._known_from = 0  # the latest of ``_forgotten`` and the open gaps; all changes after it are recorded
+        self._last_gap = 0  # the step of the newest gap, open or closed
         self._changes: OrderedDict[_Key, int] = OrderedDict()  # oldest first
 
     def advance(self, changes: Versions, logs: int = 1) -> None:
@@ -64,7 +64,8 @@ class InvalidationLog:
             is_set = row[5] or row[4] == WILDCARD
             subject = f"{row[3]}:{row[4]}"
             self._record(f"{row[0]}:{row[1]}", (_ALL_CHECKS,) if is_set else (row[2], subject))
-            # A new tuple also invalidates pruned results, which depend on the entities that hold its subject.
+            # A new tuple (its last column has no expiry) also invalidates pruned results, which depend on the entities
+            # that hold its subject.
             if not row[-1]:
                 key = holders_key(row[0], slot_of(row[2], row[3], row[5]), subject)
                 self._changes[key] = self.step

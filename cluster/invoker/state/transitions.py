@@ -18,7 +18,7 @@ log = structlog.get_logger(__name__)
 
 _TENANTS_AT_ONCE = 4
 _RETRY_S = 1.0
-_BUSY_PAUSE_S = 0.05  # more tenants may be due than one search returns
+_BUSY_PAUSE_S = 0.05  # after a search that found tenants, since more may be due than one search returns
 
 
 class Transitions:

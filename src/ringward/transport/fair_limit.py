@@ -12,8 +12,8 @@ from ringward.model.errors import LimitExceeded
 class FairLimit:
     """A limit of ``limit`` open streams, shared among connections.
 
-    Once it is reached, only connections with less than an equal share may open another. So there are never more than
-    twice as many.
+    Once it is reached, only connections with less than an equal share may open another. Streams that are open stay
+    open, so the total can exceed the limit: with a limit of 100, one connection opens 100, a second 50, and a third 34.
 
     Args:
         what: The name of the streams in error messages.

@@ -231,6 +231,11 @@ class NativeTransport:
         self._handle_events(self._native.drain())
 
     def _handle_events(self, events: Sequence[tuple[int, Any, Any]]) -> None:
+        """Handle the events of the transport's thread.
+
+        Each has a kind, a target and a value. The target is a new call, a group of known calls, or the id of a call or
+        a listener.
+        """
         known: dict[int, list[native.KnownCalls]] = {}
         until_s = perf_counter() + turns.BEGINNING_S
         for kind, subject, value in events:
@@ -262,7 +267,8 @@ class NativeTransport:
     def _begin_later(self, call: native.Call, message: bytes) -> None:
         if not self._queued_by_tenant:
             asyncio.get_running_loop().call_soon(self._begin_some)
-        # The tenant id is the first field: a tag, a length and the text. The sum is 0 for a message without a length.
+        # The tenant id is the first field: a byte for the tag, one for the length, and the text. ``sum`` reads the
+        # length byte, and gives 0 if the message is too short to have one.
         tenant = message[: 2 + sum(message[1:2])]
         self._queued[call.id] = call, message
         self._queued_by_tenant.setdefault(tenant, deque()).append(call.id)

@@ -28,7 +28,14 @@ _EXPIRY_BYTES = 120
 _FREED_PER_STEP = 500
 
 _Decoded = list[Any]
-"""A key, its record, its number, its size in bytes, and its ``last_change`` once that is known."""
+"""An entry of the cache of decoded records.
+
+[0]  the entity's key
+[1]  its record, including the changes since packing
+[2]  its number in ``PackedKeys``
+[3]  the entry's size in bytes
+[4]  ``PackedRows.last_change`` of the entity; None until it is needed
+"""
 
 
 class PackedIndex:
@@ -150,7 +157,7 @@ class PackedIndex:
     def _make_cache(self, size_bytes: int) -> None:
         self._cache_bytes = self._room_bytes = size_bytes + _USUAL_RECORD_BYTES
         self._decoded: list[_Decoded | None] = [None] * (self._cache_bytes // _USUAL_RECORD_BYTES)
-        self._missed = array("q", [0]) * len(self._decoded)
+        self._missed = array("q", [0]) * len(self._decoded)  # for each place, the hash of the last entity not found
         untrack(self._decoded)
 
     def _remove_tuple(self, row: TupleVersion) -> bool:

@@ -1,7 +1,8 @@
 """Numbers the keys of a packed tenant, and stores the text of each once.
 
 Keys of one type and similar length form a *run*. Its ids are sorted and padded with NUL to one width, so they need no
-offsets. The runs of a type follow each other. The value of an attribute is a key with the empty type.
+offsets. With "." for NUL, user:42 and user:7 are stored as "42..7...", and a key's number follows from its position.
+The runs of a type follow each other. The value of an attribute is a key with the empty type.
 """
 
 from __future__ import annotations
@@ -70,6 +71,8 @@ class PackedKeys:
         width = run.width
         base = (first_edge + run.first) * run.width
         ids = b"\0".join([text[(start := edge * width - base) : start + width].rstrip(b"\0") for edge in edges])
+        # Decode all ids in one call, put the prefix before each, and split them again. That is safe, since no id has a
+        # NUL.
         return (run.prefix + ids.decode().replace("\0", "\0" + run.prefix)).split("\0")
 
     def number(self, key: EntityKey) -> int:
@@ -81,6 +84,7 @@ class PackedKeys:
         # No stored id has a NUL, but one could match the padding of a shorter id.
         if run is None or "\0" in name:
             return MISSING
+        # The fences select the one block that can have the id, and ``find`` searches that block.
         end = bisect_right(run.fences, wanted) * KEYS_PER_BLOCK
         if not end:
             return MISSING

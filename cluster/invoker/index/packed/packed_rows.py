@@ -5,6 +5,10 @@ Rows are stored twice in compressed sparse row form: by entity and by subject. T
 Live rows are sorted by edge, so a slot is a range and a membership is a binary search. Expired rows are sorted by their
 expiry. The arrays never change; a row that expires later is flagged as removed, and its expiry is kept beside them.
 
+For example, there are 100 keys, document:1 is key 7, user:a is key 42, and "viewer@user" is slot 3. Then the row
+document:1#viewer@user:a is the edge 342 of key 7 by entity, and the edge 307 of key 42 by subject. A *place* is a
+position in an array of edges.
+
 An attribute is a row whose subject is its value. By subject it is listed under TRUE or under OTHER_VALUE.
 """
 
@@ -172,6 +176,8 @@ class PackedRows:
                 continue
             if self.is_visible(place, snapshot) if snapshot else not rows.removed[place]:
                 key = keys.key(subject)
+                # Only the slot of a relation has an "@". Any other is an attribute's name, whose key is ":" and the
+                # value.
                 if "@" in slot:
                     record[slot] = (*record[slot], key) if slot in record else (key,)
                     size += _KEY_BYTES + len(key)
@@ -200,6 +206,7 @@ class PackedRows:
 
     def is_visible(self, place: int, snapshot: Snapshot) -> bool:
         """Return whether a snapshot sees the row at a place of ``by_entity``."""
+        # The transaction that expired the row; 0 if it is not flagged.
         expired = self.arrays.by_entity.removed[place] and self._expiries[place // _ROWS_PER_SHARD][place]
         return snapshot.sees(self.arrays.created[place]) and not (expired and snapshot.sees(expired))
 
@@ -257,6 +264,7 @@ class PackedRows:
         """
         if (first := self._first_edges.get(slot)) is None:
             return
+        # For each run of keys: the range of its edges after ``beyond``, and the smallest edges found in that range.
         found: list[tuple[int, int, Smallest[int]]]
         found = [(first + each.start, first + each.stop, Smallest(limit)) for each in self._beyond(beyond)]
         for number in map(self.subject_number, keys):
@@ -282,6 +290,7 @@ class PackedRows:
         other = 0 if subject is None else self.subject_number(subject)
         if first is None or created == expired or MISSING in (number, other):
             return False
+        # An attribute is found by its slot alone, so search the edges of all values.
         place, end = by_entity.find(number, first + other, first + (self.keys.count if subject is None else other + 1))
         if place == end or by_entity.removed[place] or self.arrays.created[place] != created:
             return False

@@ -64,6 +64,7 @@ class Packer:
         """The approximate peak memory for packing these rows, while sorting either the keys or the rows."""
         texts = self._keys.sizes_bytes
         rows = self.live_rows + 2 * self._expired["slot"].count
+        # Beside the texts, the first term is the memory for sorting the keys, and the second for sorting the rows.
         return sum(texts) + max(max(texts, default=0) + 14 * self._keys.count + 14 * rows, 40 * rows)
 
     def add_arrays(self, arrays: PackedArrays, horizon: int) -> None:
@@ -169,9 +170,10 @@ class Packer:
 
 
 class _RowOrder:
-    """Gives rows one integer to sort by: ``key * span + edge``.
+    """Gives rows one integer to sort by: ``key * span + edge``, where ``span`` is the number of possible edges.
 
-    By entity this is the row's *item*. That of an attribute leaves out the value, so all its versions have the same.
+    With the entity as the key, this integer is the row's *item*. An attribute's item leaves out its value, so that all
+    versions of the attribute have the same item.
     """
 
     def __init__(self, keys: PackedKeys, slots: Sequence[str]) -> None:

@@ -51,6 +51,7 @@ class KeyCollector:
         """
         lengths, length = np.unique(ids.lengths, return_inverse=True)
         type_places = {name: place for place, name in enumerate(types)}
+        # Encode each id's run, its width and type, as one integer. Sorting by that groups the ids of each run.
         run = np.array([width_of(each) for each in lengths.tolist()])[length] * len(types)
         run += np.array([type_places[name] for name in types])[kind]
         numbers = np.empty(len(run), np.uint32)
@@ -72,6 +73,7 @@ class KeyCollector:
         for kind, width in sorted(self._ids):
             ids = self._ids.pop((kind, width)).values
             first = runs[-1].end if runs else 0
+            # The provisional number of each of ``ids``.
             given = np.concatenate([np.arange(*each, dtype=np.uint32) for each in self._numbers[kind, width]])
             # The ids were added in sorted parts, which a stable sort merges.
             order = np.argsort(ids, kind="stable")
@@ -85,6 +87,8 @@ class KeyCollector:
                 part = ids[places]
                 if not len(part):
                     continue
+                # An id is new if it differs from the one before it. For a block's first id, that is the last one
+                # stored.
                 is_new = np.concatenate([[count == 0 or part[0] != distinct[count - 1]], part[1:] != part[:-1]])
                 numbers[given[places]] = first + count - 1 + np.cumsum(is_new)
                 part = part[is_new]
