@@ -69,9 +69,15 @@ def sizes_table(template: str) -> str:
         "|--|--|--|--|--|--|",
     ]
     for name, size in yaml.safe_load(body[1]).items():
-        asked = size["resources"]["requests"]
+        requests = size["resources"]["requests"]
         cache = size["cache"]
-        cells = (asked["cpu"], asked["memory"], cache["number_of_counters"], cache["max_cost"], size["connections"])
+        cells = (
+            requests["cpu"],
+            requests["memory"],
+            cache["number_of_counters"],
+            cache["max_cost"],
+            size["connections"],
+        )
         rows.append(f"| `{name}` | {' | '.join(str(cell) for cell in cells)} |")
     return "\n".join(rows)
 

@@ -48,13 +48,13 @@ DECIDED = (
 """Settings that have chart values of their own, so ``config`` may not set them. A final dot makes a prefix."""
 
 _TEXT: Schema = {"type": "string"}
-_TEXTS: Schema = {"type": "object", "additionalProperties": {"type": "string"}}
+_STRING_MAP: Schema = {"type": "object", "additionalProperties": {"type": "string"}}
 _NAMES: Schema = {"type": "array", "items": {"type": "string", "minLength": 1}}
 _OBJECTS: Schema = {"type": "array", "items": {"type": "object"}}
 _PORT: Schema = {"type": "integer", "minimum": 1, "maximum": 65535}
-_AMOUNT: Schema = {"type": ["string", "number"]}
-_AMOUNTS: Schema = {"type": "object", "additionalProperties": _AMOUNT}
-_TIME: Schema = {"type": "string", "pattern": "^([0-9]+(ms|s|m|h))+$"}
+_QUANTITY: Schema = {"type": ["string", "number"]}
+_QUANTITIES: Schema = {"type": "object", "additionalProperties": _QUANTITY}
+_DURATION: Schema = {"type": "string", "pattern": "^([0-9]+(ms|s|m|h))+$"}
 
 
 def _one_of(*choices: str) -> Schema:
@@ -86,7 +86,7 @@ def _containers(**more: Schema) -> Schema:
 
 
 _SECRET = _object(("name", "key"), name={"type": "string", "minLength": 1}, key={"type": "string", "minLength": 1})
-_RESOURCES = _object(limits=_AMOUNTS, requests=_AMOUNTS)
+_RESOURCES = _object(limits=_QUANTITIES, requests=_QUANTITIES)
 _ROUTE_PARENT = {"type": "object", "required": ["name"], "properties": {"name": _TEXT}}
 _VARIABLE = _object(("name",), name={"type": "string", "minLength": 1}, value=_TEXT, valueFrom={"type": "object"})
 _VARIABLE_SOURCE = _object(prefix=_TEXT, configMapRef={"type": "object"}, secretRef={"type": "object"})
@@ -110,13 +110,13 @@ BOUNDS: Mapping[str, Schema] = {
     "cluster.membership.serf.profile": _one_of("lan", "wan"),
     "cluster.membership.serf.resources": _RESOURCES,
     "cluster.scope": _one_of("cluster", "zone"),
-    "commonLabels": _TEXTS,
+    "commonLabels": _STRING_MAP,
     "database.engine": _one_of("postgres", "sqlite", "memory"),
-    "deploymentAnnotations": _TEXTS,
-    "deploymentLabels": _TEXTS,
+    "deploymentAnnotations": _STRING_MAP,
+    "deploymentLabels": _STRING_MAP,
     "disruptionBudget.maxUnavailable": {"type": ["integer", "string"], "pattern": "^[0-9]{1,2}%$|^100%$", "minimum": 1},
     "envFrom": {"type": "array", "items": _VARIABLE_SOURCE},
-    "externalSecrets.refreshInterval": _TIME,
+    "externalSecrets.refreshInterval": _DURATION,
     "externalSecrets.secrets": {
         "type": "object",
         "additionalProperties": {
@@ -142,30 +142,30 @@ BOUNDS: Mapping[str, Schema] = {
     "image.pullPolicy": _one_of("Always", "IfNotPresent", "Never"),
     "image.pullSecrets": {"type": "array", "items": _object(("name",), name=_TEXT)},
     "image.repository": {"type": "string", "minLength": 1},
-    "ingress.grpc.annotations": _TEXTS,
-    "ingress.http.annotations": _TEXTS,
+    "ingress.grpc.annotations": _STRING_MAP,
+    "ingress.http.annotations": _STRING_MAP,
     "log.level": _one_of("debug", "info", "warn", "error"),
     "log.output": _one_of("json", "text"),
-    "migrations.annotations": _TEXTS,
+    "migrations.annotations": _STRING_MAP,
     "migrations.by": _one_of("node", "job"),
-    "migrations.podAnnotations": _TEXTS,
-    "migrations.podLabels": _TEXTS,
+    "migrations.podAnnotations": _STRING_MAP,
+    "migrations.podLabels": _STRING_MAP,
     "migrations.resources": _RESOURCES,
     "migrations.timeoutSeconds": _integer(10, 86_400),
-    "monitoring.dashboards.annotations": _TEXTS,
-    "monitoring.dashboards.labels": _TEXTS,
-    "monitoring.rules.labels": _TEXTS,
-    "monitoring.serviceMonitor.interval": _TIME,
-    "monitoring.serviceMonitor.labels": _TEXTS,
+    "monitoring.dashboards.annotations": _STRING_MAP,
+    "monitoring.dashboards.labels": _STRING_MAP,
+    "monitoring.rules.labels": _STRING_MAP,
+    "monitoring.serviceMonitor.interval": _DURATION,
+    "monitoring.serviceMonitor.labels": _STRING_MAP,
     "networkPolicy.clients": _OBJECTS,
     "networkPolicy.egress.rules": _OBJECTS,
     "networkPolicy.monitoring": _OBJECTS,
     "networkPolicy.peers": _OBJECTS,
-    "nodeSelector": _TEXTS,
+    "nodeSelector": _STRING_MAP,
     "persistence.accessMode": _one_of("ReadWriteOnce", "ReadWriteOncePod"),
-    "persistence.size": _AMOUNT,
-    "podAnnotations": _TEXTS,
-    "podLabels": _TEXTS,
+    "persistence.size": _QUANTITY,
+    "podAnnotations": _STRING_MAP,
+    "podLabels": _STRING_MAP,
     "ports.gossip": _PORT,
     "ports.grpc": _PORT,
     "ports.http": _PORT,
@@ -175,20 +175,20 @@ BOUNDS: Mapping[str, Schema] = {
     "replicas": _integer(0, 1000),
     "resources": _RESOURCES,
     "runAsUser": {"type": ["integer", "null"], "minimum": 1},
-    "service.annotations": _TEXTS,
+    "service.annotations": _STRING_MAP,
     "service.externalTrafficPolicy": _one_of("", "Cluster", "Local"),
     "service.loadBalancerSourceRanges": _NAMES,
     "service.trafficDistribution": _one_of("", "PreferClose", "PreferSameZone", "PreferSameNode"),
     "service.type": _one_of("ClusterIP", "NodePort", "LoadBalancer"),
-    "serviceAccount.annotations": _TEXTS,
+    "serviceAccount.annotations": _STRING_MAP,
     "shutdown.drainSeconds": _integer(3, 600),
     "size": _one_of("small", "medium", "large"),
     "spread.hosts": _one_of("preferred", "required", "ignored"),
     "spread.minZones": _integer(0, 100),
     "spread.zones": _one_of("ScheduleAnyway", "DoNotSchedule"),
     "startup.seconds": _integer(10, 86_400),
-    "test.podAnnotations": _TEXTS,
-    "test.podLabels": _TEXTS,
+    "test.podAnnotations": _STRING_MAP,
+    "test.podLabels": _STRING_MAP,
     "tls.public.dnsNames": _NAMES,
     "tls.public.issuer.kind": _one_of("Issuer", "ClusterIssuer"),
     "tolerations": _OBJECTS,
@@ -221,7 +221,7 @@ def schema_of(entries: Sequence[ChartValue]) -> Schema:
 
 def settable() -> list[Setting]:
     """Return the settings that ``config`` may hold."""
-    return [setting for setting in SETTINGS if setting.secrecy is Secrecy.OPEN and not _is_decided(setting.key)]
+    return [setting for setting in SETTINGS if setting.secrecy is Secrecy.OPEN and not _is_set_by_chart(setting.key)]
 
 
 def secret_variables() -> list[str]:
@@ -229,7 +229,7 @@ def secret_variables() -> list[str]:
     return sorted(ENV_PREFIX + setting.env_suffix for setting in SETTINGS if setting.secrecy is not Secrecy.OPEN)
 
 
-def _is_decided(key: str) -> bool:
+def _is_set_by_chart(key: str) -> bool:
     return any(key.startswith(decided) if decided.endswith(".") else key == decided for decided in DECIDED)
 
 

@@ -211,7 +211,7 @@ _DISPATCH = PanelRow(
     ),
 )
 
-_COMING = PanelRow(
+_JOINS = PanelRow(
     "Coming and going",
     (
         Panel(
@@ -242,5 +242,5 @@ CLUSTER = Dashboard(
     "cluster",
     "Ringward: cluster",
     "Who is in the cluster, how checks go between nodes, and who does not answer.",
-    (_MEMBERS, _DISPATCH, _COMING),
+    (_MEMBERS, _DISPATCH, _JOINS),
 )

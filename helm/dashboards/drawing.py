@@ -28,7 +28,7 @@ _GREEN = "green"
 _AMBER = "orange"
 _RED = "red"
 _NUMBER_HEIGHT = 4
-_PICTURE_HEIGHT = 8
+_GRAPH_HEIGHT = 8
 
 _PanelBuilder: TypeAlias = timeseries.Panel | stat.Panel | heatmap.Panel
 
@@ -59,10 +59,10 @@ def _page_of(dashboard: Dashboard) -> page.Dashboard:
     number = 0
     for row in dashboard.rows:
         number += 1
-        drawn = drawn.with_row(_drawn_row(row).id(number))
+        drawn = drawn.with_row(_row_of(row).id(number))
         for panel in row.panels:
             number += 1
-            drawn = drawn.with_panel(_drawn(panel).id(number))
+            drawn = drawn.with_panel(_panel_of(panel).id(number))
     return drawn
 
 
@@ -77,44 +77,44 @@ def _variables(*, picks_rpc: bool) -> Iterator[page.DatasourceVariable | page.Qu
     Outside Kubernetes, series have no namespace label. The value of "All" is ``.*``, which matches them too.
     """
     yield page.DatasourceVariable("datasource").label("Data source").type("prometheus")
-    yield _choice("namespace", "label_values(ringward_build_info, namespace)").label("Namespace").all_value(".*")
-    yield _one_of("job", 'label_values(ringward_build_info{namespace=~"$namespace"}, job)').label("Job")
+    yield _multi_select("namespace", "label_values(ringward_build_info, namespace)").label("Namespace").all_value(".*")
+    yield _single_select("job", 'label_values(ringward_build_info{namespace=~"$namespace"}, job)').label("Job")
     nodes = 'ringward_build_info{namespace=~"$namespace", job="$job"}'
-    yield _choice("instance", f"label_values({nodes}, instance)").label("Node").all_value(".*")
+    yield _multi_select("instance", f"label_values({nodes}, instance)").label("Node").all_value(".*")
     if picks_rpc:
         calls = f"ringward_requests_total{{{_MATCHERS}}}"
         # Offer only the API's RPCs: health checks and reflection are not the callers' work.
-        rpcs = _choice("rpc", f"label_values({calls}, rpc)").label("RPC").regex(r"/^base\.v1\..+/")
+        rpcs = _multi_select("rpc", f"label_values({calls}, rpc)").label("RPC").regex(r"/^base\.v1\..+/")
         yield rpcs.all_value("base.v1.+")
 
 
-def _one_of(name: str, query: str) -> page.QueryVariable:
+def _single_select(name: str, query: str) -> page.QueryVariable:
     variable = page.QueryVariable(name).datasource(SOURCE).query({"query": query, "refId": name})
     return variable.refresh(models.VariableRefresh.ON_TIME_RANGE_CHANGED).sort(models.VariableSort.ALPHABETICAL_ASC)
 
 
-def _choice(name: str, query: str) -> page.QueryVariable:
+def _multi_select(name: str, query: str) -> page.QueryVariable:
     everything = models.VariableOption(selected=True, text="All", value="$__all")
-    return _one_of(name, query).multi(True).include_all(True).current(everything)
+    return _single_select(name, query).multi(True).include_all(True).current(everything)
 
 
-def _drawn_row(row: PanelRow) -> page.Row:
+def _row_of(row: PanelRow) -> page.Row:
     return page.Row(row.title)
 
 
-def _drawn(panel: Panel) -> _PanelBuilder:
-    drawn = _form_of(panel).title(panel.title).datasource(SOURCE).span(panel.width)
+def _panel_of(panel: Panel) -> _PanelBuilder:
+    drawn = _builder_of(panel).title(panel.title).datasource(SOURCE).span(panel.width)
     drawn = drawn.description(f"**Healthy:** {panel.healthy}\n\n**Otherwise:** {panel.otherwise}")
-    for place, query in enumerate(panel.queries):
-        asked = prometheus.Dataquery().expr(expression_of(query)).legend_format(query.legend or "__auto")
-        asked = asked.ref_id(chr(ord("A") + place)).datasource(SOURCE).exemplar(query.exemplars)
+    for index, query in enumerate(panel.queries):
+        target = prometheus.Dataquery().expr(expression_of(query)).legend_format(query.legend or "__auto")
+        target = target.ref_id(chr(ord("A") + index)).datasource(SOURCE).exemplar(query.exemplars)
         if panel.form is PanelStyle.HEATMAP:
-            asked = asked.format(prometheus_models.PromQueryFormat.HEATMAP)
-        drawn = drawn.with_target(asked.instant() if panel.form is PanelStyle.NUMBER else asked.range())
+            target = target.format(prometheus_models.PromQueryFormat.HEATMAP)
+        drawn = drawn.with_target(target.instant() if panel.form is PanelStyle.NUMBER else target.range())
     return drawn
 
 
-def _form_of(panel: Panel) -> _PanelBuilder:
+def _builder_of(panel: Panel) -> _PanelBuilder:
     match panel.form:
         case PanelStyle.NUMBER:
             return _number(panel)
@@ -137,7 +137,7 @@ def _number(panel: Panel) -> stat.Panel:
 def _heatmap(panel: Panel) -> heatmap.Panel:
     colours = heatmap.HeatmapColorOptions().mode(heatmap_models.HeatmapColorMode.SCHEME).scheme("Oranges").steps(64)
     axis = heatmap.YAxisConfig().unit(panel.unit.value)
-    return heatmap.Panel().height(_PICTURE_HEIGHT).color(colours).y_axis(axis)
+    return heatmap.Panel().height(_GRAPH_HEIGHT).color(colours).y_axis(axis)
 
 
 def _lines(panel: Panel) -> timeseries.Panel:
@@ -151,7 +151,7 @@ def _lines(panel: Panel) -> timeseries.Panel:
         .sort_desc(True)
     )
     tooltip = common.VizTooltipOptions().mode(common_models.TooltipDisplayMode.MULTI)
-    drawn = timeseries.Panel().height(_PICTURE_HEIGHT).unit(panel.unit.value).min(0).legend(legend)
+    drawn = timeseries.Panel().height(_GRAPH_HEIGHT).unit(panel.unit.value).min(0).legend(legend)
     drawn = drawn.tooltip(tooltip.sort(common_models.SortOrder.DESCENDING)).line_width(1)
     if panel.highest is not None:
         drawn = drawn.max(panel.highest)

@@ -239,7 +239,7 @@ _LIMITS = PanelRow(
     ),
 )
 
-_TELLING = PanelRow(
+_TELEMETRY = PanelRow(
     "What it tells others",
     (
         Panel(
@@ -278,5 +278,5 @@ NODE = Dashboard(
     "node",
     "Ringward: node",
     "Nodes as processes: CPU, memory, the event loop, limits, and what they could not tell.",
-    (_MACHINE, _LOOP, _LIMITS, _TELLING),
+    (_MACHINE, _LOOP, _LIMITS, _TELEMETRY),
 )

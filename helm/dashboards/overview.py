@@ -8,11 +8,11 @@ _CALLS = 'ringward_requests_total{<nodes>, rpc=~"$rpc"}'
 _FAULTS = (
     'ringward_requests_total{<nodes>, rpc=~"$rpc", code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}'
 )
-_TURNED_AWAY = (
+_CLIENT_ERRORS = (
     'ringward_requests_total{<nodes>, rpc=~"$rpc", code!~"OK|INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|UNKNOWN|DATA_LOSS"}'
 )
 # Watch is left out: its streams last for hours, so their duration says nothing about latency.
-_TIMES = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"$rpc", rpc!~".+/Watch"}'
+_DURATIONS = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"$rpc", rpc!~".+/Watch"}'
 _CHECKS = 'ringward_request_duration_seconds_bucket{<nodes>, rpc=~"base.v1.Permission/Check|access/v1/evaluation"}'
 
 
@@ -23,8 +23,8 @@ def _with_zone(by_node: str) -> str:
     )
 
 
-def _quantile(part: float, times: str, *by: str) -> str:
-    return f"histogram_quantile({part}, sum by ({', '.join(('le', *by))}) (rate({times}[$__rate_interval])))"
+def _quantile(quantile: float, buckets: str, *by: str) -> str:
+    return f"histogram_quantile({quantile}, sum by ({', '.join(('le', *by))}) (rate({buckets}[$__rate_interval])))"
 
 
 _NOW = PanelRow(
@@ -127,7 +127,7 @@ _REQUESTS = PanelRow(
             "Little, and steady: callers make mistakes.",
             "RESOURCE_EXHAUSTED: a limit, see “Rejected calls”. UNAUTHENTICATED after a change of keys: "
             "callers have the old ones. INVALID_ARGUMENT after a release: a caller's, or a schema that lost something.",
-            (PanelQuery(f"sum by (rpc, code) (rate({_TURNED_AWAY}[$__rate_interval]))", "{{code}} {{rpc}}"),),
+            (PanelQuery(f"sum by (rpc, code) (rate({_CLIENT_ERRORS}[$__rate_interval]))", "{{code}} {{rpc}}"),),
             Unit.CALLS_PER_SECOND,
         ),
         Panel(
@@ -135,9 +135,9 @@ _REQUESTS = PanelRow(
             "Steady; the 99th percentile within a few times the median.",
             "Points are traces of single calls: open one far up to see in which node, read or peer its time went.",
             (
-                PanelQuery(_quantile(0.5, _TIMES), "50 %"),
-                PanelQuery(_quantile(0.9, _TIMES), "90 %"),
-                PanelQuery(_quantile(0.99, _TIMES), "99 %", exemplars=True),
+                PanelQuery(_quantile(0.5, _DURATIONS), "50 %"),
+                PanelQuery(_quantile(0.9, _DURATIONS), "90 %"),
+                PanelQuery(_quantile(0.99, _DURATIONS), "99 %", exemplars=True),
             ),
             Unit.SECONDS,
         ),
@@ -145,7 +145,7 @@ _REQUESTS = PanelRow(
             "How long calls take, all of them",
             "One dark band low down: answers of the cache; a lighter one above: those that were worked out.",
             "A band that moves up is the database or a busy node; one that appears far up is something new that waits.",
-            (PanelQuery(f"sum by (le) (increase({_TIMES}[$__rate_interval]))", "{{le}}"),),
+            (PanelQuery(f"sum by (le) (increase({_DURATIONS}[$__rate_interval]))", "{{le}}"),),
             Unit.SECONDS,
             PanelStyle.HEATMAP,
         ),
@@ -153,7 +153,7 @@ _REQUESTS = PanelRow(
             "99th percentile by RPC",
             "Checks in milliseconds; lookups and expansions longer, by how much they find.",
             "One RPC alone: its callers ask for more, or a schema got deeper. All: the database or the nodes.",
-            (PanelQuery(_quantile(0.99, _TIMES, "rpc"), "{{rpc}}"),),
+            (PanelQuery(_quantile(0.99, _DURATIONS, "rpc"), "{{rpc}}"),),
             Unit.SECONDS,
         ),
         Panel(

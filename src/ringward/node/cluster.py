@@ -98,7 +98,7 @@ class Cluster:
     """A node's part in a cluster: it joins when ``running`` is entered, and leaves on ``leave`` or at its end.
 
     Args:
-        answering: The pipeline that answers checks locally, and whose hot entries joining nodes receive.
+        check_stack: The pipeline that answers checks locally, and whose hot entries joining nodes receive.
         reach: Called with each status that the node reaches while it joins.
         stop: Called when an operator drains the node.
         tracer: Continues the traces of calls from peers.
@@ -110,7 +110,7 @@ class Cluster:
     def __init__(
         self,
         view: RingView,
-        answering: CheckStack,
+        check_stack: CheckStack,
         *,
         load: LoadReporter,
         reach: Callable[[NodeStatus], None],
@@ -126,8 +126,8 @@ class Cluster:
         self._info = view.info
         self._peer_client = view.peer_client
         self.member_tracker = view.member_tracker
-        self._heads = answering.heads
-        self._indexes = answering.indexes
+        self._heads = check_stack.heads
+        self._indexes = check_stack.indexes
         self.peers = Peers(
             self._peer_client,
             PEER_SETTINGS,
@@ -146,7 +146,7 @@ class Cluster:
             forwards_all=settings.forwards_all,
         )
         # This invoker has no router, so a forwarded check is never forwarded again.
-        local = answering.invoker()
+        local = check_stack.invoker()
         count_received = view.placement.count_received
         calls = PeerCalls(
             local, me=me.address, count_received=count_received, is_loading=self._indexes.is_loading, tracer=tracer
@@ -158,12 +158,12 @@ class Cluster:
             member_tracker=self.member_tracker,
             peers=self.peers,
             placement=self.router.placement,
-            resolver=answering.resolver,
+            resolver=check_stack.resolver,
             peer_client=self._peer_client,
             is_zonal=settings.is_zonal,
             stop=stop,
         )
-        self._cache = answering.cache
+        self._cache = check_stack.cache
         self._service = PeerService(
             calls.new_call,
             view.handshake,
@@ -174,7 +174,7 @@ class Cluster:
             holdings=self._holdings,
             admin=self.admin,
         )
-        self.warm_up = WarmUp(answering.cache, answering.indexes, local)
+        self.warm_up = WarmUp(check_stack.cache, check_stack.indexes, local)
         self._transport = view.transport
         self._listener = view.transport.listener(self._service.methods())
 

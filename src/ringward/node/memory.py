@@ -21,7 +21,7 @@ _POLL_INTERVAL_S = 0.1
 A full cache frees an object for each new one, so Python's count of new objects stands still while they pile up.
 """
 
-_LOOKS_PER_COUNT = 50  # polls between two tests of whether a full collection is due
+_POLLS_PER_COUNT = 50  # polls between two tests of whether a full collection is due
 
 _MIN_GROWTH = 500_000  # objects; garbage among fewer, at most some 50 MB, is not worth a pause
 
@@ -112,7 +112,7 @@ class ShortCollections:
 
     async def _watch(self) -> None:
         while True:
-            for _ in range(_LOOKS_PER_COUNT):
+            for _ in range(_POLLS_PER_COUNT):
                 await asyncio.sleep(_POLL_INTERVAL_S)
                 gc.collect(0)
             # The estimate includes objects that have since been freed or untracked. So replace it by a real count,

@@ -148,15 +148,15 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         transports = Transports(settings.grpc_transport)
         view = RingView(settings, transports, tls.get("peer")) if settings.cluster else None
         is_placed_here = view.is_placed_here if view else lambda _: True
-        answering = CheckStack.over(storage, settings, is_placed_here=is_placed_here, is_traced=tracer is not None)
+        check_stack = CheckStack.over(storage, settings, is_placed_here=is_placed_here, is_traced=tracer is not None)
         drained = asyncio.Event()
         calls = measured.calls if measured else None
         # The reporter and the cluster need each other, so the lambda looks ``cluster`` up only when it is called.
-        load = LoadReporter(answering, health, calls, lambda: cluster.traffic() if cluster else PeerTraffic())
+        load = LoadReporter(check_stack, health, calls, lambda: cluster.traffic() if cluster else PeerTraffic())
         cluster: Cluster | None = (
-            Cluster(view, answering, load=load, reach=health.reach, stop=drained.set, tracer=tracer) if view else None
+            Cluster(view, check_stack, load=load, reach=health.reach, stop=drained.set, tracer=tracer) if view else None
         )
-        invoker = answering.invoker(cluster.router if cluster else None)
+        invoker = check_stack.invoker(cluster.router if cluster else None)
         inspect = InspectService(
             storage,
             invoker,
@@ -182,23 +182,23 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
             bulks=calls.bulks if calls else None,
         )
         admission = AdmissionControl(authenticator, settings.limits, cluster_limit, settings.staleness)
-        edge = ApiContext(services, health, admission, _observation(settings, services, tracer, measured))
-        host = transports.clients(settings, edge, tls.get("grpc"))
-        rest_host = _rest_host(settings, edge, tls.get("http"))
+        api_context = ApiContext(services, health, admission, _observation(settings, services, tracer, measured))
+        host = transports.clients(settings, api_context, tls.get("grpc"))
+        rest_host = _rest_host(settings, api_context, tls.get("http"))
         hosts = (host, rest_host) if rest_host else (host,)
         background = [
-            answering.heads.watch_writer,
-            answering.indexes.run,
+            check_stack.heads.watch_writer,
+            check_stack.indexes.run,
             *(some.follow_files for some in tls.values()),
         ]
-        background.append(partial(answering.heads.transitions.run, storage.schedule))
+        background.append(partial(check_stack.heads.transitions.run, storage.schedule))
         if cluster_limit is not None:
             background.append(cluster_limit.keep_filled)
         if retention_s := settings.database.history_retention_s:
             background.append(partial(remove_old_history, storage, retention_s))
         collections = CollectionCounts()
         parts = MeasuredParts(
-            storage, answering, admission, tails, collections, health, host, tls, cluster, export_queues
+            storage, check_stack, admission, tails, collections, health, host, tls, cluster, export_queues
         )
         # The order matters. The node joins and warms up before it listens for clients. At the end, in reverse, it
         # announces its leave and drains, ends the streams, stops the listeners, and only then closes the peer port.
@@ -214,7 +214,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
         ):
             health.serve(
                 storage.ping,
-                partial(answering.heads.age_within, settings.staleness.outage_s),
+                partial(check_stack.heads.age_within, settings.staleness.outage_s),
                 partial(warning_about, storage, settings.database),
             )
             yield Node(
@@ -263,11 +263,11 @@ def _observation(
     return Observation(*observers)
 
 
-def _rest_host(settings: NodeSettings, edge: ApiContext, tls: ListenerTls | None) -> RestHost | None:
+def _rest_host(settings: NodeSettings, api_context: ApiContext, tls: ListenerTls | None) -> RestHost | None:
     if settings.http is None:
         return None
     return RestHost(
-        edge,
+        api_context,
         settings.http,
         host=settings.host,
         max_message_bytes=settings.max_message_bytes,

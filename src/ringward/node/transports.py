@@ -18,7 +18,7 @@ from ringward.transport.calls import GrpcListener, Method, Transport, TransportC
 
 log = structlog.get_logger(__name__)
 
-_HOW = "install Rust 1.85 or newer (https://rustup.rs), then install Ringward again"
+_HOW_TO_BUILD = "install Rust 1.85 or newer (https://rustup.rs), then install Ringward again"
 
 
 def chosen(transport: GrpcTransport) -> GrpcTransport:
@@ -31,7 +31,7 @@ def chosen(transport: GrpcTransport) -> GrpcTransport:
         return transport
     is_built = find_spec("ringward._native") is not None
     if transport is GrpcTransport.NATIVE and not is_built:
-        raise Misconfigured(f"server.grpc.transport is native, and the native transport was not built: {_HOW}")
+        raise Misconfigured(f"server.grpc.transport is native, and the native transport was not built: {_HOW_TO_BUILD}")
     return GrpcTransport.NATIVE if is_built else GrpcTransport.GRPCIO
 
 
@@ -58,7 +58,7 @@ class Transports:
 
     def __init__(self, transport: GrpcTransport) -> None:
         if chosen(transport) is GrpcTransport.GRPCIO and transport is GrpcTransport.AUTO:
-            log.info(f"gRPC is carried by grpcio; the native transport is faster and was not built: {_HOW}")
+            log.info(f"gRPC is carried by grpcio; the native transport is faster and was not built: {_HOW_TO_BUILD}")
         self._transport = _opened(chosen(transport))
 
     def clients(self, settings: NodeSettings, context: ApiContext, tls: ListenerTls | None) -> GrpcHost:

@@ -38,7 +38,7 @@ T = TypeVar("T")
 _STDOUT = Path("/dev/stdout")
 _POLL_S = 0.25
 _POLLS_PER_HEARTBEAT = 4  # empty polls between two heartbeats
-_TURN_S = 0.05  # how long a thread reads before it hands over its matches
+_READ_TIME_S = 0.05  # how long a thread reads before it hands over its matches
 _PAUSE_S = 0.0005  # between blocks, or the thread would hold the GIL for most of that time
 _BLOCK_BYTES = 64 * 1024
 _PARSED_PER_TURN = 20  # records parsed before other tasks may run; each takes about 40 µs
@@ -356,7 +356,7 @@ class _ReadFile:
                 yield lines
 
     def _read_batch(self, wanted: LineFilter) -> tuple[Sequence[bytes], bool]:
-        """Read for up to ``_TURN_S``, and return the matching lines and whether the end was reached."""
+        """Read for up to ``_READ_TIME_S``, and return the matching lines and whether the end was reached."""
         with self._reading:
             found = self._read(wanted)
         # A ``close`` during the read could not take the lock, and left the closing to this thread.
@@ -366,7 +366,7 @@ class _ReadFile:
 
     def _read(self, wanted: LineFilter) -> tuple[Sequence[bytes], bool]:
         found: list[bytes] = []
-        until_s = time.monotonic() + _TURN_S
+        until_s = time.monotonic() + _READ_TIME_S
         while time.monotonic() < until_s:
             block = self._file.read(_BLOCK_BYTES)
             if not block:

@@ -24,12 +24,12 @@ class DecisionStreams:
 
     Args:
         log: None if there is no log to search.
-        obstacle: The error message for that case.
+        why_not_served: The error message for that case.
     """
 
-    def __init__(self, log: DecisionSearch | None, obstacle: str = "") -> None:
+    def __init__(self, log: DecisionSearch | None, why_not_served: str = "") -> None:
         self._log = log
-        self._obstacle = obstacle
+        self._why_not_served = why_not_served
         self._is_ending = False
 
     @asynccontextmanager
@@ -56,7 +56,7 @@ class DecisionStreams:
             Unavailable, StorageFailed: The log cannot be read, or the node is stopping.
         """
         if self._log is None:
-            raise NotServed(self._obstacle)
+            raise NotServed(self._why_not_served)
         query = _query(request)
         if tenant := await tenant_after_deletion(storage, query.tenant):
             query = replace(query, since=max(query.since or tenant.deleted_at, tenant.deleted_at))

@@ -41,7 +41,7 @@ from ringward.insight.explain.members import (
 from ringward.insight.explain.search import Search
 from ringward.insight.explain.sentences import Sentences
 from ringward.insight.explain.steps import Steps
-from ringward.insight.explain.witness import Proof, known_witness_of, rank_of_proof, read_proofs, witness_of
+from ringward.insight.explain.witness import ProofLeaves, known_witness_of, rank_of_proof, read_proofs, witness_of
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.errors import LimitExceeded
@@ -151,7 +151,7 @@ async def _denied(
     candidates = await candidate_changes(members, place, read_all=shows_all)
     barrier = nearest_barrier(members, place)
     against = _evidence(members, await _read_what_holds(members, place, barrier))
-    proofs = Search(members.read, Proof(members), max_sets=1, rank=rank_of_proof)
+    proofs = Search(members.read, ProofLeaves(members), max_sets=1, rank=rank_of_proof)
     if ALLOWED in members.outcomes.values():  # otherwise there is nothing to prove
         proofs.solve(place)
     steps = Steps(members, proofs, shows_all=shows_all, way=barrier.way if barrier else ())
@@ -187,10 +187,10 @@ async def _read_what_holds(members: Members, place: Place, barrier: Barrier | No
     These are the facts that prove an exclusion, and the attributes of rules that do not hold.
     """
     facts: list[Fact] = []
-    holding = list(_holding(members, members.read[place].formula, {place}))
+    holding = list(_operands_to_prove(members, members.read[place].formula, {place}))
     # ``_operands_to_prove`` follows no link, so a barrier on another entity needs a call of its own.
     if barrier is not None and barrier.place[0] != place[0]:
-        holding += _holding(members, barrier.intersection, {barrier.place})
+        holding += _operands_to_prove(members, barrier.intersection, {barrier.place})
     for operand, is_excluded in holding:
         for one in members_in(operand):
             if members.outcomes[one.place] == ALLOWED and is_excluded:
@@ -205,7 +205,7 @@ async def _read_what_holds(members: Members, place: Place, barrier: Barrier | No
     return list(dict.fromkeys(facts))
 
 
-def _holding(members: Members, formula: Formula, seen: set[Place]) -> Iterator[tuple[Formula, bool]]:
+def _operands_to_prove(members: Members, formula: Formula, seen: set[Place]) -> Iterator[tuple[Formula, bool]]:
     """Yield the operands of intersections that need a proof, each with whether it counts against the permission.
 
     Operands that hold come with False. Exclusions that apply and rules that do not hold come with True.
@@ -220,23 +220,23 @@ def _holding(members: Members, formula: Formula, seen: set[Place]) -> Iterator[t
                 elif members.outcome(operand) == ALLOWED:
                     yield operand, False
                 else:
-                    yield from _holding(members, operand, seen)
+                    yield from _operands_to_prove(members, operand, seen)
         case AnyOf(operands):
             for operand in operands:
-                yield from _holding(members, operand, seen)
+                yield from _operands_to_prove(members, operand, seen)
         case Leaf(formula=inner):
-            yield from _holding(members, inner, seen)
+            yield from _operands_to_prove(members, inner, seen)
         # Follow only members without a link. ``seen`` ends cycles among them.
         case MemberOf(place, None) if place in members.read and place not in seen:
             seen.add(place)
-            yield from _holding(members, members.read[place].formula, seen)
+            yield from _operands_to_prove(members, members.read[place].formula, seen)
 
 
 async def _explained_rule(evaluation: ExplainEvaluation, question: Question, verdict: Verdict) -> Explanation:
     """Explain a question that names a rule instead of a permission."""
     members = Members(evaluation)
     rule = await members.rule(question.entity, question.permission, tuple(question.arguments))
-    steps = Steps(members, Search({}, Proof(members), max_sets=1, rank=rank_of_proof), shows_all=False)
+    steps = Steps(members, Search({}, ProofLeaves(members), max_sets=1, rank=rank_of_proof), shows_all=False)
     step = steps.of_rule(f"{question.permission}({', '.join(question.arguments)})", rule)
     return Explanation(
         question=question,

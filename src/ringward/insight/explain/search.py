@@ -37,7 +37,7 @@ _MAX_ROUNDS = 50
 _MAX_TURNS = 8  # each resolves one more level of nested exclusions
 
 
-_Side = tuple[Place, bool]  # a member, and whether it is to be true or false
+_Goal = tuple[Place, bool]  # a member, and whether it is to be true or false
 
 
 class Leaves(Protocol):
@@ -83,7 +83,7 @@ class Search:
 
     def solve(self, place: Place, *, wanted: bool = True) -> Sets:
         """Return the best sets for a member."""
-        lowest_first, has_cycle = self._needed((place, wanted))
+        lowest_first, has_cycle = self._goals_below((place, wanted))
         # Without a cycle, one pass in dependency order reaches the fixed point.
         if has_cycle:
             self._alternate(lowest_first)
@@ -91,14 +91,14 @@ class Search:
             self._update(lowest_first)
         return self._of_member(place, wanted=wanted)
 
-    def _alternate(self, sides: Sequence[_Side]) -> None:
+    def _alternate(self, goals: Sequence[_Goal]) -> None:
         """Solve goals that depend on each other: first the false goals to their fixed point, then the true, and repeat.
 
         A false goal starts as needing nothing, so its sets are too small until they have converged. If true goals were
         updated meanwhile, they would take over such a set, and a cycle of them would never drop it.
         """
-        false_goals = [(place, wanted) for place, wanted in sides if not wanted]
-        true_goals = [(place, wanted) for place, wanted in sides if wanted]
+        false_goals = [(place, wanted) for place, wanted in goals if not wanted]
+        true_goals = [(place, wanted) for place, wanted in goals if wanted]
         for _ in range(_MAX_TURNS if false_goals else 1):
             for one in false_goals:
                 self._found.pop(one, None)
@@ -106,28 +106,28 @@ class Search:
             if not self._settle(true_goals):
                 return
 
-    def _settle(self, sides: Sequence[_Side]) -> bool:
+    def _settle(self, goals: Sequence[_Goal]) -> bool:
         """Update until nothing changes, and return whether anything did."""
         rounds = 0
-        while rounds < _MAX_ROUNDS and self._update(sides):
+        while rounds < _MAX_ROUNDS and self._update(goals):
             rounds += 1
         return rounds > 0
 
-    def _update(self, sides: Iterable[_Side]) -> bool:
+    def _update(self, goals: Iterable[_Goal]) -> bool:
         changed = False
-        for place, wanted in sides:
+        for place, wanted in goals:
             found = self.sets(self._members[place].formula, wanted=wanted)
             if found != self._of_member(place, wanted=wanted):
                 self._found[place, wanted] = found
                 changed = True
         return changed
 
-    def _needed(self, root: _Side) -> tuple[Sequence[_Side], bool]:
+    def _goals_below(self, root: _Goal) -> tuple[Sequence[_Goal], bool]:
         """Return the goals that a root depends on, in post-order, and whether they have a cycle."""
-        done: dict[_Side, bool] = {}  # False while its operands are being visited
+        done: dict[_Goal, bool] = {}  # False while its operands are being visited
         in_cycle = False
         stack = [root]
-        order: list[_Side] = []
+        order: list[_Goal] = []
         while stack:
             one = stack[-1]
             if one in done or one[0] not in self._members:
@@ -137,7 +137,7 @@ class Search:
                     order.append(one)
                 continue
             done[one] = False
-            for below in _sides(self._members[one[0]].formula, wanted=one[1]):
+            for below in _goals_in(self._members[one[0]].formula, wanted=one[1]):
                 in_cycle = in_cycle or done.get(below) is False
                 if below not in done:
                     stack.append(below)
@@ -190,17 +190,17 @@ class Search:
         return tuple(sorted(sets, key=self._rank)[: self._max_sets])
 
 
-def _sides(formula: Formula, *, wanted: bool) -> Iterator[_Side]:
+def _goals_in(formula: Formula, *, wanted: bool) -> Iterator[_Goal]:
     """Yield the members that a formula refers to, each with the outcome that is wanted of it."""
     stack = [(formula, wanted)]
     while stack:
-        one, side = stack.pop()
+        one, is_wanted = stack.pop()
         match one:  # the most frequent cases first
             case MemberOf():
-                yield one.place, side
+                yield one.place, is_wanted
             case Leaf():
-                stack.append((one.formula, side))
+                stack.append((one.formula, is_wanted))
             case AnyOf() | AllOf():
-                stack += [(operand, side) for operand in reversed(one.operands)]
+                stack += [(operand, is_wanted) for operand in reversed(one.operands)]
             case Not():
-                stack.append((one.operand, not side))
+                stack.append((one.operand, not is_wanted))

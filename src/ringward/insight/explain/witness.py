@@ -44,7 +44,7 @@ MAX_AT_ONCE = 250
 """How many members of a wide frontier are read at a time, so that some path is read to its end within the limit."""
 
 
-class Proof:
+class ProofLeaves:
     """Implements ``Leaves`` for a search for proofs: each leaf needs the facts that give it its present outcome."""
 
     def __init__(self, members: Members) -> None:
@@ -91,7 +91,7 @@ async def witness_of(members: Members, place: Place, *, read_all: bool = False) 
     # Some facts are needed only to keep an exclusion false, as ``verified`` is in ``member not (member not verified)``.
     # So read everything that counts, and prove the false members as well.
     await _read_everything(members, place)
-    best = _best_proof(Search(members.read, Proof(members), max_sets=1, rank=rank_of_proof), place)
+    best = _best_proof(Search(members.read, ProofLeaves(members), max_sets=1, rank=rank_of_proof), place)
     if best is None or not await _is_enough(members, place, best):
         # As a last resort, all facts that were read: not minimal, but they are what the check was allowed with.
         best = frozenset(_all_facts(members))
@@ -119,7 +119,7 @@ async def read_proofs(members: Members, place: Place, *, read_all: bool = False)
         # No proof can exist before some path has reached a leaf that holds, so don't search yet.
         if frontier and not reaches_subject and len(members.read) + len(frontier) <= MAX_MEMBERS:
             continue
-        search = Search(members.read, Proof(members), max_sets=1, rank=rank_of_proof)
+        search = Search(members.read, ProofLeaves(members), max_sets=1, rank=rank_of_proof)
         proofs = search.solve(place)
         # A proof through an unread member has at least the links that lead there, so it cannot be shorter.
         if not frontier or (proofs and not read_all and len(proofs[0]) <= min(links[one] for one in waiting)):

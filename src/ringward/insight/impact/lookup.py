@@ -32,7 +32,7 @@ _CACHE_BYTES = 32 << 20
 _ENTRY_BYTES = 500
 _LISTINGS_PER_READ = 200
 _CHECKS_AT_ONCE = 32
-_DEEP = 100_000  # the same as in engine/lookup/subjects.py
+_UNLIMITED_DEPTH = 100_000  # the same as in engine/lookup/subjects.py
 
 _Key = tuple[Plan | None, Place]
 """A place, and its schema unless it means the same under both."""
@@ -162,7 +162,9 @@ class BatchLookup:
             await give_way()
             part = ids[start : start + _CHECKS_AT_ONCE]
             questions = [Question(EntityRef(kind, one), name, SubjectRef(kind, one)) for one in part]
-            answers = await check(data.reader, plan, data.snapshot, CheckRequest(data.tenant, questions, _DEEP))
+            answers = await check(
+                data.reader, plan, data.snapshot, CheckRequest(data.tenant, questions, _UNLIMITED_DEPTH)
+            )
             found += [(one.outcome is Verdict.ALLOWED, one.outcome is not Verdict.DENIED) for one in answers]
         return found
 

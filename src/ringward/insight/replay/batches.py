@@ -17,7 +17,7 @@ _MAX_WAITING = 10_000  # checks of all tenants together
 def replay_checks(
     checks: Iterable[LoggedCheck],
     comparison: ReplayComparison,
-    settle: Callable[[ReplayedBatch], None],
+    on_batch: Callable[[ReplayedBatch], None],
     *,
     calls: int,
 ) -> None:
@@ -36,9 +36,9 @@ def replay_checks(
                 pending.append(pool.submit(comparison.compare, batch))
                 # Queue enough to keep the threads busy, but don't read the whole log ahead of them.
                 if len(pending) > 2 * calls:
-                    settle(pending.popleft().result())
+                    on_batch(pending.popleft().result())
             while pending:
-                settle(pending.popleft().result())
+                on_batch(pending.popleft().result())
         except BaseException:
             # Leaving the pool waits for its threads, so end their retries first.
             comparison.stop()

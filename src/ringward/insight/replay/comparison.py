@@ -165,22 +165,22 @@ class ReplayComparison:
         # The recorded answer is no baseline if the check was replayed over newer data, or if it had failed. Evaluate
         # those checks under their recorded schema version too.
         unrepeatable = [
-            place
-            for place, (decision, answer) in enumerate(zip(decisions, answers, strict=True))
+            index
+            for index, (decision, answer) in enumerate(zip(decisions, answers, strict=True))
             if answer.at_present or not decision.can
         ]
-        former = dict(zip(unrepeatable, self._baseline_answers([decisions[p] for p in unrepeatable]), strict=True))
-        for place, (check, answer) in enumerate(zip(checks, answers, strict=True)):
+        baselines = dict(zip(unrepeatable, self._baseline_answers([decisions[p] for p in unrepeatable]), strict=True))
+        for index, (check, answer) in enumerate(zip(checks, answers, strict=True)):
             decision = check.decision
-            then = former.get(place)
-            if reason := _why_unjudged(decision, then, answer):
+            baseline = baselines.get(index)
+            if reason := _why_unjudged(decision, baseline, answer):
                 question = f"{decision.subject} {decision.permission or '*'} {decision.entity}"
                 batch.unjudged.append(UnjudgedCheck(decision.tenant_id, question, reason))
                 continue
             before = decision.can
-            if then is not None and then.can:
-                before = then.can
-            elif then is not None and before:
+            if baseline is not None and baseline.can:
+                before = baseline.can
+            elif baseline is not None and before:
                 batch.counts.by_record += 1
             if change := change_between(before, answer.can):
                 batch.flips.append(Flip(change, check, before, answer.can, answer.error, answer.at_present))
@@ -190,17 +190,17 @@ class ReplayComparison:
 
     def _add_reasons(self, flips: list[Flip]) -> None:
         wanted = [
-            place for place, flip in enumerate(flips) if not flip.reason and self._wants_reason(flip.check, flip.change)
+            index for index, flip in enumerate(flips) if not flip.reason and self._wants_reason(flip.check, flip.change)
         ]
         decisions = []
-        for place in wanted:
+        for index in wanted:
             decision = pb.Decision()
-            decision.CopyFrom(flips[place].check.decision)
+            decision.CopyFrom(flips[index].check.decision)
             # The node explains only answers that differ from ``can``, so pass the baseline that was really used.
-            decision.can = flips[place].before
+            decision.can = flips[index].before
             decisions.append(decision)
-        for place, answer in zip(wanted, self._new_answers(decisions, explains=True), strict=True):
-            flips[place] = flips[place]._replace(reason=answer.sentence or answer.error)
+        for index, answer in zip(wanted, self._new_answers(decisions, explains=True), strict=True):
+            flips[index] = flips[index]._replace(reason=answer.sentence or answer.error)
 
     def _new_answers(self, decisions: Sequence[pb.Decision], *, explains: bool = False) -> list[pb.ReplayedDecision]:
         request = pb.ReplayRequest(schema=self._schema, decisions=decisions, explain=explains)
@@ -246,7 +246,7 @@ def change_between(before: CheckResult, after: CheckResult) -> AccessChange | No
     return AccessChange.FAILS
 
 
-def _why_unjudged(decision: pb.Decision, then: pb.ReplayedDecision | None, now: pb.ReplayedDecision) -> str:
+def _why_unjudged(decision: pb.Decision, baseline: pb.ReplayedDecision | None, now: pb.ReplayedDecision) -> str:
     """Return why two answers cannot be compared; empty if they can.
 
     Args:
@@ -254,11 +254,11 @@ def _why_unjudged(decision: pb.Decision, then: pb.ReplayedDecision | None, now: 
     """
     if not decision.permission:
         return "the call failed before its permissions were known"
-    for answer in (now, then):
+    for answer in (now, baseline):
         if decision.masked and answer is not None and not answer.independent_of_masked:
             return answer.error or "the node is too old to tell whether the masked context matters"
     # The check once had an answer, and now fails alike under both schemas, so the new schema is not the cause.
-    if then is not None and decision.can and _fail_alike(then, now):
+    if baseline is not None and decision.can and _fail_alike(baseline, now):
         return now.error
     return ""
 

@@ -71,18 +71,18 @@ def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
         "The rate limit of this node; 0 for no limit.",
         lambda: max(0, admission.bucket.per_s),
     )
-    places = {("calls",): admission.calls, ("streams",): admission.streams}
+    limits = {("calls",): admission.calls, ("streams",): admission.streams}
     metrics.gauges(
         "ringward_concurrency_in_use",
         "Calls and streams in progress.",
         ("kind",),
-        lambda: {kind: some.taken for kind, some in places.items()},
+        lambda: {kind: slots.taken for kind, slots in limits.items()},
     )
     metrics.gauges(
         "ringward_concurrency_limit",
         "The limit of calls and streams in progress; 0 for no limit.",
         ("kind",),
-        lambda: {kind: max(0, some.max_calls) for kind, some in places.items()},
+        lambda: {kind: max(0, slots.max_calls) for kind, slots in limits.items()},
     )
     if admission.cluster_limit is not None:
         _declare_cluster_limit(metrics, admission.cluster_limit)
@@ -96,16 +96,16 @@ def _declare_cluster_limit(metrics: Metrics, limit: ClusterLimit) -> None:
     )
 
 
-def declare_checks(metrics: Metrics, answering: CheckStack) -> None:
+def declare_checks(metrics: Metrics, check_stack: CheckStack) -> None:
     """Declare the metrics of evaluations, the tenant index, the cache and shared work."""
-    _declare_evaluations(metrics, answering)
-    _declare_index(metrics, answering)
-    _declare_cache(metrics, answering)
-    _declare_sharing(metrics, answering)
+    _declare_evaluations(metrics, check_stack)
+    _declare_index(metrics, check_stack)
+    _declare_cache(metrics, check_stack)
+    _declare_sharing(metrics, check_stack)
 
 
-def _declare_evaluations(metrics: Metrics, answering: CheckStack) -> None:
-    evaluator = answering.evaluator
+def _declare_evaluations(metrics: Metrics, check_stack: CheckStack) -> None:
+    evaluator = check_stack.evaluator
     metrics.histogram("ringward_check_rounds", "Rounds of an evaluation.", lambda: evaluator.rounds)
     metrics.histogram("ringward_check_reads", "Batches of reads of an evaluation.", lambda: evaluator.reads)
     metrics.histogram(
@@ -114,8 +114,8 @@ def _declare_evaluations(metrics: Metrics, answering: CheckStack) -> None:
     metrics.counter("ringward_checks_ahead_total", "Always 0; kept for existing dashboards.", lambda: 0)
 
 
-def _declare_index(metrics: Metrics, answering: CheckStack) -> None:
-    indexes = answering.indexes
+def _declare_index(metrics: Metrics, check_stack: CheckStack) -> None:
+    indexes = check_stack.indexes
     metrics.gauge("ringward_index_bytes", "Estimated memory of the tenant index.", lambda: indexes.size_bytes)
     metrics.gauge("ringward_index_limit_bytes", "The memory budget of the tenant index.", lambda: indexes.max_bytes)
     metrics.gauge(
@@ -158,8 +158,8 @@ def _type_bytes(indexes: Indexes) -> Numbers:
     return series
 
 
-def _declare_cache(metrics: Metrics, answering: CheckStack) -> None:
-    cache = answering.cache
+def _declare_cache(metrics: Metrics, check_stack: CheckStack) -> None:
+    cache = check_stack.cache
 
     def lookups() -> dict[tuple[str, ...], float]:
         counts = cache.counts
@@ -183,22 +183,24 @@ def _declare_cache(metrics: Metrics, answering: CheckStack) -> None:
     metrics.gauge("ringward_cache_limit_bytes", "The memory budget of the cache.", lambda: cache.max_bytes)
 
 
-def _declare_sharing(metrics: Metrics, answering: CheckStack) -> None:
-    flights = answering.flights
-    heads = answering.resolver
-    catalog = answering.catalog
+def _declare_sharing(metrics: Metrics, check_stack: CheckStack) -> None:
+    flights = check_stack.flights
+    resolver = check_stack.resolver
+    catalog = check_stack.catalog
     metrics.counter("ringward_flights_total", "Single-flight evaluations started.", lambda: flights.evaluations)
     metrics.counter(
         "ringward_flights_joined_total", "Checks that joined an evaluation in progress.", lambda: flights.joined
     )
     metrics.counter("ringward_sub_checks_joined_total", "Always 0; kept for existing dashboards.", lambda: 0)
     metrics.gauge("ringward_flights_in_progress", "Single-flight evaluations in progress.", lambda: len(flights))
-    metrics.counter("ringward_head_requests_total", "Requests that needed the newest snapshot.", lambda: heads.requests)
+    metrics.counter(
+        "ringward_head_requests_total", "Requests that needed the newest snapshot.", lambda: resolver.requests
+    )
     metrics.counters(
         "ringward_stale_head_requests_total",
         "Requests answered at an older snapshot, by reason.",
         ("reason",),
-        lambda: {("allowed",): heads.reused, ("outage",): heads.reused_in_outage},
+        lambda: {("allowed",): resolver.reused, ("outage",): resolver.reused_in_outage},
     )
     metrics.gauge("ringward_schema_cache_entries", "Compiled schema versions held.", lambda: len(catalog))
     metrics.gauge("ringward_schema_cache_bytes", "Estimated memory of compiled schemas.", lambda: catalog.size_bytes)

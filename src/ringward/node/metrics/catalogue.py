@@ -33,7 +33,7 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
     metrics = measured.metrics
     declare_calls(metrics, measured.calls)
     declare_admission(metrics, parts.admission)
-    declare_checks(metrics, parts.answering)
+    declare_checks(metrics, parts.check_stack)
     if parts.cluster is not None:
         declare_cluster(metrics, parts.cluster)
     declare_store(metrics, parts.health)
@@ -138,7 +138,7 @@ def declare_listeners(metrics: Metrics, host: GrpcHost, tls: Mapping[str, Listen
         "ringward_certificate_expiry_timestamp_seconds",
         "When the certificate expires, in Unix time.",
         ("listener",),
-        lambda: {(name,): some.expires.timestamp() for name, some in tls.items()},
+        lambda: {(name,): listener.expires.timestamp() for name, listener in tls.items()},
     )
 
 

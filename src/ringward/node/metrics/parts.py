@@ -30,7 +30,7 @@ class MeasuredParts:
     """
 
     storage: Storage
-    answering: CheckStack
+    check_stack: CheckStack
     admission: AdmissionControl
     tails: Tails[Any]
     collections: CollectionCounts
