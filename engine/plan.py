@@ -146,7 +146,9 @@ class Plan:
         if whole is None:
             predicates = self.predicates_for(target, fits_schema=fits_schema)
             plans = [plan for (kind, _), plan in predicates.items() if kind == entity_type]
-            covers = frozenset(chain.from_iterable({id(plan.covers): plan.covers for plan in plans}.values()))
+            # Many plans may share one set (see ``_Needs`` in planner.py), so join each set only once.
+            distinct = {id(plan.covers): plan.covers for plan in plans}
+            covers = frozenset(chain.from_iterable(distinct.values()))
             whole = self._whole[key] = WholePlan(joined_wanted(plans), covers)
             self._grow(derived_bytes(whole))
         return whole

@@ -159,9 +159,10 @@ class _Planner:
         if entity is None:
             return False
         reach = self._schema.reach.get((entity_type, name))
-        if reach is None or not self._leave_out:
-            return reach is not None or name in entity.attributes
-        return reach.anyone or self._target in reach.targets
+        if reach is None:
+            # Only relations and permissions have a reach. An attribute can allow any subject.
+            return name in entity.attributes
+        return not self._leave_out or reach.anyone or self._target in reach.targets
 
 
 def _gate_of(
@@ -171,8 +172,9 @@ def _gate_of(
     # dropped.
     if decisive == DENIED and None in operands:
         return NEVER
-    kept, kept_out = ([operand for operand in side if operand is not None] for side in (operands, excluded))
-    return GatePlan(decisive, tuple(kept), tuple(kept_out))
+    kept = tuple(operand for operand in operands if operand is not None)
+    kept_excluded = tuple(operand for operand in excluded if operand is not None)
+    return GatePlan(decisive, kept, kept_excluded)
 
 
 class _Need(NamedTuple):

@@ -100,8 +100,10 @@ def unlink_unions(unions: Mapping[tuple[str, str], Union]) -> None:
     stack = list(unions.values())
     while stack:
         union = stack.pop()
-        if hasattr(union, "conditions"):
-            stack += [one for each in union.conditions if isinstance(each, Intersection) for one, _ in each.operands]
+        if hasattr(union, "conditions"):  # not unlinked yet
+            for condition in union.conditions:
+                if isinstance(condition, Intersection):
+                    stack += [operand for operand, _ in condition.operands]
             del union.hops, union.conditions
 
 

@@ -114,7 +114,8 @@ class CheckRun:
         Args:
             max_steps: The most steps to take. The default fits into one turn of the event loop.
         """
-        self._search_some(max_steps or STEPS_PER_TURN, max_steps or STEPS_PER_TURN)
+        steps = max_steps or STEPS_PER_TURN
+        self._search_some(steps, steps)
         return None if None in self._results else cast("Sequence[Decision]", self._results)
 
     async def finish(self) -> Sequence[Decision | AuthzError]:

@@ -106,17 +106,17 @@ class Pruner:
         Raises what the reader raises.
         """
         unions = self._plan.unions_for(subject)
-        wide = {}
-        for kind, width in Counter(place[::2] for place in places).items():
-            if width <= MAX_NARROW_WIDTH or kind not in unions:
+        wide: dict[tuple[str, str], Ancestors] = {}
+        for predicate, width in Counter((kind, name) for kind, _, name in places).items():
+            if width <= MAX_NARROW_WIDTH or predicate not in unions:
                 continue
-            if one := self.ancestors(subject, unions[kind], width):
-                wide[kind] = one
+            if ancestors := self.ancestors(subject, unions[predicate], width):
+                wide[predicate] = ancestors
         await self.read_pending()
         # Only a complete search may prune: an incomplete one can lack the entity that allows the subject.
-        found = {kind: one.found[unions[kind]] for kind, one in wide.items() if one.is_complete}
+        found = {predicate: one.found[unions[predicate]] for predicate, one in wide.items() if one.is_complete}
         denied = [(kind, name) in found and f"{kind}:{one}" not in found[kind, name] for kind, one, name in places]
-        return denied, [key for kind in found for key in wide[kind].dependencies]
+        return denied, [key for predicate in found for key in wide[predicate].dependencies]
 
     async def read_pending(self) -> None:
         """Continue the pending searches, a level at a time, until each is complete or reaches its limit.
@@ -203,5 +203,9 @@ def _listings(lookups: Sequence[tuple[Edge, EntityKey]]) -> Sequence[tuple[Union
     """Return the listings for some lookups: one per lookup if they are few, else one per edge."""
     groups: dict[tuple[Edge, EntityKey], list[str]] = {}
     for edge, key in lookups:
-        groups.setdefault((edge, key if len(lookups) <= _MAX_SINGLE_LOOKUPS else ""), []).append(key.partition(":")[2])
-    return [(one, EntitiesHolding(one.entity_type, *parse_slot(slot), ids)) for ((one, slot), _), ids in groups.items()]
+        group_key = key if len(lookups) <= _MAX_SINGLE_LOOKUPS else ""
+        groups.setdefault((edge, group_key), []).append(key.partition(":")[2])
+    return [
+        (predicate, EntitiesHolding(predicate.entity_type, *parse_slot(slot), subject_ids))
+        for ((predicate, slot), _), subject_ids in groups.items()
+    ]

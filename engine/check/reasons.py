@@ -106,9 +106,9 @@ class _NodeFacts:
             case GatePlan():
                 # An allowed exclusion is reason enough. Otherwise look for one further down, in the denied operands.
                 against = (self._allowed(one) for one in operand.excluded)
-                return next(filter(None, against), None) or _joined(
-                    filter(None, (self._denied(one) for one in operand.operands))
-                )
+                if exclusion := next(filter(None, against), None):
+                    return exclusion
+                return _joined(filter(None, (self._denied(one) for one in operand.operands)))
             case PermissionLeaf() | SubjectLeaf():
                 return self._predicate(operand, DENIED)
             case ArrowLeaf(relation, name):

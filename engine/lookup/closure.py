@@ -128,10 +128,10 @@ class Closure:
         """Add ids to one set, and return the new ones."""
         known = self._found[predicate]
         kind, name = predicate
-        allowed = self._scope.get(kind)
-        if allowed is not None:
-            candidates.sure &= allowed
-            candidates.unsure &= allowed
+        in_scope = self._scope.get(kind)
+        if in_scope is not None:
+            candidates.sure &= in_scope
+            candidates.unsure &= in_scope
         # In a plain union, the sources alone decide. For an intersection, exclusion or rule they only give candidates,
         # which are checked once.
         if is_plain(self._definitions[predicate]):

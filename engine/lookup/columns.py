@@ -121,10 +121,10 @@ class ColumnTracker:
     def record(self, changes: Versions, *, since: Snapshot) -> None:
         """Note the entities that have gained a subject since a snapshot."""
         for relation, several in [*self.several.items()]:
-            for row in changes.tuples:
+            for entity_type, entity_id, name, subject_type, _, subject_relation, created_by, _ in changes.tuples:
                 # A new row counts even if it has expired: a snapshot between the two heads may see it.
-                if (row[0], row[2], row[3], row[5]) == relation and not since.sees(row[6]):
-                    several.changed[row[1]] = self.head
+                if (entity_type, name, subject_type, subject_relation) == relation and not since.sees(created_by):
+                    several.changed[entity_id] = self.head
             if len(several.changed) > _MAX_CHANGED:
                 del self.several[relation]
 

@@ -233,9 +233,12 @@ class _FilterTranslation:
         overlay = self._search.overlay
         replaced = self._sources.with_contextual(self._type, (name,))
         given = {each for each in replaced if overlay.is_true(EntityAttribute(self._type, each, name), _NO_FACTS)}
+        # Contextual values override stored ones: ``replaced`` has all entities with one, and ``given`` the true ones.
         if name in self._columns.attributes:
-            return any_of([all_of([is_true(name), negated(one_of(ID, replaced - given))]), one_of(ID, given)])
-        return one_of(ID, await self._listed([WithAttribute(self._type, name, is_true=True)]) - replaced | given)
+            by_column = all_of([is_true(name), negated(one_of(ID, replaced - given))])
+            return any_of([by_column, one_of(ID, given)])
+        stored = await self._listed([WithAttribute(self._type, name, is_true=True)])
+        return one_of(ID, (stored - replaced) | given)
 
     async def _rule(self, call: RuleCall) -> Condition:
         """Return the condition for a rule call.

@@ -114,7 +114,8 @@ class _EquationEvaluation(Generic[S]):
         equation = self._equations[place]
         self._has_met_undecided = False
         certain = self._side(equation, _CERTAIN, {}, {})
-        self._found[place] = certain, self._side(equation, _POSSIBLE, {}, {}) if self._has_met_undecided else certain
+        possible = self._side(equation, _POSSIBLE, {}, {}) if self._has_met_undecided else certain
+        self._found[place] = certain, possible
 
     async def solve_cycle(self, component: Sequence[Place]) -> None:
         """Solve the places of one strongly connected component, by the alternating fixpoint."""

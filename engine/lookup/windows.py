@@ -86,8 +86,9 @@ class Windows:
         Every window looks into every list, so it should have some candidates for each. It may also be as large as the
         intermediate sets, which a page has to find again for a new window.
         """
-        worth = min(_CANDIDATES_PER_LIST * self._together.lists, _MANY_CANDIDATES)
-        about = min(max(about, _MIN_WINDOW), max(self._together.lists, worth, self._traversed, _MAX_WINDOW))
+        for_all_lists = min(_CANDIDATES_PER_LIST * self._together.lists, _MANY_CANDIDATES)
+        max_size = max(self._together.lists, for_all_lists, self._traversed, _MAX_WINDOW)
+        about = min(max(about, _MIN_WINDOW), max_size)
         listed = await self._listed(self._together, beyond, about)
         start = bisect_right(self._given, beyond)
         given = self._given[start : start + about]
