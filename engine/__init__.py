@@ -1,10 +1,11 @@
 """Evaluates permissions: checks, lookups, list filters and expansions.
 
 The engine is independent of peers, sockets and storage formats. It reads at one snapshot through ``GraphReader``, and
-uses
-caches through ``CheckMemory``. A *predicate* is a relation, permission or attribute of an entity type, and a *place* is
-a
-predicate at one entity.
+uses caches through ``CheckMemory``.
+
+A *predicate* is a relation, permission or attribute of an entity type, such as ``doc#view``. A *place* is a predicate
+at one entity, such as ``doc:1#view``. Each step from a place to one that it refers to takes a *level*, and the *depth*
+of a request limits the levels.
 
     check/, lookup/, expand.py             answer requests
     plan.py, planner.py, rewrites.py       prepare a schema version for each type of subject

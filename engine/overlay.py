@@ -32,8 +32,8 @@ class Overlay:
     Attributes:
         subjects: Contextual subjects by entity relation, in the order given, without duplicates.
         attributes: Contextual values. The last one given for a key wins.
-        fits_schema: Whether the schema would admit every contextual tuple. If not, the reach of its permissions does
-            not hold for this request.
+        fits_schema: Whether the schema would admit every contextual tuple. If not, a permission may allow types of
+            subject that ``CompiledSchema.reach`` rules out, so plans must not leave out any operand.
     """
 
     __slots__ = ("attributes", "fits_schema", "rules", "subjects")

@@ -68,6 +68,7 @@ class Plan:
         self._derived: dict[Hashable, Any] = {}
         self._unions: dict[tuple[str, str], Mapping[tuple[str, str], Union]] = {}
         self._context_keys: dict[tuple[str, str], frozenset[str] | None] = {}
+        # The types of subject that the schema names. All other types share one plan, that of _UNDECLARED.
         self._declared = frozenset(
             target
             for entity in schema.entities.values()
@@ -212,6 +213,7 @@ class Plan:
                 continue
             seen.add(predicate)
             entity = self.schema.entities[kind]
+            # A target such as group#member is a predicate too. A plain type such as user is skipped above.
             stack += entity.relations.get(name, ())
             for leaf in leaves_of(entity.permissions[name]) if name in entity.permissions else ():
                 if isinstance(leaf, RuleCall):

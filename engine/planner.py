@@ -54,13 +54,14 @@ def plan_predicates(
     Predicates that can never allow the subject have no plan.
 
     Args:
-        leave_out: False to keep every operand, for contextual tuples that go beyond the schema.
+        fits_schema: False to keep every operand, for contextual tuples that go beyond the schema.
     """
     return _Planner(schema, target, leave_out).predicates()
 
 
 def joined_wanted(plans: Iterable[PredicatePlan]) -> Wanted:
     """Return one selection with all that several predicates of an entity need to read."""
+    # Many plans may share one selection (see ``_Needs``), so join each only once.
     parts = list({id(plan.wanted): plan.wanted for plan in plans}.values())
     wanted = Wanted(
         memberships=_sorted(part.memberships for part in parts),

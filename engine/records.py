@@ -28,14 +28,17 @@ Peek = Callable[[EntityKey], Record | None]
 """Returns the record of an entity at one snapshot; None if it is not in memory. Valid until the next await."""
 
 PeekHolders = Callable[[str, str, EntityKey, int], Sequence[EntityKey] | None]
-"""Takes an entity type, a slot, a subject and a limit. Returns at least the entities that hold the subject there at one
-snapshot, but may stop at the limit; None if they are not in memory. Valid until the next await."""
+"""Lists the entities of a type that hold a subject in a slot, at one snapshot; None if they are not in memory.
+
+The arguments are the entity type, the slot, the subject and a limit. The result may have further entities, and may stop
+at the limit. Valid until the next await.
+"""
 
 EMPTY_RECORD: Record = {}
 
 _CACHED_SLOTS = 10_000  # up to 600 bytes each; contextual tuples can name any slot
 _MAX_PARTIAL = 500  # subjects of a slot in a partial read; listing a million would block the event loop
-_STORED_ORDER = itemgetter(2, 0, 1)
+_STORED_ORDER = itemgetter(2, 0, 1)  # of a SubjectRef: relation, type, id
 
 
 @lru_cache(_CACHED_SLOTS)

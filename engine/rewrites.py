@@ -65,6 +65,8 @@ class SubjectLeaf:
 class RuleLeaf:
     """A rule call.
 
+    A call gets a node of its own in a walk, so it also has the fields of a plan; see ``PermissionPlan``.
+
     Attributes:
         name: The text of the call, which cannot be the name of a predicate.
     """

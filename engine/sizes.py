@@ -16,7 +16,7 @@ _RULE_BYTES_PER_BYTE = 18  # of its checked expression
 _TEXT_BYTES_PER_BYTE = 3  # the text, its lines and its names
 _OBJECT_BYTES = 16  # the allocator's alignment and partly filled pools
 
-_SHARED = (str, int, type, FunctionType, Enum, Rule, CompiledSchema)
+_SHARED = (str, int, type, FunctionType, Enum, Rule, CompiledSchema)  # derived_bytes neither counts nor follows these
 
 
 def schema_bytes(schema: CompiledSchema) -> int:

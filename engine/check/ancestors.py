@@ -25,7 +25,7 @@ class ReverseGraph(NamedTuple):
 
     Attributes:
         starts: The edges that may hold the subject. An edge that is paired with a wildcard may hold that instead.
-        own: The predicates that a userset subject holds at its own entity.
+        own: The predicates that the subject holds without a tuple, as ``group:1#member`` holds ``member`` at group:1.
         edges: For each predicate on a path, the edges that hop to it.
         readers: The predicates that read each slot, by entity type and slot.
     """
@@ -142,8 +142,8 @@ def _unbounded(root: Union) -> Set[Union]:
 
     An attribute, a rule or an arrow to the subject can allow such a union by itself.
     """
-    # First collect the users of each union. Each comes with a group of unions that it needs together: the target of
-    # one hop, or the required operands of one intersection.
+    # First map each union to those that use it. Each user comes with the group of unions that must all hold for that
+    # use: the one target of a hop, or the required operands of an intersection.
     users: dict[Union, list[tuple[Union, Sequence[Union]]]] = {root: []}
     unions = [root]
     for union in unions:

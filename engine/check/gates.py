@@ -32,7 +32,8 @@ class Gate:
         outcome: None until the gate is decided.
         decider: The operand that decided the gate alone, or the gate itself if the facts of its entity did. None if all
             operands together did.
-        needed: How many parents wait for the gate that are undecided and needed themselves.
+        needed: The number of parents that still need this gate: those that are undecided and needed themselves. The
+            walk adds one for a root.
         failed: Whether a settled operand FAILED.
         error: Set only if the failure arose in this gate.
         excluded: The operands that count as their complement.
@@ -63,7 +64,7 @@ class Gate:
         self.error: AuthzError | None = None
         self.children: list[Gate] = []
         self.parents: list[Gate] = []
-        self.excluded: tuple[Gate, ...] = ()  # rare, so tuples: most gates never make one
+        self.excluded: tuple[Gate, ...] = ()  # exclusions are rare, and an empty tuple needs no allocation
         self.complement_parents: tuple[Gate, ...] = ()
 
     def operands(self) -> Iterator[Gate]:
@@ -122,7 +123,7 @@ class Gate:
         decided = [self]
         while decided:
             gate = decided.pop()
-            # Otherwise no operand is open, or the gate does not count as a needed parent of any.
+            # Only a gate that was decided early has open operands, and only a needed gate was counted by them.
             if gate.pending and gate.needed:
                 _release_operands(gate)
             settled = gate.outcome

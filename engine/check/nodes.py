@@ -121,6 +121,8 @@ class RelationSubCheck(SubCheck):
         assert isinstance(plan, RelationPlan)
         stored = facts.usersets.get(self.name, ())
         subjects = self.subjects_of(self.name, stored, plan.targets)
+        # A stored wildcard is read among the usersets, but ``subjects`` may lack it, since wildcards are not among the
+        # targets. A contextual one is only in ``subjects``.
         has_wildcard = plan.wildcard is not None and (plan.wildcard in stored or plan.wildcard in subjects)
         if self.name in facts.memberships or has_wildcard or self.walk.subject in subjects:
             self.settle(ALLOWED, self)

@@ -1,11 +1,13 @@
-"""Finds the ancestors with which wide checks are pruned, if that costs less than the entities it saves.
+"""Decides when to prune a wide check, and runs the lookups that find the subject's ancestors.
 
-The *width* of a predicate is the number of entities at which a check has asked for it so far. The search for ancestors
-gets steps in proportion to that, so both sides grow in turn and the smaller one ends first. A document of one team
-never looks at the 5 000 groups of its reader. See docs/adr/0027-wide-checks-are-pruned.md.
+A check searches *down* from the entity, and ancestors are found by searching *up* from the subject. Either can be the
+large one. The *width* of a predicate is the number of entities at which the search down has asked for it so far. The
+search up gets steps in proportion to that, so the two grow in turn and the smaller one ends first. A check of one
+team's document never lists the 5 000 groups of its reader. See docs/adr/0027-wide-checks-are-pruned.md.
 
-A lookup that reads the store is cached like a sub-check, with the holders as its reason. So the people of one team read
-only their own memberships. Only new tuples invalidate it, since a superset is enough.
+A *lookup* asks for the *holders* of a subject: the entities that have it in a slot. One that reads the store is cached
+with the sub-checks. So the members of one team share the lookups above the team, and read only their own memberships.
+Only new tuples invalidate such an entry, since a superset is enough.
 """
 
 from __future__ import annotations
@@ -29,9 +31,9 @@ MAX_NARROW_WIDTH = 8
 STEPS_PER_ENTITY = 2
 """How many steps of the search up take as long as one step of the search down."""
 
-_MIN_STEPS = 16
+_MIN_STEPS = 16  # a search up gets these in addition to its steps for the width
 _MIN_STEPS_IN_STORE = 256  # higher than in memory, since rows cost little compared with the round trips
-_STEPS_PER_READ = 16
+_STEPS_PER_READ = 16  # charged to a search for each read of the store, so that a long chain reaches the limit too
 _STEPS_PER_TURN = 2_000
 _MAX_STEPS = 50_000  # per search, at about 100 bytes each
 _MAX_TOTAL_STEPS = 500_000  # per request
@@ -196,6 +198,7 @@ class Pruner:
         if self._memory is not None and len(listing.subject_ids) == 1 and len(entities) <= _MAX_SHORT_LIST:
             slot = slot_of(listing.relation, listing.subject_type, listing.subject_relation)
             key = holders_key(listing.entity_type, slot, f"{listing.subject_type}:{listing.subject_ids[0]}")
+            # The cache stores only decisions, so the holders go into the field for the reason.
             self._memory.keep(_ANY_SUBJECT, key, "", Decision(ALLOWED if entities else DENIED, 0, (key,), 0, entities))
 
 

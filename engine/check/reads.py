@@ -23,7 +23,7 @@ Place = tuple[str, str, str]
 
 NO_FACTS = Facts(frozenset(), {}, {}, {})
 
-_PARTIAL_WIDTH = 200  # the size that is assumed for a slot that was read in part
+_PARTIAL_WIDTH = 200  # the length that a partly read slot reports, so that the search treats it as wide
 
 
 @dataclass(slots=True)
@@ -31,6 +31,7 @@ class Tally:
     """The cost of one evaluation so far.
 
     Attributes:
+        rounds: The number of rounds of searches and of walks.
         reads: The number of batches.
         entities_read: The number of entity reads in those batches.
     """
@@ -200,6 +201,7 @@ class FactBatcher:
         """
         self.tally.reads += 1
         self.tally.entities_read += self.pending
+        # Replace each selection by its partial form, except for the entities that must be read in full.
         reads = [
             EntityRead(*read[:3], self.plan.derived(_partial, read.wanted)) if in_part and not known.is_whole else read
             for (known, _), read in self._pending.items()
@@ -225,6 +227,7 @@ class FactBatcher:
 
     def _want_whole(self, known: KnownFacts) -> None:
         known.is_being_read = known.is_whole = True
+        # No rule call is named like "#0", so these keys replace no other pending read of the entity.
         self._pending.update({(known, f"#{number}"): read for number, read in enumerate(known.partial_reads)})
 
 

@@ -1,8 +1,8 @@
 """Extracts from a finished walk the stored facts that decided a check.
 
-A reason lists only facts that the answer depends on, so it stays true for as long as the answer is cached. The reason
-of
-a denial is what matched behind a ``not``; it is empty if nothing was found.
+A reason lists only facts that the answer depends on, so it stays true for as long as the answer is cached.
+The reason of a denial is what matched behind a ``not``, such as the tuple that bans the subject. It is empty if the
+subject merely has no grant.
 """
 
 from __future__ import annotations
@@ -128,6 +128,7 @@ class _NodeFacts:
     def _relation(self, name: str) -> _Proof | None:
         node = self._node
         subject = node.walk.subject
+        # Given no stored subjects, ``_ends`` returns only the contextual ones.
         if name in self._facts.memberships or subject in self._ends(name, {}):
             return [str(RelationTuple(node.entity_type, node.entity_id, name, *subject))], []
         plan = node.walk.predicates[node.entity_type, name]

@@ -5,7 +5,8 @@ Each operand of an intersection is a nested search. A branch is UNDECIDED if it 
 cycle through an intersection, a failing rule, the depth limit or the step limit. UNDECIDED combines as the unknown of
 Kleene's logic. So a verdict found here is the verdict of the walk, which decides the rest.
 
-Once a predicate is asked for at many entities, the search visits only the subject's ancestors (``pruning.py``).
+A *hop* follows a slot to other entities, its *ends*: ``parent.view`` hops to each parent. Once a predicate is asked for
+at many ends, the search visits only those that are ancestors of the subject (``pruning.py``).
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _KEYS_PER_STEP = 16  # this many membership tests take as long as one step
 _BOOLEAN = AttributeKind.BOOLEAN
 
 _Step = tuple[Union, EntityKey, int, str, "_Step | None"]
-"""A union of an entity, its level, and the slot and step that led to it."""
+"""A queued visit: the union, the entity, the level, the slot that led here, and the previous step, if any."""
 
 
 class SearchScope(Protocol):
@@ -253,6 +254,8 @@ class UnionSearch:
         """
         if self._scope.wants_reasons:
             path = []
+            # Go back along the steps. Each makes one tuple: the previous step's entity, this step's slot and its
+            # entity.
             while (previous := step[4]) is not None:
                 path.append(tuple_text(previous[1], step[3], step[1]))
                 step = previous
@@ -305,6 +308,7 @@ class UnionSearch:
         return result
 
     def _at_subject(self, intersection: Intersection, level: int) -> Outcome:
+        """Evaluate ``@type.name``, which ``AtSubject`` wraps in an intersection of one operand, at the subject."""
         ((union, _),) = intersection.operands
         record = self._record(union, self._subject_key)
         if record is None:

@@ -42,7 +42,7 @@ ends the walk before much of the rest is read.
 """
 
 NODES_PER_TURN = 100
-"""Nodes evaluated over several rounds before other tasks run; a walk that reads nothing is cancelled there too."""
+"""A walk yields to other tasks after the round that reaches this many nodes, so it can be cancelled without a read."""
 
 MAX_NODES = 250_000
 """Nodes one walk may visit, at about 500 bytes each. Beyond that it fails instead of exhausting the memory."""
@@ -300,6 +300,7 @@ class Walk:
         return True
 
     def _revive(self) -> None:
+        """Move the skipped nodes that have gained a needed parent back into the frontier."""
         self._revives = False
         self._frontier += [node for node in self._abandoned if node.needed]
         self._abandoned = [node for node in self._abandoned if not node.needed]

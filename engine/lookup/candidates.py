@@ -82,6 +82,8 @@ class CandidateSources:
         self._subject = subject
         self._overlay = overlay
         self._named = {EntityRef(subject.type, subject.id), *named}
+        # The contextual tuples, inverted: by entity type, relation, subject type and subject relation, the ids of the
+        # entities that hold each subject id.
         self._contextual: dict[tuple[str, str, str, str], dict[str, set[str]]] = {}
         for (entity_type, entity_id, relation), subjects in overlay.subjects.items():
             for found in subjects:

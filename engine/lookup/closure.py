@@ -59,6 +59,7 @@ class Closure:
         self._max_ids = max_ids
         self._found = {predicate: KnownIds() for predicate in self._definitions}
         self._denied: dict[Predicate, set[str]] = {predicate: set() for predicate in self._definitions}
+        # For each set, the sets that its ids lead to: through an edge, or with None as the same ids.
         self._onward: dict[Predicate, list[tuple[Predicate, TupleEdge | None]]] = {
             predicate: [] for predicate in self._definitions
         }

@@ -1,8 +1,9 @@
 """Tracks the entities for which a column of a list filter may differ from its relation (docs/adr/0023).
 
-A column holds one subject and has no times. So the *candidates* are the entities with several subjects, and those with
-a relationship that has or had times. A filter reads each candidate at its own snapshot: one too many costs a read, and
-one too few is a wrong answer.
+An application's column holds one subject and has no start or end: ``documents.owner_id`` cannot show a second owner, or
+that the first has expired. So the *candidates* are the entities with several subjects, and those with a relationship
+that has or had times. A filter reads each candidate at its own snapshot. A needless candidate only costs a read, while
+a missing one gives a wrong answer.
 
 Filters run concurrently at different snapshots, in any order. Each set of candidates therefore knows the snapshots
 for which it is complete, and is not used for others.

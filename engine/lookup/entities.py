@@ -77,8 +77,9 @@ async def lookup_entities(
                     if found != hidden:
                         yield found
                 elif isinstance(answers[found].outcome, AuthzError) and await search.list_all_leaves():
-                    # Which ids need a check depends on the size of the window, and whether the list fails must not.
-                    # So go on from the last id with all leaves listed, which may decide this one without a check.
+                    # A small window checks ids that a larger one decides by listing, and the size must not decide
+                    # whether the list fails. So resume with all leaves listed, which may decide this id without a
+                    # check.
                     await parts.aclose()
                     parts = candidate_parts(search.window, beyond=beyond, about=about)
                     break

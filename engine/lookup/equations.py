@@ -1,7 +1,8 @@
 """Turns the rewrites of one entity into equations over sets of subjects: a check for all subjects at once.
 
-Every predicate of every entity that the permission leads to is a *place* with one equation. The subjects that relations
-hold directly are the unknowns, listed later and window by window. Built in rounds of batched reads, as in a check.
+Each place that the permission leads to, such as ``folder:2#view``, gets one equation for its set of subjects. The
+subjects that relations hold directly are left open, and are listed later, window by window. The equations are built in
+rounds of batched reads, as in a check.
 """
 
 from __future__ import annotations

@@ -63,8 +63,8 @@ MAX_LEVELS = 30  # protobuf reads 100 levels, and JSON has two for each of ours
 
 ADVICE = "name more relations and boolean attributes as columns, or list the entities in pages"
 
-_FEW_RESULTS = 10_000
-_IDS_INSTEAD_OF_SCAN = 50_000  # as UUIDs, half of the largest response
+_FEW_RESULTS = 10_000  # a plain lookup may replace the filter if it has at most this many ids
+_IDS_INSTEAD_OF_SCAN = 50_000  # the most holders that are listed to save a scan; as UUIDs, half of the largest response
 _READS_AT_ONCE = 500
 _PAIRS_PER_TURN = 5_000
 _UNKNOWN = ""  # the id of an entity that occurs in no tuple or attribute
@@ -94,8 +94,7 @@ async def filter_of(
     """Return a condition that holds for a row exactly if a check of it allows.
 
     This assumes that the row's columns match the stored data. A column may also hold a subject whose relationship has
-    not
-    started or has ended.
+    not started or has ended.
 
     Raises NotFound and InvalidRequest for an unknown predicate or column, LimitExceeded for a condition that is too
     large, and the error of a check that fails for some row.

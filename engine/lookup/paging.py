@@ -70,6 +70,7 @@ async def candidate_parts(
         about: About how many ids the caller will take.
     """
     is_further = bool(beyond)
+    # A page after the first checks its candidates in parts of about its own size, but reads ahead for later pages.
     part_size = min(max(about, _MIN_IDS_PER_PART), IDS_PER_PART) if is_further else IDS_PER_PART
     window_size = max(about, cache.read_ahead) if cache and is_further else about
     seen = 0

@@ -1,10 +1,12 @@
 """Solves equations over sets of subjects: the least solution, and the well-founded one where there are exclusions.
 
-Places on common cycles are solved together, after all places they lead to. Their sets grow from nobody until nothing
-changes. With an exclusion on the cycle, both ends of every extent are approached in turns: the possible subjects grow
-while the excluded ones count as the certain ones only, then the certain subjects while the excluded ones count as all
-possible ones. Subjects that remain between the two have no answer. ``settle_cycles`` in ``engine/check/gates.py`` does
-the same for one subject. Source: Van Gelder, The Alternating Fixpoint of Logic Programs with Negation, 1993.
+Each set has two *sides*: the subjects that are certainly in it, and those that possibly are. Places on common cycles
+are solved together, after all places they lead to. Their sets start empty and grow until nothing changes.
+
+With an exclusion on the cycle, two passes alternate. The first grows the possible side, excluding only the certain
+subjects. The second grows the certain side, excluding all possible subjects. Subjects that end up possible but not
+certain have no answer. ``settle_cycles`` in ``engine/check/gates.py`` does the same for one subject.
+Source: Van Gelder, The Alternating Fixpoint of Logic Programs with Negation, 1993.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ from ringward.schema.components import components
 
 S = TypeVar("S")
 
-_CERTAIN, _POSSIBLE = range(2)  # the ends of an Extent
+_CERTAIN, _POSSIBLE = range(2)  # the indexes of the two sides in an Extent
 _EQUATIONS_PER_TURN = 25
 
 
@@ -107,7 +109,7 @@ class _EquationEvaluation(Generic[S]):
     _found: dict[Place, tuple[S, S]]
     _holding: Callable[[DirectSubjects], S]
     _algebra: SetAlgebra[S]
-    _has_met_undecided: bool = False  # while False, both ends of the extent are equal, so one evaluation is enough
+    _has_met_undecided: bool = False  # while False, both sides are equal, so one evaluation is enough
 
     def solve(self, place: Place) -> None:
         """Solve a place that is on no cycle."""

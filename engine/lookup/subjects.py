@@ -28,9 +28,8 @@ from ringward.storage.reads import GraphReader, IdRange, KnownEntities, KnownSub
 
 _MIN_WINDOW = 64
 _MAX_WINDOW = 1000
-_UNLIMITED_DEPTH = (
-    100_000  # the contract does not limit the depth of this lookup; engine/check/walk.py limits the nodes
-)
+# The contract does not limit the depth of this lookup; engine/check/walk.py limits the nodes.
+_UNLIMITED_DEPTH = 100_000
 
 
 def lookup_subjects(
@@ -87,8 +86,7 @@ async def lookup_subject_list(
     """Return exactly the allowed subjects, whether tuples name them or not.
 
     Order and errors are as in ``lookup_subjects``. The ids never include ``*`` if the schema declares a wildcard for
-    the
-    type. Also raises the error of a check that fails for subjects that no tuple names.
+    the type. Also raises the error of a check that fails for subjects that no tuple names.
     """
     lookup = _SubjectSearch(reader, plan, snapshot, request, memory)
     # On a further page, a cached window shows which kind of list this is, without building the equations.

@@ -1,9 +1,12 @@
 """Evaluates the expression of a lookup over windows of ids: which are allowed for certain, and which need a check.
 
-The driving leaves are listed from where the last window ended. What they yield are the candidates, as the whole set
-lies among them. The other leaves are listed over the same window: together with the driving ones where they have few
-lists, else once the number of candidates is known. Leaves whose lists are too long or too many for the candidates stay
-open, as does every rule; set algebra shows whether that matters.
+The *driving* leaves together contain the whole set: in ``viewer not banned``, that is ``viewer``. They are listed from
+where the last window ended, and their ids are the candidates. The other leaves only test these candidates.
+
+The cost of a leaf is its number of *lists*. A listing for 50 groups looks into 50 lists in the store, one per group.
+A testing leaf with few lists is read together with the driving ones, and the rest once the number of candidates is
+known. A leaf whose lists are too long or too many for the candidates stays unknown, as does every rule. Set algebra
+then shows which candidates depend on it and need a check.
 """
 
 from __future__ import annotations
@@ -28,12 +31,15 @@ from ringward.engine.lookup.reverse_expand import (
 from ringward.model.turns import give_way
 from ringward.storage.reads import EntitiesHolding, IdRange, Listing
 
+# The size of a window, in candidates; see Windows.following.
 _MIN_WINDOW = 64
 _MAX_WINDOW = 1000  # for few lists
 _CANDIDATES_PER_LIST = 4  # for many lists, up to _MANY_CANDIDATES
 _MANY_CANDIDATES = 8000
+# A testing leaf is read only if it has at most this many lists per candidate, plus _FEW_LISTS.
 _LISTS_PER_CANDIDATE = 8
 _FEW_LISTS = 64
+# Each of its listings is read up to about this many ids per candidate, plus _FEW_IDS.
 _IDS_PER_CANDIDATE = 4
 _FEW_IDS = 64
 
@@ -67,6 +73,7 @@ class Windows:
         self._driving = tuple(driving_leaves(goal))
         self._bounding = self._driving  # a window ends where the first of their lists ends
         self._testing = tuple(leaf for leaf in all_leaves(goal) if leaf not in self._driving and not is_restricted)
+        # These testing leaves are cheap enough to be read with the driving ones, before there are any candidates.
         self._along = self._affordable(self._testing, candidates=0)
         self._together = _Lists(sources, (*self._driving, *self._along))
         driving = [sources[leaf] for leaf in self._driving]
