@@ -58,7 +58,11 @@ def negated(condition: Condition) -> Condition:
     """Return the negation of a condition."""
     if condition.operator is Operator.NOT:
         return condition.operands[0]
-    return {TRUE: FALSE, FALSE: TRUE}.get(condition) or _combine(Operator.NOT, [condition])
+    if condition is TRUE:
+        return FALSE
+    if condition is FALSE:
+        return TRUE
+    return _combine(Operator.NOT, [condition])
 
 
 def any_of(conditions: Iterable[Condition]) -> Condition:

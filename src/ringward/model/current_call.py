@@ -224,7 +224,7 @@ class StalenessBound(NamedTuple):
 
     def limit_s(self, is_writer_lost: bool) -> float:
         """Return the greatest age that is accepted now."""
-        return max(self) if is_writer_lost else self.usual_s
+        return max(self.usual_s, self.outage_s) if is_writer_lost else self.usual_s
 
 
 EXACT = StalenessBound()

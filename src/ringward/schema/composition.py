@@ -218,7 +218,8 @@ def _pieces(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str], exten
     for number, file in enumerate(files):
         text = file.source.text
         done = 0
-        yield _Piece("\n" * bool(number) + f"// --- {labels[file]} ---\n", file, 0)
+        blank_line = "\n" if number else ""
+        yield _Piece(f"{blank_line}// --- {labels[file]} ---\n", file, 0)
         for entity in file.tree.entities:
             closing = entity.span.end - 1
             if entity.is_extension:

@@ -112,7 +112,8 @@ async def _run(request: pb.PlaygroundRequest) -> pb.PlaygroundResponse:
     if 0 < request.explain <= len(results):
         assertion = assertions[request.explain - 1]
         ids = response.assertions[request.explain - 1].ids
-        if case := _as_check(assertion, request.explain_id or next(iter(ids), "")):
+        chosen_id = request.explain_id or next(iter(ids), "")
+        if case := _as_check(assertion, chosen_id):
             changes = _applied_changes(results, assertion.tenant)
             response.explained.CopyFrom(
                 await _explain(file, case, permission=assertion.permission, at=times[assertion.tenant], changes=changes)
@@ -132,6 +133,9 @@ def _result_to_proto(outcome: AssertionResult) -> pb.CheckedAssertion:
     assertion = outcome.assertion
     expected = _ids_in(assertion.expected)
     actual = _ids_in(outcome.actual)
+    actual_text = outcome.error
+    if not actual_text and outcome.actual is not None:
+        actual_text = answer_text(outcome.actual)
     return pb.CheckedAssertion(
         scenario=_shortened(assertion.scenario),
         kind=assertion.kind,
@@ -139,7 +143,7 @@ def _result_to_proto(outcome: AssertionResult) -> pb.CheckedAssertion:
         line=assertion.line,
         passed=outcome.result is Result.PASSED,
         expected=_shortened(answer_text(assertion.expected)),
-        actual=_shortened(outcome.error if outcome.actual is None else outcome.error or answer_text(outcome.actual)),
+        actual=_shortened(actual_text),
         ids=[*sorted(expected ^ actual), *sorted(expected & actual)][:_MAX_LISTED],
         context="" if isinstance(assertion.case, ChangeCase) else _shortened(_context_text(assertion.case.context)),
     )

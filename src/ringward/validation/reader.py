@@ -127,7 +127,9 @@ def _resolve_schema(document: SourceDocument, fields: FieldReader, field: Field)
     else:
         text = fields.text(field)
         names = [text.strip()]
-        if not is_web_address(names[0]) and (not names[0] or "\n" in names[0] or "{" in text):
+        # A path is one line without braces. Any other text is the schema itself.
+        is_inline = not names[0] or "\n" in names[0] or "{" in text
+        if not is_web_address(names[0]) and is_inline:
             # Only a literal block keeps the lines of the file; other YAML styles may fold them.
             is_block = _BLOCK.search(document.text)
             return [SchemaFile(document.place, text, field.node.line + 1 if is_block else None)]

@@ -199,7 +199,7 @@ def _wildcard(name: str) -> Iterator[str]:
 
 
 def _function(receiver: str, signature: str, result: str, *, doc: str = "") -> str:
-    comment = doc and f"// {signature.partition('(')[0]} {doc}.\n"
+    comment = f"// {signature.partition('(')[0]} {doc}.\n" if doc else ""
     head = f"({receiver}) {signature}" if receiver else signature
     return f"{comment}func {head} {_block(['return ' + result])}"
 

@@ -238,7 +238,9 @@ def _regex_work(text: CostEstimate, pattern: CostEstimate) -> int:
         states = states_of(pattern.text)
     else:
         states = pattern.size * CHARACTERS_PER_UNIT * STATES_PER_CHARACTER
-    return states * states // 10 + 2 * states * text.size * CHARACTERS_PER_UNIT
+    compiling = states * states // 10
+    matching = 2 * states * text.size * CHARACTERS_PER_UNIT
+    return compiling + matching
 
 
 def _estimate_fold(node: Comprehension, scope: Mapping[str, CostEstimate]) -> CostEstimate:

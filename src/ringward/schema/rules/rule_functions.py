@@ -22,7 +22,11 @@ MAX_VALUE_DEPTH = 64
 
 _INT64 = range(-(2**63), 2**63)
 _RANGE = re.compile(r"[0-9a-fA-F:.]{2,45}/(0|[1-9][0-9]{0,2})")
-_PARAMETER = re.compile(r"\s*([A-Za-z_]\w*)(\??):\s*(((?:(?:list|map)<){0,8})(\w+)(>*))\s*", re.ASCII)
+_PARAMETER = re.compile(
+    r"\s*(?P<name>[A-Za-z_]\w*)(?P<optional>\??):"
+    r"\s*(?P<type>(?P<opening>(?:(?:list|map)<){0,8})(?P<element>\w+)(?P<closing>>*))\s*",
+    re.ASCII,
+)
 _UNSAFE_CHARACTER = re.compile(r"[\0\ud800-\udfff]")  # the library would cut the string off, or fail
 _NUMBER = re.compile(r"[+-]?\d{1,30}(\.\d{1,30})?([eE][+-]?\d\d?)?", re.ASCII)
 _TIMESTAMP = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:(\.\d{1,9}+)\d*)?(Z|[+-]\d\d:[0-5]\d)", re.ASCII)
@@ -68,11 +72,13 @@ def parse_parameters(declaration: str) -> Mapping[str, Parameter]:
     parameters = {}
     for part in declaration.split(","):
         found = _PARAMETER.fullmatch(part)
-        if not found or found[5] not in (*_SCALARS, "any") or found[4].count("<") != len(found[6]):
+        is_balanced = found is not None and found["opening"].count("<") == len(found["closing"])
+        if not found or not is_balanced or found["element"] not in (*_SCALARS, "any"):
             raise ValueError(f"parameter {part.strip()!r} is not a name with a supported type")
-        if found[1] in parameters:
-            raise ValueError(f"parameter {found[1]!r} is declared twice")
-        parameters[found[1]] = Parameter(found[3], bool(found[2]))
+        name = found["name"]
+        if name in parameters:
+            raise ValueError(f"parameter {name!r} is declared twice")
+        parameters[name] = Parameter(found["type"], bool(found["optional"]))
     return parameters
 
 

@@ -95,7 +95,9 @@ def _edits(source: SchemaText, entity: EntityNode, partial: Partial) -> Iterator
             places.pop(type(old), None)
     closing = entity.span.end - 1
     outer = _indent_before(source, closing)
-    last_place = closing - len(outer or ""), next((indent for _, indent in places.values()), f"{outer or ''}  ")
+    # A kind of member without a place goes before the closing brace, indented like the other members if possible.
+    last_indent = next((indent for _, indent in places.values()), f"{outer or ''}  ")
+    last_place = closing - len(outer or ""), last_indent
     added = [(*places.get(type(new.node), last_place), new.text) for new in (*wanted.values(), *moved)]
     if outer is None and any(offset == closing for offset, _, _ in added):
         # The closing brace shares its line, so start a new one for the added members.
