@@ -55,6 +55,7 @@ class AttributeKind(IntEnum):
     @property
     def is_array(self) -> bool:
         """True for the four list kinds."""
+        # Each list kind has the even number after the kind of its elements.
         return self % 2 == 0
 
     @property
@@ -103,13 +104,13 @@ class AttributeValue(NamedTuple):
         """Return a list of strings as JSON if it looks mistyped, else the empty string.
 
         It looks mistyped if it seems to be ``a, b`` or ``["a","b"]`` split at commas. Of a long list, only the part
-        around the
-        first suspicious item is shown.
+        around the first suspicious item is shown.
         """
         if self.kind is not AttributeKind.STRING_ARRAY or not (isinstance(self.value, tuple) and self.value):
             return ""
         items = list(map(str, self.value))
         first = next((at for at, item in enumerate(items) if _MISTYPED_ITEM.search(item)), None)
+        # Without a suspicious item, the list looks mistyped only if brackets enclose it, as in [a,b].
         if first is None and items[0][0] + items[-1][-1] not in ("[]", "{}", "()"):
             return ""
         start = max(0, (first or 0) + 1 - _MAX_SHOWN)

@@ -210,9 +210,8 @@ def time_left_s() -> float | None:
 class StalenessBound(NamedTuple):
     """The greatest age of a head that a call accepts, in seconds; 0 requires a head read for the call.
 
-    A head is the newest state of a tenant, and its age counts from the start of its read. So an answer of some age
-    shows
-    every write that was acknowledged longer ago than that.
+    A head is the newest state of a tenant, and its age counts from the start of its read. So with a bound of 2 seconds,
+    an answer shows every write that was acknowledged more than 2 seconds ago.
 
     Attributes:
         usual_s: The bound at any time.

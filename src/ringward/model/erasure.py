@@ -103,6 +103,7 @@ class SubjectMentions:
         self._owns_caller = owns_caller
         prefix = f"(?:{type_}:)?" if self._owns_values and is_distinctive(subject.id) else f"{type_}:"
         self._in_prose = _prose_pattern(subject, prefix)
+        # A mention in a text form: at its start, as in user:ann#friend, or as its subject, as in doc:1#viewer@user:ann.
         self._in_reference = re.compile(rf"(^{prefix}|#\w+@{type_}:){id_}(?![^#$\s])")
         self._word = re.compile(
             rf"(?<![^\W_]){id_}(?![^\W_])" if is_searched else rf"(?<![^\s:]){id_}\b", re.IGNORECASE

@@ -100,8 +100,7 @@ class InvalidSchema(InvalidRequest):
     """Schema text that does not parse or compile.
 
     ``str(error)`` is the contract's one-line form ``line:col: message``. ``explain()`` adds the source line, a caret
-    and
-    what would have been accepted there.
+    and what would have been accepted there.
 
     Attributes:
         line: The line of the offending character, from 1.

@@ -97,8 +97,7 @@ def parse_relationship(text: str) -> Relationship:
 def parse_time(text: str) -> datetime:
     """Parse an ISO 8601 time.
 
-    Raises InvalidRequest (VALIDATION) for any other text, and for a time without a zone, which would have to be
-    guessed.
+    Raises InvalidRequest (VALIDATION) for any other text, and for a time without a zone.
     """
     try:
         time = datetime.fromisoformat(text.upper().replace(" UTC", "Z"))

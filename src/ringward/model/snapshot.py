@@ -60,7 +60,8 @@ class Epochs(NamedTuple):
     An epoch is the id of a timeline, below 2**61 (docs/adr/0029).
 
     Attributes:
-        survivors: For each earlier epoch that is not yet collected, a snapshot that sees what is left of it.
+        survivors: For each earlier epoch that is not yet collected, a snapshot that sees the transactions of that epoch
+            that the database still has.
     """
 
     current: int = 0
@@ -98,9 +99,9 @@ def encode_snap_token(snapshot: Snapshot, mark: int | None = None) -> str:
 
     ``xid`` is the newest transaction below xmax, which must have committed, as it has in every snapshot from a store.
 
-    Further values are appended to the ``xip`` list as ids that no transaction has, so that nodes of the first release
-    can
-    read the token too. In order, these are the late ids mirrored at xmax, the epoch, the time and the mark.
+    Further values are appended to the ``xip`` list as ids above xmax, which nodes of the first release ignore. In
+    order, these are the late ids, the epoch, the time and the mark. A late id is mirrored at xmax, so that with xmax
+    100 the id 97 is written as 103. Each of the other values is added to the start of a range of its own.
 
     Args:
         mark: The mark of the store, below 2**62.
@@ -140,6 +141,7 @@ def parse_snap_token(token: str, mark: int) -> tuple[Snapshot, bool]:
 @lru_cache(4_096)
 def _parse_cached(token: str, mark: int) -> tuple[Snapshot, bool]:
     snapshot = decode_snap_token(token)
+    # A token that ends in this store's mark needs none of the further tests of is_of_store.
     last = base64.b64decode(token).rpartition(b":")[2].rpartition(b",")[2]
     return snapshot, last == b"%d" % (_MARKS_FROM + mark) or is_of_store(token, mark)
 

@@ -1,7 +1,8 @@
 """Defines entities, subjects and relation tuples, and their text forms.
 
-Names of types and relations have no separators, and an id may have any but ``#``. So the first ``:`` ends a type, the
-first ``#`` an id, and the first ``@`` behind it a relation: ``user:ann@example.com`` and ``urn:isbn:1`` can be read.
+Names of types and relations contain none of ``:``, ``#`` and ``@``, while an id may contain ``:`` and ``@``. So a type
+ends at the first ``:``, an id at the first ``#``, and a relation at the next ``@``. That makes ``user:ann@example.com``
+and ``urn:isbn:1`` unambiguous.
 
 These are NamedTuples, not dataclasses: they are the keys of every read and of the walk's visited set, and a flat
 relation tuple is, as it stands, the parameter row of the stores' statements.

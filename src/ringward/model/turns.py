@@ -1,11 +1,12 @@
 """Shares the event loop among tenants, and between checks and long work: lookups, exports, large writes, loading.
 
-Work runs in slices, and the tenants that wait for one take turns. A turn of the event loop has one slice of checks, so
-health checks, head reads and writes never wait for more.
+A *turn* is one iteration of the event loop. A *slice* is the time for which work may run before it yields. Tenants that
+wait for a slice are served round robin. A turn has only one slice of checks, so health checks, head reads and writes
+never wait longer than that.
 
-Between two slices of long work the loop turns often enough for a waiting check to get to its next I/O. So a check waits
-for one slice at each I/O, however much long work there is, and long work gets a fifth of the time, however many checks
-there are. Without checks, slices are longer and follow each other directly.
+Between two slices of long work there are enough turns for a waiting check to reach its next I/O. So a check waits for
+one slice at each I/O, however much long work there is. Long work gets a fifth of the time, however many checks there
+are. Without checks, slices are longer and follow each other directly.
 """
 
 from __future__ import annotations
@@ -87,8 +88,7 @@ def give_way_on_thread() -> None:
     """Let the event loop run, from Python code that may be on another thread.
 
     It sleeps only on such a thread, and only while checks arrive. Otherwise the thread would hold the GIL for half of
-    the
-    time in which the event loop needs it.
+    the time in which the event loop needs it.
     """
     if (now_s := perf_counter()) < _thread.ends_at_s:
         return

@@ -16,8 +16,7 @@ def admit_tuple(schema: CompiledSchema, relation_tuple: RelationTuple) -> None:
     """Raise an error unless the schema admits a tuple.
 
     Raises, in this order: NotFound for an undeclared entity type; InvalidRequest for a tuple whose subject is its own
-    entity
-    and relation; NotFound for a name that is not a relation, and for a subject that the relation does not take.
+    entity and relation; NotFound for a name that is not a relation, and for a subject that the relation does not take.
     """
     entity_type, entity_id, relation, subject_type, subject_id, subject_relation = relation_tuple
     definition = _definition(schema, entity_type)

@@ -226,6 +226,7 @@ def _pieces(files: Sequence[SchemaFile], labels: Mapping[SchemaFile, str], exten
                 yield _Piece(text[done : entity.span.start], file, done)
                 comments = map(file.source.at, comments_in(file.source, TextSpan(entity.span.start, entity.body_start)))
                 yield _Piece(" ".join([*comments, f"// extends {entity.name.text}\n"]), file, closing)
+                # Continue after the extension, and after its line end if one follows directly.
                 done = entity.span.end + text.startswith("\n", entity.span.end)
             elif entity.name.text in extensions:
                 yield _Piece(text[done:closing].rstrip() + "\n", file, done)

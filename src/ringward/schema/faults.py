@@ -55,6 +55,7 @@ class Faults:
 def combined(errors: Sequence[InvalidSchema]) -> InvalidSchema:
     """Return the first error, with all of them as its ``faults``, in source order."""
     faults = sorted(errors[:MAX_FAULTS], key=lambda each: (each.file, each.line, each.column))
+    # ``Faults`` keeps one error beyond the limit. That one gives its position to a note that there are more.
     for last in errors[MAX_FAULTS:]:
         message = "too many errors; the others are not shown"
         note = InvalidSchema(

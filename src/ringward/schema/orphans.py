@@ -47,7 +47,7 @@ class DataKind:
     def includes(self, row: RelationTuple | Attribute) -> bool:
         """Return whether a row that the filter found is of this kind.
 
-        Rows that were already orphans before are not.
+        A row that ``before`` does not admit either was an orphan already, and does not count.
         """
         if isinstance(row, Attribute):
             return row.value.kind == self.before.attributes[self.attribute]

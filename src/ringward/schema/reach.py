@@ -36,7 +36,12 @@ _Member = tuple[str, str]
 
 
 class _Sources(NamedTuple):
-    """What one member takes its subjects from: itself and its targets, and other members."""
+    """The sources of one member's subjects.
+
+    Attributes:
+        own: The types of subject that it adds itself, including its own userset.
+        others: The members whose subjects it takes over.
+    """
 
     own: frozenset[RelationTarget]
     others: Sequence[_Member]
@@ -98,6 +103,7 @@ def _closure(sources: Mapping[_Member, _Sources]) -> dict[_Member, frozenset[Rel
     work = 0
     for component in components({member: source.others for member, source in sources.items()}):
         parts = [sources[member].own for member in component]
+        # Successors within this component are not in ``found`` yet, and their own subjects are in ``parts`` already.
         parts += {found[other] for member in component for other in sources[member].others if other in found}
         work += sum(map(len, parts))
         joined = parts[0].union(*parts) if work <= MAX_WORK else everything

@@ -146,8 +146,9 @@ class Resolver:
     def _userset_ends_have(self, relation: Name, name: Name) -> bool:
         """Return whether all types at the ends of a relation's usersets have the name.
 
-        This is how Permify checks an arrow, though it evaluates on the userset's own type; schemas that
-        satisfy either are accepted.
+        With ``relation viewer @group#member`` and ``relation member @user``, the end of ``viewer`` is ``user``. Permify
+        requires the ``x`` of ``viewer.x`` in ``user``, although it evaluates it in ``group``. A schema is accepted if
+        either has it.
         """
         reach = self.reach[self.entity, relation.text]
         ends = {target.type for target in reach if not target.relation}

@@ -42,8 +42,7 @@ class SchemaText:
         """Normalize a text for parsing.
 
         A byte-order mark is removed, and a NUL ends the text, as in Permify. Raises LimitExceeded beyond
-        MAX_SCHEMA_BYTES, and
-        InvalidSchema for text that has no UTF-8 form.
+        MAX_SCHEMA_BYTES, and InvalidSchema for text that has no UTF-8 form.
         """
         require_size(text, MAX_SCHEMA_BYTES)
         text = _normalized(text)

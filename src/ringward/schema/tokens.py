@@ -222,6 +222,8 @@ def _end_of_body(source: SchemaText, start: int) -> int:
 
 
 def _is_terminated(string: re.Match[str]) -> bool:
+    # The groups e1 to e8 of BODY_PIECE capture the closing quote of each form of string. A string that runs to the end
+    # of its line or of the text captures nothing there, or a lone backslash.
     return any(string[f"e{i}"] not in {None, "", "\\"} for i in range(1, 9))
 
 

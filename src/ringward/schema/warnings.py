@@ -128,6 +128,7 @@ def _long_name_warnings(schema: CompiledSchema) -> _Warnings:
                     f"{'#'.join(name[:_MAX_QUOTED] for name in path)}: the name has {len(path[-1])} characters, "
                     f"but requests can use only names of up to {MAX_NAME_LENGTH}; shorten it"
                 )
+                # ``CompiledSchema.lines`` lists a member under its entity, and an entity under the empty type.
                 yield (entity.name if path[1:] else "", path[-1]), text
 
 

@@ -16,9 +16,9 @@ def read_schema_files(sources: Iterable[str]) -> list[SchemaFile]:
 
 
 def schema_paths(sources: Iterable[str]) -> list[str]:
-    """Return the sources, with the ``.perm`` files below each folder in its place, and each file once.
+    """Return the paths of the sources, sorted and each file once; a folder stands for the ``.perm`` files below it.
 
-    Raises as ``files_in``, and for a pipe in a folder.
+    Raises the same errors as ``files_in``, and UnusableFile for a pipe, socket or device in a folder.
     """
     paths = []
     for source in sources:

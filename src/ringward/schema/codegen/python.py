@@ -99,6 +99,7 @@ def _methods(entity: EntityDefinition) -> Iterator[str]:
 
 
 def _declarations(signatures: Sequence[str]) -> Iterator[str]:
+    """Yield the declaration of one method: plain for a single signature, else overloads and their implementation."""
     if len(signatures) < 2:
         yield from (f"def {each}: ..." for each in signatures)
         return

@@ -20,6 +20,7 @@ _OPERATORS = frozenset("!").union(*_PRECEDENCE)
 
 def shorten_chains(body: str) -> str:
     """Return an equivalent expression without long chains, or the body itself if its brackets are unbalanced."""
+    # The variable of the steps must not shadow a name in the body.
     variable = next(name for number in range(len(body) + 1) if (name := f"partial{number}") not in body)
     groups: list[list[str]] = [[]]  # the tokens in each open bracket; a closed bracket is one token
     for token in _tokens(body):

@@ -52,6 +52,7 @@ _CONSTANT_TIME = {
     "_/_",
     "_%_",
 }
+# These compare two values in step, so they end with the shorter one.
 _LOCKSTEP = {"_==_", "_!=_", "_<_", "_<=_", "_>_", "_>=_", "startsWith", "endsWith"}
 
 
@@ -63,7 +64,7 @@ class CostEstimate(NamedTuple):
         fields: The estimates for a map's values, by key, if known.
         element: The size of the largest element of a list, or key of a map; None if only ``size`` is known.
         length: The number of those elements or keys; None if only ``size`` is known.
-        only: The element of a list of one, with which a macro binds a value to a name.
+        only: The estimate for the element of a one-element list. ``[value].all(x, …)`` uses such a list to bind a name.
     """
 
     size: int

@@ -37,6 +37,8 @@ def failure_reason(message: str, tree: Node, data: Mapping[str, Any], *, reads_a
     if message.startswith(_MISSING_KEY):
         if keys := keys_beside_data(tree):
             return f"{_MISSING_KEY}: {beside_data(keys[0])}"
+        # A declared parameter may get its value from the stored attribute instead of the data, so it counts as missing
+        # only if the message names it.
         maybe_stored = {name for name in declared_parameters(tree) if not message.endswith(f'"{name}"')}
         if missing := sorted(set(_missing_paths(tree, data)) - maybe_stored):
             return f"{MISSING_CONTEXT} {', '.join(map(repr, missing))}"

@@ -1,8 +1,8 @@
 """Compiles CEL rules once per schema version, and evaluates them with typed arguments and the request's context.
 
-No input may hang or crash a node, and the library cannot be interrupted, so both sides are bounded before it runs: the
-expression by the library's own depth limit, MAX_BODY_CHARACTERS and the work it can cause
-(rule_cost.py), the values by MAX_VALUE_DEPTH and by their size.
+No input may hang or crash a node, and the library cannot be interrupted, so everything is bounded before it runs.
+The expression is limited by the library's own depth limit, by MAX_BODY_CHARACTERS, and by the work that it can cause
+(rule_cost.py). The values are limited by MAX_VALUE_DEPTH and by their size.
 The choice of library: docs/adr/0002-cel-library.md.
 """
 
@@ -56,7 +56,7 @@ class Rule:
     declared: Mapping[str, Parameter] = field(compare=False, repr=False)
     _expression: cel.Expression = field(compare=False, repr=False)
     _workload: RuleExpression = field(compare=False, repr=False)
-    _largest_input: int = field(compare=False, repr=False)  # inputs that weigh less, all together, need no estimate
+    _largest_input: int = field(compare=False, repr=False)  # inputs up to this total size need no estimate
     _inputs: tuple[str, ...] = field(compare=False, repr=False)  # the parameters the body mentions
     _reads_context: bool = field(compare=False, repr=False)
     _aliases: Aliases = field(compare=False, repr=False)

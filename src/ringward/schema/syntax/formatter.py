@@ -147,6 +147,7 @@ def _indented(body: str) -> str:
 
     Lines inside strings and comments do not move.
     """
+    # Split only at the line ends in code. They are marked with NUL, which no schema text contains.
     lines = code_replaced(body, lambda code: code.replace("\n", "\0")).split("\0")
     texts = [line.strip(" \t") for line in lines]
     widths = [len(line.removesuffix(line.lstrip(" \t")).expandtabs(len(_INDENT))) for line in lines]
@@ -161,6 +162,8 @@ def _content(tree: SchemaNode) -> list[object]:
     """Return what formatting must keep: definitions, the code and strings of rules, and comments."""
     source = tree.source
     end = 0
+    # Replace each rule's body, so that the nodes are compared without it. The loop adds the bodies without their
+    # layout.
     content: list[object] = [
         replace(node, body=node.name) if isinstance(node, RuleNode) else node for node in tree.definitions
     ]

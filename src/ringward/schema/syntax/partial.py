@@ -87,6 +87,7 @@ def _edits(source: SchemaText, entity: EntityNode, partial: Partial) -> Iterator
             yield TextSpan(start - len(indent), rest.end()) if rest and indent is not None else old.span, ""
             continue
         if new.node is not old:
+            # If more text follows on the line, a space keeps the new member apart from it.
             yield old.span, new.text if rest else f"{new.text} "
         if rest and indent is not None:
             places[type(old)] = rest.end(), indent

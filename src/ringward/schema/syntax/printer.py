@@ -75,8 +75,7 @@ def print_schema(schema: SchemaNode) -> str:
     """Return the canonical text, which earlier releases store.
 
     It has no comments, except in rule bodies. Definitions keep their order, and members are grouped: relations,
-    attributes,
-    permissions.
+    attributes, permissions.
     """
     return "\n".join(_canonical_definition(node) for node in schema.definitions)
 
@@ -104,8 +103,10 @@ def _is_generated(schema: SchemaNode) -> bool:
     """Return whether each permission is a line of the canonical text, and only rules have comments."""
     source = schema.source
     for one in _permissions(schema):
+        # The span is widened by the line break and tab before the permission, and by the line break after it.
         if source.at(TextSpan(one.span.start - 2, one.span.end + 1)) != f"\n\t{_canonical_member(one)}\n":
             return False
+    # Outside rule bodies, only comments contain a slash.
     return "/" not in source.edited((rule.body.span, "") for rule in schema.rules)
 
 

@@ -89,6 +89,7 @@ class RecoveringParser:
             self._statement = []
             self._was_closed_early = False
         elif (kind == "_LCB" and self._entity) or (kind == "_NEWLINE" and self._previous not in _BEFORE_LINE_BREAK):
+            # A surplus brace in an entity ends the statement. So does a line break, unless an expression continues.
             self._statement = []
         else:
             statement.append(token)
@@ -145,6 +146,7 @@ class RecoveringParser:
         scope = [self._entity or EVERYTHING]
         if not _DECLARATIONS.isdisjoint(kinds[1:]) or _has_line_of_its_own(kinds):
             return scope
+        # One statement with an intact head hides only its own name. The rest of an expression declares nothing.
         match kinds[:3]:
             case ["PERMISSION", "IDENT", "_ASSIGN"] | ["RELATION", "IDENT", "SIGN" | "_COLON"] if self._entity:
                 return [f"{self._entity}#{dropped[1].value}"]
