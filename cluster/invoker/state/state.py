@@ -448,7 +448,7 @@ def _unless_timed(wanted: StateRequest, known: Known, state: State) -> State | M
 
     It does if the tenant has timed relationships: only a head shows whether one has started or ended since the token.
     """
-    # None means unknown: the tenant's last head showed no times, and the store has not been asked yet.
+    # None means unknown: no head has shown times for the tenant, and the store has not been asked yet.
     has_times = (known.tenant and known.tenant.has_times) or known.has_times
     if has_times is None:
         return Missing.TIMES
