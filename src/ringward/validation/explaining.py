@@ -30,7 +30,8 @@ async def explain_check(
 ) -> ExplainedAssertion:
     """Return the explanation of a check at a Unix time, and its restored path.
 
-    Raises the same errors as Explain.
+    For a denied check, the restored path has the facts that allowed it before some relationships ended or were
+    deleted, or that will allow it once some start. Raises the same errors as Explain.
 
     Args:
         changes: The changes that the runner applied. Their preconditions are left out, since here they would match
@@ -77,6 +78,7 @@ async def _explain(services: Services, request: ExplainRequest) -> ExplainRespon
 
 async def _restored_path(services: Services, request: ExplainRequest, found: ExplainResponse) -> Sequence[Evidence]:
     """Return the path that allowed a denied check before its removals, or will allow it after its starts."""
+    # A relationship that will end still holds. Every other event is about one that does not hold now.
     absent = [event.tuple for event in found.events if event.kind != EVENT_KIND_ENDS]
     if found.can == CHECK_RESULT_ALLOWED or not absent:
         return ()
