@@ -57,8 +57,10 @@ def scope_of(tenant: str, at: ResolvedRequest, context_digest: str) -> str:
     snapshot = ""
     if at.step is None:
         _, xmax, in_progress, time = at.snapshot[:4]
-        hidden = blake2b(repr(sorted(in_progress)).encode(), digest_size=16).hexdigest() if in_progress else ""
-        snapshot = f"{xmax}:{hidden}:{time}"
+        in_progress_digest = (
+            blake2b(repr(sorted(in_progress)).encode(), digest_size=16).hexdigest() if in_progress else ""
+        )
+        snapshot = f"{xmax}:{in_progress_digest}:{time}"
     return f"{tenant}\0{at.state.schema_version}\0{context_digest}\0{snapshot}"
 
 

@@ -40,8 +40,8 @@ store would take the CPU from reading the gap, and at a high rate the index woul
 
 _WARNING_INTERVAL_S = 60
 # The bounds of the histograms' buckets.
-_FEW = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 50)
-_MANY = (0, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 5_000, 20_000, 100_000)
+_ROUND_BUCKETS = (0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 50)
+_ENTITY_BUCKETS = (0, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 5_000, 20_000, 100_000)
 
 
 class Evaluator:
@@ -54,9 +54,9 @@ class Evaluator:
     """
 
     def __init__(self, store: IndexedStore, indexes: Indexes, cache: AnswerCache) -> None:
-        self.rounds = Histogram(_FEW)
-        self.reads = Histogram(_FEW)
-        self.entities_read = Histogram(_MANY)
+        self.rounds = Histogram(_ROUND_BUCKETS)
+        self.reads = Histogram(_ROUND_BUCKETS)
+        self.entities_read = Histogram(_ENTITY_BUCKETS)
         self.store = store
         self._indexes = indexes
         self._cache = cache

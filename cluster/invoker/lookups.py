@@ -87,10 +87,10 @@ class Lookups:
         """
         memory = self.memory(at, request)
         assert at.tenant is not None, "a filter is made at a head"
-        known = ColumnCandidates(
+        candidates = ColumnCandidates(
             at.tenant.columns, store=self._evaluator.store, tenant=request.tenant, snapshot=at.snapshot
         )
-        condition = await filter_of(memory, at.plan, at.snapshot, request, candidates=known, memory=memory)
+        condition = await filter_of(memory, at.plan, at.snapshot, request, candidates=candidates, memory=memory)
         return ListFilter(encode_snap_token(at.snapshot, self._mark), at.state.schema_version, condition)
 
     def subjects(self, request: SubjectsRequest, at: ResolvedRequest, *, about: int) -> Lookup:

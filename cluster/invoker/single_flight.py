@@ -40,9 +40,9 @@ class SingleFlight(Generic[K, V]):
             found = await asyncio.shield(flight)
             if found is not None:
                 return found
-        return await self._fly(key, evaluate)
+        return await self._run_flight(key, evaluate)
 
-    async def _fly(self, key: K, evaluate: Callable[[], Awaitable[V]]) -> V:
+    async def _run_flight(self, key: K, evaluate: Callable[[], Awaitable[V]]) -> V:
         self.evaluations += 1
         flight = self._flights[key] = asyncio.get_running_loop().create_future()
         try:

@@ -222,11 +222,11 @@ class MemberTracker:
     async def _publish(self, members: frozenset[Member] | None) -> None:
         if members is None:
             return
-        mine = {member for member in members if member.zone == self._me.zone} if self._is_zonal else members
+        in_ring = {member for member in members if member.zone == self._me.zone} if self._is_zonal else members
         ring = self.ring
         # A ring needs a member, so a node that leaves keeps its own if it was the last of its zone.
-        if set(ring.members) != (mine or {self._me}):
-            ring = await asyncio.to_thread(Ring.of, mine or {self._me}, known=ring)
+        if set(ring.members) != (in_ring or {self._me}):
+            ring = await asyncio.to_thread(Ring.of, in_ring or {self._me}, known=ring)
         joined = sorted(member.address for member in members - self.members)
         left = sorted(member.address for member in self.members - members)
         log.info("the members have changed", members=len(members), joined=joined, left=left)

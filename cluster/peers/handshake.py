@@ -35,9 +35,9 @@ _NAMES_ITS_CALL = 2  # the first protocol whose nonces name caller, callee and m
 _NOT_A_NODE = "it does not open a call as a node of Ringward does"
 _MAX_PROOFS = 65_536  # some 10 MB; 100 nodes bring about as many in ten hours
 # The cost of scrypt: about 10 ms, once for a node, but for each guess of an attacker at a short key.
-_ROUNDS = 2**12
-_BLOCKS = 8
-_LANES = 1
+_SCRYPT_N = 2**12
+_SCRYPT_R = 8
+_SCRYPT_P = 1
 
 
 class ClusterKey:
@@ -51,7 +51,7 @@ class ClusterKey:
 
     def __init__(self, secret: str = "", name: str = "") -> None:
         text = secret.encode(errors="surrogatepass")
-        self._root = scrypt(text, salt=b"ringward cluster", n=_ROUNDS, r=_BLOCKS, p=_LANES)
+        self._root = scrypt(text, salt=b"ringward cluster", n=_SCRYPT_N, r=_SCRYPT_R, p=_SCRYPT_P)
         self.digest = self._of("digest", name)[:16]
 
     def __repr__(self) -> str:
@@ -138,8 +138,8 @@ class Handshake:
     def response_metadata(self, received: Mapping[str, str]) -> Metadata:
         """Return the metadata of the response to a request that has passed ``verify_caller``."""
         nonce = received.get(_NONCE, "")
-        covered = _with_address(nonce, self.address) if _names_calls(self.protocols) and _Nonce.parse(nonce) else nonce
-        return (*self._about(), (_PROOF, self.key.callee_proof(covered)))
+        signed = _with_address(nonce, self.address) if _names_calls(self.protocols) and _Nonce.parse(nonce) else nonce
+        return (*self._about(), (_PROOF, self.key.callee_proof(signed)))
 
     def verify_caller(self, received: Mapping[str, str], method: str, *, by_any_name: bool = False) -> HandshakeResult:
         """Verify the metadata of a request, and return the caller.
@@ -170,8 +170,8 @@ class Handshake:
         """
         address = received.get(_ADDRESS, "")
         theirs = _read_protocols(received.get(_PROTOCOLS, ""))
-        covered = _with_address(nonce, address) if theirs and _names_calls(theirs) and _Nonce.parse(nonce) else nonce
-        return self._verified(received, self.key.callee_proof(covered))
+        signed = _with_address(nonce, address) if theirs and _names_calls(theirs) and _Nonce.parse(nonce) else nonce
+        return self._verified(received, self.key.callee_proof(signed))
 
     def _about(self) -> Metadata:
         spoken = f"{self.protocols.lowest}-{self.protocols.highest}"

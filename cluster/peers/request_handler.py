@@ -70,7 +70,7 @@ class PeerRequestHandler:
         self._owes_leave = False  # the next frame announces that this node leaves
         self._is_leaving = False
         self._has_room = True
-        self._is_held = False  # reading is paused, since too many answers are unsent
+        self._is_paused = False  # reading is paused, since too many answers are unsent
         self._is_writing_soon = False
         self._is_over = asyncio.Event()
         self.answered = 0
@@ -119,11 +119,11 @@ class PeerRequestHandler:
                 self._write_soon()
         options = {each.id: each for each in frame.options[:]}
         terms = frame.terms[:]
-        places = frame.terms_of_requests[:]
+        terms_indexes = frame.terms_of_requests[:]
         until_s = perf_counter() + _SLICE_S
-        if len(places) != len(frame.requests) or max(places, default=-1) >= len(terms):
+        if len(terms_indexes) != len(frame.requests) or max(terms_indexes, default=-1) >= len(terms):
             raise DecodeError("a request of the frame has no terms")
-        for ask_id, (request, place) in enumerate(zip(frame.requests[:], places, strict=True), frame.first_id):
+        for ask_id, (request, index) in enumerate(zip(frame.requests[:], terms_indexes, strict=True), frame.first_id):
             # Unsent answers count too, so that a peer that does not read cannot make this node hold more.
             if self._is_leaving or len(running) + len(self._ready) >= self._settings.max_asks:
                 refusal = "it is leaving the cluster" if self._is_leaving else "it has too many calls in flight"
@@ -131,7 +131,7 @@ class PeerRequestHandler:
             else:
                 call = running[ask_id] = self._new_call(ask_id, self._reply)
                 # After _SLICE_S, the frame's other calls join a batch, so that a large frame does not block the loop.
-                call.begin(request, options.get(ask_id), terms[place], must_wait=perf_counter() >= until_s)
+                call.begin(request, options.get(ask_id), terms[index], must_wait=perf_counter() >= until_s)
         if frame.farewell:
             self._on_leave()
         # Without frames, the peer could not tell a slow call from a stalled node.
@@ -150,7 +150,7 @@ class PeerRequestHandler:
         self._ready.append((ask_id, response, details, size_bytes))
         # Backpressure: read no further calls until the peer has taken some answers.
         if len(self._ready) >= self._settings.max_asks:
-            self._is_held = True
+            self._is_paused = True
             self._frames.pause()
         if not self._is_writing_soon:
             self._write_soon()
@@ -174,8 +174,8 @@ class PeerRequestHandler:
             return
         while self._has_room and (self._ready or self._owes_frame):
             self._has_room = self._frames.put(self._next_frame().SerializeToString())
-        if self._is_held and len(self._ready) < self._settings.max_asks:
-            self._is_held = False
+        if self._is_paused and len(self._ready) < self._settings.max_asks:
+            self._is_paused = False
             self._frames.resume()
         if self._is_leaving and self._has_room and not self._running and not self._ready:
             self._is_over.set()

@@ -113,7 +113,7 @@ class PeerStream:
         self._cancellations: list[int] = []
         self._owes_leave = False
         self._next_id = 1
-        self._owed_since_s = clock()
+        self._silent_since_s = clock()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at_s = inf
         self._frames: BidiStream | None = None
@@ -132,7 +132,7 @@ class PeerStream:
     @property
     def silent_s(self) -> float:
         """Seconds since the last frame of the peer, or since the first of the calls in flight if that is later."""
-        return self._clock() - self._owed_since_s
+        return self._clock() - self._silent_since_s
 
     def ask(self, ask: Ask) -> None:
         """Add a call to the next frame.
@@ -151,13 +151,13 @@ class PeerStream:
         ask.until_s = ask.began_s + ask.timeout_s
         # An idle peer has no reason to send frames, so its silence counts only from now.
         if not in_flight:
-            self._owed_since_s = ask.began_s
+            self._silent_since_s = ask.began_s
         self._waiting[ask] = None
         self._waiting_bytes += size_bytes
         if ask.until_s < self._timer_at_s:
             self._set_timer(ask.until_s)
         if not self._is_ticking:
-            self._tick(0, self._owed_since_s)
+            self._tick(0, self._silent_since_s)
         if not self._is_writing_soon:
             self._write_soon()
 
@@ -203,14 +203,14 @@ class PeerStream:
             ask.is_late = is_late
             self._on_end(self, ask)
 
-    def _tick(self, ticks: int, owed_since_s: float) -> None:
+    def _tick(self, ticks: int, silent_since_s: float) -> None:
         """Count the ticks without a frame from the peer, while calls are in flight."""
         # Start over if a frame has arrived since the last tick, or if the stream is not open yet.
-        if owed_since_s != self._owed_since_s or self._frames is None:
+        if silent_since_s != self._silent_since_s or self._frames is None:
             ticks = 0
         self._is_ticking = self.in_flight > 0
         if self._is_ticking:
-            self._loop.call_later(KEEP_ALIVE_S, self._tick, ticks + 1, self._owed_since_s, context=self._context)
+            self._loop.call_later(KEEP_ALIVE_S, self._tick, ticks + 1, self._silent_since_s, context=self._context)
             if ticks == _SILENT_TICKS:
                 self._on_stall()
 
@@ -229,7 +229,7 @@ class PeerStream:
         self._set_timer(inf)
         for ask in (*self._sent.values(), *self._waiting):
             if ask.is_patient:
-                ask.until_s = max(ask.until_s, self._owed_since_s + ask.timeout_s)
+                ask.until_s = max(ask.until_s, self._silent_since_s + ask.timeout_s)
             if ask.until_s <= now_s:
                 self._fail(ask, f"no answer within {ask.timeout_s:.3g} s", is_late=True)
             else:
@@ -299,7 +299,7 @@ class PeerStream:
         sent = self._sent
         if len(ids) != len(responses):
             raise DecodeError(f"{len(responses)} responses for {len(ids)} calls")
-        self._owed_since_s = self._clock()
+        self._silent_since_s = self._clock()
         if frame.farewell:
             self.is_leaving = True
             self._on_leave()

@@ -128,7 +128,7 @@ class Tails(Generic[T]):
         if tenant not in self._tails:
             tail = Tail(
                 self._storage,
-                self._made,
+                self._count_and_make,
                 tenant,
                 head,
                 kept_commits=self._kept_commits,
@@ -144,7 +144,7 @@ class Tails(Generic[T]):
         for tail, _ in self._tails.values():
             tail.limit(self.max_bytes // len(self._tails))
 
-    async def _made(self, commit: Commit) -> T:
+    async def _count_and_make(self, commit: Commit) -> T:
         self.commits += 1
         return await self._make(commit)
 

@@ -35,7 +35,7 @@ _CLOSING_S = 1.0  # for the last responses to leave, once no call is in progress
 _DRAIN_POLL_S = 0.005
 _MAX_HOLD_S = 0.005  # a hanging head read must not delay calls that accept an older head
 
-_TAKES = {
+_REQUEST_KINDS = {
     MethodKind.UNARY: native.ONE,
     MethodKind.SERVER_STREAMING: native.ONE,
     MethodKind.BIDI_STREAMING: native.STREAM,
@@ -113,7 +113,7 @@ class NativeTransport:
                 if handler.answers is not None:
                     self._native.use_known(number, handler.answers)
         described = [
-            (method.name, number, _TAKES[method.kind], method.max_message_bytes)
+            (method.name, number, _REQUEST_KINDS[method.kind], method.max_message_bytes)
             for number, method in zip(numbers, methods, strict=True)
         ]
         bounded = replace(bounds, connections=min(bounds.connections, max_open_files() * 3 // 4))
@@ -139,12 +139,12 @@ class NativeTransport:
 
         Raises ValueError for invalid metadata. Other failures end the call.
         """
-        made = NativeClientCall(channel.call(method, metadata))
-        self._outgoing[made.native.id] = made
+        outgoing = NativeClientCall(channel.call(method, metadata))
+        self._outgoing[outgoing.native.id] = outgoing
         if message is not None:
-            made.native.send(message)
-            made.native.finish()
-        return made
+            outgoing.native.send(message)
+            outgoing.native.finish()
+        return outgoing
 
     def use(self) -> None:
         """Run the thread until ``leave``."""
@@ -162,8 +162,8 @@ class NativeTransport:
         await asyncio.to_thread(self._native.close)
         self._drain()
         while self._outgoing:
-            _, made = self._outgoing.popitem()
-            made.end((StatusCode.CANCELLED.value[0], "the transport has ended"))
+            _, outgoing = self._outgoing.popitem()
+            outgoing.end((StatusCode.CANCELLED.value[0], "the transport has ended"))
 
     def start(self, call: native.Call, message: bytes | None) -> None:
         """Run the ``handle`` of the call's method in a task."""
@@ -238,21 +238,21 @@ class NativeTransport:
         """
         known: dict[int, list[native.KnownCalls]] = {}
         until_s = perf_counter() + turns.BEGINNING_S
-        for kind, subject, value in events:
+        for kind, target, value in events:
             try:
                 if kind == native.KNOWN:
-                    known.setdefault(subject.method, []).append(subject)
+                    known.setdefault(target.method, []).append(target)
                 elif kind != native.BEGAN:
-                    self._dispatch(kind, subject, value)
-                elif (batched := self._batched.get(subject.method)) is None:
-                    self.start(subject, value)
+                    self._dispatch(kind, target, value)
+                elif (batched := self._batched.get(target.method)) is None:
+                    self.start(target, value)
                 elif self._queued or perf_counter() > until_s:
                     # This turn's time is used up, or earlier checks are still queued and must not be overtaken.
-                    self._begin_later(subject, value)
+                    self._begin_later(target, value)
                 else:
-                    batched.handle(subject, value)
+                    batched.handle(target, value)
             except Exception:  # a bug in handling one call must not lose the events of the others
-                self._abort(subject)
+                self._abort(target)
         if known:
             self._handle_known(known)
 
@@ -291,15 +291,15 @@ class NativeTransport:
                 asyncio.get_running_loop().call_soon(self._begin_some)
                 return
 
-    def _dispatch(self, kind: int, subject: Any, value: Any) -> None:
+    def _dispatch(self, kind: int, target: Any, value: Any) -> None:
         """Pass an event to its call or listener; the call may have ended already."""
         if kind == native.GONE:
-            self._cancel(subject)
+            self._cancel(target)
         elif kind == native.CLOSED:
-            self._listeners.pop(subject).is_closed.set()
-        elif made := self._outgoing.get(subject):
-            self._dispatch_outgoing(made, kind, value)
-        elif served := self._served.get(subject):
+            self._listeners.pop(target).is_closed.set()
+        elif outgoing := self._outgoing.get(target):
+            self._dispatch_outgoing(outgoing, kind, value)
+        elif served := self._served.get(target):
             if kind == native.ROOM:
                 served.has_room()
             elif served.received and kind == native.MESSAGE:
@@ -307,33 +307,33 @@ class NativeTransport:
             elif served.received and kind == native.REQUEST_ENDED:
                 served.received.end()
 
-    def _dispatch_outgoing(self, made: NativeClientCall, kind: int, value: Any) -> None:
+    def _dispatch_outgoing(self, outgoing: NativeClientCall, kind: int, value: Any) -> None:
         if kind == native.MESSAGE:
-            made.received.put(value)
+            outgoing.received.put(value)
         elif kind == native.ROOM:
-            made.sent.has_room()
+            outgoing.sent.has_room()
         elif kind == native.OPENED:
-            made.set_opened(dict(value))
+            outgoing.set_opened(dict(value))
         elif kind == native.ENDED:
-            del self._outgoing[made.native.id]
-            made.end(value)
+            del self._outgoing[outgoing.native.id]
+            outgoing.end(value)
 
-    def _abort(self, subject: native.Call | native.KnownCalls | int) -> None:
+    def _abort(self, target: native.Call | native.KnownCalls | int) -> None:
         """Log an unhandled exception, and fail the call, the call with this id, or the known calls that it concerns."""
         log.exception("a call failed in the transport")
-        if isinstance(subject, int):
-            if made := self._outgoing.get(subject):
-                made.native.give_up()
+        if isinstance(target, int):
+            if outgoing := self._outgoing.get(target):
+                outgoing.native.give_up()
                 return
-            if (served := self._served.get(subject)) is None:
+            if (served := self._served.get(target)) is None:
                 return
-            subject = served.native
-        elif not isinstance(subject, native.Call):
-            for call, _ in subject.take():
+            target = served.native
+        elif not isinstance(target, native.Call):
+            for call, _ in target.take():
                 call.fail(StatusCode.INTERNAL.value[0], "internal error", b"")
             return
-        subject.fail(StatusCode.INTERNAL.value[0], "internal error", b"")
-        self._cancel(subject.id)
+        target.fail(StatusCode.INTERNAL.value[0], "internal error", b"")
+        self._cancel(target.id)
 
     async def _handle(self, call: NativeCall, handle: Handle, *, streams: bool) -> None:
         try:
@@ -463,13 +463,13 @@ class NativeClient:
         """See ``TransportClient``."""
         try:
             channel = self._transport.channel(address, self._bounds, self._tls)
-            made = self._transport.call(channel, method, metadata, message)
+            outgoing = self._transport.call(channel, method, metadata, message)
         except ValueError as error:
             raise StatusError(StatusCode.INVALID_ARGUMENT, str(error)) from error
         try:
-            yield made
+            yield outgoing
         finally:
-            made.native.give_up()
+            outgoing.native.give_up()
 
 
 def _served(method: Method) -> _Served:
