@@ -19,13 +19,13 @@ _BINARY = {  # the operator's text and precedence; cel-spec, "Syntax"
     "_%_": ("%", 6),
 }
 _UNARY = {"!_": "!", "-_": "-"}
+_ASSOCIATIVE = ("_||_", "_&&_")
 
 # Precedences of everything else, on the scale of _BINARY. A higher one binds more tightly.
 _TERNARY = 1
-_OPERAND = 2
+_TERNARY_OPERAND = 2  # puts a nested ternary in parentheses
 _PREFIX = 7
 _MEMBER = 8
-_ASSOCIATIVE = ("_||_", "_&&_")
 
 
 class NotPrintable(ValueError):
@@ -85,7 +85,7 @@ def _call(call: Expr.Call) -> tuple[str, int]:
     if name == "_[_]":
         return f"{_print(arguments[0], _MEMBER)}[{_print(arguments[1], 0)}]", _MEMBER
     if name == "_?_:_":
-        condition, yes, no = (_print(argument, _OPERAND) for argument in arguments)
+        condition, yes, no = (_print(argument, _TERNARY_OPERAND) for argument in arguments)
         return f"{condition} ? {yes} : {no}", _TERNARY
     return f"{name}({_listed(arguments)})", _MEMBER
 

@@ -92,9 +92,9 @@ class DataPattern:
             return cls(*_entity(owner, text), attribute=attribute)
         relation, at_sign, subject = rest.partition("@")
         subject_owner, subject_hash, subject_relation = subject.partition("#")
-        # After "#" comes a subject, or else a relation; neither may be empty.
-        lacks_part = not (subject_owner if at_sign else relation) or (subject_hash and not subject_relation)
-        if lacks_part or ":" in relation:
+        ends_early = not subject_owner if at_sign else not relation  # "doc:1#owner@" or "doc:1#"
+        lacks_subject_relation = subject_hash and not subject_relation  # "doc:1#owner@team:a#"
+        if ends_early or lacks_subject_relation or ":" in relation:
             raise _malformed(text)
         entity = _entity(owner, text) if owner else ("", "")
         subjects = _entity(subject_owner, text) if subject_owner else ("", "")

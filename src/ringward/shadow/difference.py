@@ -133,7 +133,8 @@ class DifferenceExplainer:
             CallFailed: A system could not be identified.
         """
         token = call.request.metadata.snap_token
-        is_issuer = self._permify() is not None and self._second.is_ringward() is is_ringward_token(token)
+        # Each product honours its own snap tokens, and may answer at the older state that one names.
+        is_issuer = self._permify() is not None and self._second.is_ringward() == is_ringward_token(token)
         if is_issuer and not isinstance(second, CallFailure):
             return OLDER_STATE
         return difference_of(call, first, second, cause=f"{self._second.name} agrees only without snap token {token}")
@@ -151,29 +152,31 @@ class DifferenceExplainer:
         permify = self._permify()
         if permify is None:
             return ""
-        is_first = permify is self._first
-        theirs, ours = (first, second) if is_first else (second, first)
+        permify_is_first = permify is self._first
+        theirs, ours = (first, second) if permify_is_first else (second, first)
         if isinstance(theirs, CallFailure) or isinstance(ours, CallFailure):
             is_unknown = any(isinstance(answer, CallFailure) and NOT_FOUND in answer.text for answer in (theirs, ours))
-            # "Not found" is a known difference only if Permify's schema has the names although Permify failed, or lacks
-            # them although it answered.
-            if is_unknown and _has_names(permify, call) is not isinstance(theirs, CallFailure):
+            permify_failed = isinstance(theirs, CallFailure)
+            # "Not found" is a known difference only if Permify fails although its schema has the names, or answers
+            # although it lacks them.
+            if is_unknown and _has_names(permify, call) != permify_failed:
                 return ""  # the schemas differ
             return known_refusal(theirs, ours)
-        if is_first and call.rpc == STREAM and call.request.scope:
+        if permify_is_first and call.rpc == STREAM and call.request.scope:
             return SCOPE_IGNORED
         if isinstance(call.request, pb.PermissionCheckRequest | pb.PermissionExpandRequest):
             return ""
         reasons = set()
         for question, answer in permify.check(disputed, call).items():
-            # ``disputed`` holds the first system's verdicts, so Ringward's is the opposite one if Permify is first.
-            ringwards = Decisions({question: disputed[question] is not is_first})
+            # ``disputed`` holds the first system's verdicts, and the second's are the opposite.
+            permify_allowed = disputed[question] if permify_is_first else not disputed[question]
+            ringwards = Decisions({question: not permify_allowed})
             # Permify's BulkCheck reports a failed item as denied.
             if isinstance(answer, CallFailure):
                 reasons.add(known_refusal(answer, ringwards))
             elif isinstance(theirs, FoundIds) and answer == ringwards:
                 reasons.add(LIST_AND_CHECK)
-            elif disputed[question] is is_first and _is_listed_userset(permify, call, question):
+            elif permify_allowed and _is_listed_userset(permify, call, question):
                 reasons.add(USERSETS_LISTED)
             else:
                 reasons.add("")
@@ -187,9 +190,11 @@ class DifferenceExplainer:
         permify = self._permify()
         if permify is None:
             return ""
-        theirs = stored[permify is self._second]
-        # Permify has relationships that no longer fit the schema, and is the one that allows in every disputed check.
-        if theirs.unfit and all(is_allowed is (permify is self._first) for is_allowed in disputed.values()):
+        permify_is_first = permify is self._first
+        theirs = stored[0] if permify_is_first else stored[1]
+        # ``disputed`` holds the first system's verdicts, and the second's are the opposite.
+        only_permify_allows = all(disputed.values()) if permify_is_first else not any(disputed.values())
+        if theirs.unfit and only_permify_allows:
             return NO_LONGER_FITS
         contextual = map(attribute_from_proto, call.request.context.attributes)
         return STORED_BEFORE_CONTEXT if is_overruled(contextual, theirs.fit) else ""

@@ -210,12 +210,13 @@ class _HalfConnection:
     def _decoded(self, block: bytes) -> dict[bytes, bytes]:
         """Decode a header block, and cache the result if that is safe."""
         table = self._decoder.header_table
-        before = table.maxsize, len(table.dynamic_entries)
-        newest = table.dynamic_entries[0] if before[1] else None
+        max_size = table.maxsize
+        count = len(table.dynamic_entries)
+        newest = table.dynamic_entries[0] if count else None
         headers = dict(self._decoder.decode(block, raw=True))
         entries = table.dynamic_entries
-        # A block that leaves the HPACK table unchanged means the same until another block changes the table.
-        if (table.maxsize, len(entries)) != before or (entries and entries[0] is not newest):
+        # A block refers to the HPACK table by index, so cached results hold only while the table is unchanged.
+        if table.maxsize != max_size or len(entries) != count or (entries and entries[0] is not newest):
             self._known.clear()
         elif len(self._known) < _MAX_KNOWN:
             self._known[block] = headers

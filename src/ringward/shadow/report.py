@@ -52,5 +52,5 @@ class ComparisonReport:
     def skip(self, reason: str, count: int = 1) -> None:
         """Count calls that were not compared."""
         # A reason may quote a server's error message, so the number of distinct reasons needs a bound.
-        is_known = reason in self.not_compared or len(self.not_compared) < _MAX_REASONS
-        self.not_compared[reason if is_known else "other reasons"] += count
+        has_room = reason in self.not_compared or len(self.not_compared) < _MAX_REASONS
+        self.not_compared[reason if has_room else "other reasons"] += count

@@ -57,17 +57,17 @@ def _of_group(group: str, variables: OtelEnvironment, given: Callable[[str], str
     switch = f"OTEL_{_GROUPS[group]}_EXPORTER"
     named = _exporter(switch, variables, ("otlp", "zipkin", "none") if group == "tracer" else ("otlp", "none"))
     is_wanted = named not in ("", "none") and variables.text("OTEL_SDK_DISABLED") != "true"
-    is_enabled = given(f"{group}.enabled")
+    enabled = given(f"{group}.enabled")  # "true", "false", or None if it is not set
     # The decision log sends to the logger's destination, even if the logger itself is off.
     is_for_decisions = group == "logger" and given("decisions.sink") == "otlp"
-    if not (is_enabled == "true" or (is_enabled is None and is_wanted) or is_for_decisions):
+    if not (enabled == "true" or (enabled is None and is_wanted) or is_for_decisions):
         return
     yield from _service_name(group, variables)
     exporter = (given(f"{group}.exporter") or named).lower()
     if not given(f"{group}.endpoint") and exporter != "gcp":
         destination = list(_destination(group, exporter, variables, given))
         # Only the variable asks for export, and nothing names an endpoint: warn and stay off.
-        if not destination and is_enabled is None and is_wanted:
+        if not destination and enabled is None and is_wanted:
             variables.warnings.append(f"{switch}: nothing is sent, since no endpoint is given")
             return
         yield from destination

@@ -239,7 +239,7 @@ class TableFile(FileReader):
     def _layout(self, head: Sequence[str]) -> _TableLayout:
         """Detect the layout of a table from its first lines, or raise InvalidRequest."""
         options = self._context.options
-        first = 0
+        first = 0  # the header line of a table without a header: 0, or 1 to skip "sep=;"
         delimiters: Sequence[str] = [options.delimiter] if options.delimiter else _DELIMITERS
         # A first line such as "sep=;" tells Excel the delimiter.
         if head[0].lower().startswith("sep=") and len(head[0].strip()) == 5:

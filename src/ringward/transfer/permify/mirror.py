@@ -296,9 +296,9 @@ class TenantMirror:
         if self._rules is None:
             return
         # An item with an invalid name or id was never stored, so there is nothing to delete.
-        form = RowRules(None)
+        syntax = RowRules(None)
         deleted = (
-            without_times(item) for item in deleted_items(snapshot, self.tenant, since) if not form.fault_of(item)
+            without_times(item) for item in deleted_items(snapshot, self.tenant, since) if not syntax.fault_of(item)
         )
         while batch := list(islice(deleted, BATCH_SIZE)):
             BatchWriter(self._node).delete(batch)

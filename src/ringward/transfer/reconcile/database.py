@@ -152,7 +152,8 @@ class _Postgres:
         values = []
         for number, (name, texts) in enumerate(where.items(), 1):
             kind, typed = _postgres_values(types[name], texts)
-            tests.append(f"{_column(name)}{'::text' * (kind == 'text')} = ANY(${number}::{kind}[])")
+            cast = "::text" if kind == "text" else ""
+            tests.append(f"{_column(name)}{cast} = ANY(${number}::{kind}[])")
             values.append(typed)
         statement = f"SELECT {cells} FROM {_subquery(sql)} WHERE {' AND '.join(tests)}"
         cursor = self._run(self._connection.cursor(statement, *values))

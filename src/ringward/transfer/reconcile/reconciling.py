@@ -174,9 +174,11 @@ class Reconciler:
         def is_exempt(found: Difference) -> bool:
             if found.stored == TIMED:  # never deleted
                 return True
-            # The deletions that --allow-empty has permitted do not count towards a mass deletion.
-            is_emptied = all(each in emptied for each in self._application.declared if each.covers(found[:6]))
-            return is_emptied or any(each.can_give(found[:6]) for each in emptied)
+            # The deletions that --allow-empty has permitted do not count towards a mass deletion. Those are the rows
+            # that only empty templates cover, and the rows that an empty template could have produced.
+            key = found[:6]  # a ``Key``
+            is_emptied = all(each in emptied for each in self._application.declared if each.covers(key))
+            return is_emptied or any(each.can_give(key) for each in emptied)
 
         if deleted := candidates.mass_deletion(is_exempt):
             raise RepairRefused(
@@ -215,7 +217,8 @@ class Reconciler:
         self._start_write(batch._replace(differences=confirmed, is_written=True), pool)
 
     def _verify(self, batch: _RepairBatch, pool: Executor) -> None:
-        written = {each[:6]: each for each in batch.differences}
+        """Count the repairs that the application still agrees with, and correct those that overtook a change."""
+        written = {each[:6]: each for each in batch.differences}  # by ``Key``
         wanted = self._application.read(written.keys())
         moved = [each for key, each in written.items() if wanted.get(key) != each.wanted]
         if not batch.is_correction:
@@ -224,7 +227,7 @@ class Reconciler:
         stale = [
             now
             for ours, now in self._read_again(moved)
-            if now.stored == ours.wanted != now.wanted and self._is_usable(now)
+            if now.stored == ours.wanted and now.wanted != ours.wanted and self._is_usable(now)
         ]
         self._start_write(batch._replace(differences=stale, is_correction=True, round=batch.round + 1), pool)
 

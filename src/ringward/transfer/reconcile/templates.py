@@ -115,8 +115,10 @@ def declared_by(template: str, schema: CompiledSchema) -> Declared:
             raise
     targets = schema.entities[entity_type].targets_with_wildcards(relation)
     grants = {target for target in targets if is_grant(schema, target)}
-    # A relation with conditions passes only if all its targets are grants, and the template names one of them.
-    if grants and grants != {*targets, RelationTarget(subject_type, userset)}:
+    # A relation that takes conditions can be reconciled only if it takes nothing but grants, and the template's subject
+    # is one of them.
+    is_grants_only = grants == set(targets) and RelationTarget(subject_type, userset) in grants
+    if grants and not is_grants_only:
         raise InvalidRequest(
             f"{entity_type}#{relation} takes conditions, so {template!r} cannot declare all its rows, and a repair"
             " would delete the others; load this relation with `ringward import`"
