@@ -1,8 +1,11 @@
-"""Reads and changes a running node's schemas and data for the commands, in the server's types and as text.
+"""Provides the client with which the CLI's commands read and change a running node, and the text forms of its data.
 
-Everything goes through the node's API, never through its database. A failed call raises ``CallFailed``.
+Everything goes through the node's API, never through its database. A failed call raises ``CallFailed``. Where a service
+of Ringward is missing, as in Permify, most reads fall back to ``base.v1``.
 
-    calls    connection.py (the client), retries.py (outlasts a restart)
+An *item* is a relationship or an attribute. A *pattern* is an item with parts left out, such as ``document:1#owner``.
+
+    calls    connection.py (the client), retries.py (retries calls while a node restarts)
     reads    pages.py (schemas and paged lists), feed.py (follows a tenant's changes)
     writes   change_request.py (builds requests of the Changes service)
     text     data_text.py (parses items and patterns), schema_text.py and cel_text.py (print a compiled schema),

@@ -94,8 +94,7 @@ def _macro(fold: Expr.Comprehension) -> str:
     """Return the macro call that compiles to this comprehension, such as ``tags.exists(t, t == 'a')``."""
     step = fold.loop_step.call_expr
     start = fold.accu_init
-    # The macro's name is lost in compilation. The operator of the loop step and the kind of the start value identify
-    # it.
+    # Compilation drops the macro's name, so recognize it by the loop step's operator and the kind of start value.
     match step.function, start.WhichOneof("expr_kind"):
         case "_&&_", "const_expr":
             macro = "all"

@@ -19,9 +19,15 @@ DELETE = "/ringward.v1.Changes/Delete"
 
 @dataclass(frozen=True, slots=True)
 class PatternChange:
-    """An atomic change: patterns that must match, must not match, and are deleted, and the items to write.
+    """An atomic change with preconditions.
 
-    An entity alone stands for its relationships and attributes, but in ``require`` only for its relationships.
+    A pattern that names only an entity, such as ``document:1``, selects its relationships and its attributes. In
+    ``require`` it selects only the relationships.
+
+    Attributes:
+        require: Patterns that must each match something.
+        forbid: Patterns that must match nothing.
+        delete: Patterns whose matches are deleted.
     """
 
     require: Sequence[DataPattern] = ()
@@ -84,6 +90,7 @@ def _filters(pattern: DataPattern) -> list[pb.DataFilter]:
 
 
 def _wide_filters(pattern: DataPattern) -> list[pb.DataFilter]:
+    """Return the filters that a read would use, in which the subject ``group:a`` also matches ``group:a#member``."""
     filters = []
     if (tuples := pattern.tuple_filter) is not None:
         filters.append(pb.DataFilter(tuple_filter=tuples))

@@ -44,7 +44,8 @@ _log = logging.getLogger(__name__)
 
 _BACKOFF = Backoff(0.05, 2.0, jitter=(0.5, 1.0))  # on top of the node's hint
 
-# A short stall must not cancel minutes of work. Permify disconnects clients after a few pings.
+# Keepalive for calls without a timeout. It is slow to give up, so that a short stall does not cancel minutes of work.
+# Permify does not tolerate it: it disconnects a client after a few pings.
 _PATIENT_PINGS = {
     "grpc.keepalive_time_ms": 10_000,
     "grpc.keepalive_timeout_ms": 20_000,
@@ -81,6 +82,7 @@ class _WaitingConnection(Connection):
 
         A stream is reopened only before its first message.
         """
+        # The stream is already open, so a retry could repeat its messages.
         if isinstance(step, Receive) and step.stream is not None:
             return super().perform(step)
         timeout_s = step.timeout_s if isinstance(step, Call) else None
@@ -116,6 +118,7 @@ class NodeClient(_WaitingConnection):
         self.tenant = access.tenant
         self.address = access.address
         self.deviations = Deviations()
+        # A second connection, with keepalive pings, for the streams of Ringward's own services; see ``stream``.
         self._pinged = _WaitingConnection(Channels(access, keepalive_options()), access, busy_wait_s=busy_wait_s)
 
     def acting_for(self, token: str, tenant: str) -> NodeClient:
@@ -144,8 +147,8 @@ class NodeClient(_WaitingConnection):
     def stream(self, method: str, request: Message, response: type[_M]) -> Iterator[_M]:
         """Yield the responses of a streaming method, without a time limit.
 
-        A stream of Ringward's own services fails when its connection goes silent. Any other may be served by Permify,
-        which disconnects clients that ping.
+        Streams of Ringward's own services use keepalive pings, and fail if the connection goes silent. Other streams
+        don't, since the server may be Permify, which disconnects clients that ping.
 
         Raises:
             CallFailed: The stream failed, possibly after some responses.

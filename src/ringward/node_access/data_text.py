@@ -77,6 +77,7 @@ class DataPattern:
         ids = (entity_id, subject_id)
         for fault in (*map(name_fault, filter(None, names)), *map(id_fault, filter(None, ids))):
             if fault:
+                # "doc@user:1" is probably a mistake for "doc#@user:1".
                 hint = f"; for a subject write {text.strip().replace('@', '#@', 1)}" if "@" in entity_type else ""
                 note = f". {wildcard_note(text)}" if wildcard_note(text) and not hint else ""
                 raise InvalidRequest(f"{text!r} cannot match: {fault}{hint}{note}")

@@ -17,7 +17,7 @@ __all__ = ["PAUSES_S", "TRANSIENT", "RetryingCaller"]
 PAUSES_S = (0.2, 1, 2, 5, 10, 10, 10, 10)
 """The pauses between attempts."""
 
-_LARGE_BYTES = 1 << 20
+_LARGE_BYTES = 1 << 20  # above this size, RESOURCE_EXHAUSTED may mean that the request is too large
 
 _M = TypeVar("_M", bound=Message)
 

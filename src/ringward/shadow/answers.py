@@ -23,7 +23,7 @@ from ringward.proto.base.v1 import base_pb2, service_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.shadow.observed import MAX_CALL_BYTES, ObservedCall
 
-_FRAME_HEAD_BYTES = 5
+_FRAME_HEAD_BYTES = 5  # before each gRPC message: a flag for compression, and four bytes of length
 _COMPRESSED = (b"\x1f\x8b", b"\x78")  # how gzip and, usually, deflate begin; JSON begins with neither
 _ANY_COMPRESSION = 47  # zlib's wbits for detecting either format
 _OK = 200

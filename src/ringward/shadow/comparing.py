@@ -1,8 +1,10 @@
 """Repeats each observed call on the second system, and compares the answers.
 
-If the answers differ, the second system is asked again after a while, since it may have been behind. Then both are
-asked, since the data may have changed after the call, or the call may have asked for an older state. ``difference.py``
-explains what still differs.
+If the answers differ:
+
+1. Retry on the second system for up to ``lag_s``, since it may not have the latest writes yet.
+2. Ask both systems again, since the data may have changed after the call, or its snap token may name an older state.
+3. If they still disagree, ``difference.py`` looks for the cause.
 """
 
 from __future__ import annotations
@@ -29,9 +31,9 @@ _T = TypeVar("_T")
 _MAX_AT_ONCE = 500  # concurrent comparisons; most of them wait for a second system that is behind
 _THREADS = 16
 _PAUSES = (0.05, 0.25, 0.7)  # before the second system is asked again, as fractions of lag_s
-_MAX_UNEXPLAINED = 50
-_MAX_REMEMBERED = 10_000
-_ENDING_S = 2.0
+_MAX_UNEXPLAINED = 50  # differences that wait for an explanation
+_MAX_REMEMBERED = 10_000  # cached explanations
+_ENDING_S = 2.0  # how long, beyond lag_s, comparisons in progress may take at shutdown
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,9 +91,10 @@ class CallComparer:
         self._slots = asyncio.Semaphore(_MAX_AT_ONCE)
 
     async def run(self, items: AsyncIterator[Any]) -> None:
-        """Compare the observed calls in ``items``, and add the relay's counts in it to the report.
+        """Compare calls until ``items`` ends, then give the comparisons in progress a bounded time to finish.
 
-        When the items end, comparisons in progress get a bounded time to finish.
+        Args:
+            items: What ``ComparisonQueue`` sends: the fields of an ``ObservedCall``, or a dict with the relay's counts.
         """
         running: set[asyncio.Task[None]] = set()
         async with asyncio.TaskGroup() as group:
@@ -160,6 +163,7 @@ class CallComparer:
         Raises:
             _NotCompared: Too many differences are waiting, or a system gave no answer.
         """
+        # Calls that differ only in their page, or in which snap token they have, share one explanation.
         question = f"{call.rpc} {bool(call.request.metadata.snap_token)} {from_first_page(at_head(call).request)}"
         if self._unexplained == _MAX_UNEXPLAINED:
             raise _NotCompared("more differences at once than can be explained")

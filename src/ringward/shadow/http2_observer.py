@@ -16,7 +16,7 @@ from ringward.shadow.observed import MAX_CALL_BYTES, ComparisonQueue, ObservedCa
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-_HEAD_BYTES = 9
+_HEAD_BYTES = 9  # of a frame: length (3), type (1), flags (1) and stream id (4)
 _MAX_HEADER_BYTES = 2**20
 _MAX_KNOWN = 100  # cached header blocks in each direction of a connection
 _MAX_TABLE_BYTES = 2**24  # generous, since client and server negotiate the real limit
@@ -32,7 +32,7 @@ _PADDED = 0x8
 _PRIORITY = 0x20
 
 _GO_AWAY = b"\x00\x00\x08\x07\x00\x00\x00\x00\x00" + b"\x7f\xff\xff\xff" + b"\x00\x00\x00\x00"
-"""A GOAWAY frame with no error, which lets every open stream finish."""
+"""A GOAWAY frame: its head, the highest possible stream id so that every open stream may finish, and NO_ERROR."""
 
 
 class CannotFollow(Exception):

@@ -12,7 +12,7 @@ MAX_CALL_BYTES = 8 * 2**20
 """A call whose request and response together exceed this is relayed, but not compared."""
 
 _MAX_WAITING_BYTES = 2 * 2**20
-"""A few thousand checks. A call that would wait longer is skipped, since the data may change in the meantime."""
+"""The bound of the queue, a few thousand checks. It is short because the data may change while a call waits."""
 
 _GRPC_PREFIX = "/base.v1.Permission/"
 _REST_PART = "/permissions/"

@@ -19,14 +19,14 @@ from ringward.shadow.observed import ComparisonQueue
 
 _log = logging.getLogger(__name__)
 
-_CAN_SHARE = hasattr(socket, "SO_REUSEPORT") or None
+_CAN_SHARE = hasattr(socket, "SO_REUSEPORT") or None  # for ``reuse_port``, whose default is None
 _TLS_HANDSHAKE = 0x16
 _SNIFF_BYTES = 4  # the client's first bytes, which identify the protocol; every request is at least this long
 
-_GRACE_S = 10.0
+_GRACE_S = 10.0  # for calls in progress at shutdown
 _POLL_S = 0.05
 _PORTS_KEPT = 250
-_MAX_LOOPED = 5
+_MAX_LOOPED = 5  # clients with one of the relay's own ports, before it concludes that it is its own target
 _IN_FLIGHT_S = 0.5  # allows for calls that a client started before it received GOAWAY
 
 
@@ -127,8 +127,8 @@ class Relay:
     async def _open(self, connection: _RelayedConnection) -> None:
         route = self._route
         if self._looped >= _MAX_LOOPED:
-            # The relay seems to be its own target. If this client is one of its own connections, give that time
-            # to record its port.
+            # The relay seems to be its own target, so this client may be one of its outgoing connections. Wait until
+            # the task that opened that connection has added its port to ``_own_ports``.
             await asyncio.sleep(_POLL_S)
             if self._leads_back(connection.client.port):
                 connection.client.close()
@@ -236,8 +236,8 @@ class _RelayedConnection:
         self._observer: _ConnectionObserver | None = None
         self._is_observed = True
         self._early: list[tuple[bytes, bool]] = []  # (data, is_from_client), kept until the protocol is known
-        self._unread = 0
-        self._close_from: float | None = None
+        self._unread = 0  # chunks that are scheduled for the observer
+        self._close_from: float | None = None  # during shutdown, the earliest time at which to close
 
     def abort(self) -> None:
         """Abort both sides at once."""
@@ -308,7 +308,13 @@ def _pass_to(observer: _ConnectionObserver, data: bytes, is_from_client: bool) -
 
 
 class _End(asyncio.Protocol):
-    """One side of a relayed connection, which writes what it receives to the other side at once."""
+    """One side of a relayed connection, which writes what it receives to the other side at once.
+
+    Args:
+        received: Called with each chunk, after it has been relayed.
+        lost: Called when the connection has closed.
+        made: Called when the connection is open.
+    """
 
     other: _End
 
@@ -321,8 +327,8 @@ class _End(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._waiting = b""  # written before the connection was made
         self.is_open = False
-        self._is_ended = False
-        self._is_closed = False
+        self._is_ended = False  # ``end_writing`` was called
+        self._is_closed = False  # a close was asked for, possibly before the connection was made
 
     @property
     def port(self) -> int:
@@ -381,9 +387,9 @@ class _End(asyncio.Protocol):
         self._received(data)
 
     def eof_received(self) -> bool:
-        """Pass the end of file on, and return whether to stay open for an answer.
+        """Pass the end of file on, and return whether to keep this side open for the other side's remaining data.
 
-        An encrypted connection cannot be half-closed, so it gets no answer.
+        This side closes if both directions have now ended, or if the other side is encrypted and cannot be half-closed.
         """
         return self.other.end_writing() and not self._is_ended
 

@@ -1,4 +1,4 @@
-"""Reads what two systems have stored around a question, and writes the question as a file for ``ringward validate``."""
+"""Reads the stored data that some checks depend on, and writes it with them as a file for ``ringward validate``."""
 
 from __future__ import annotations
 
@@ -52,7 +52,8 @@ class StoredAround:
 def read_around(node: NodeClient, questions: Sequence[RelationTuple], *, version: str) -> StoredAround:
     """Read the data that the questions depend on, by following relationships from their entities.
 
-    Of subjects without relations, permissions and attributes, such as users, only those asked about are read.
+    Relationships to plain subjects, such as users, are read only for the subjects of the questions. A subject is plain
+    if its type has no relations, permissions or attributes.
 
     Raises:
         CallFailed: A read failed.

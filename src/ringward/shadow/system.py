@@ -137,6 +137,7 @@ def _list_ids(
 ) -> FoundIds:
     """Read pages until they reach the last id that the call covers, or _MAX_PAGES."""
     rpc = _LOOKUP if call.rpc == STREAM else call.rpc
+    # If the primary failed there is no range to cover: "" stops after the first sorted page that has ids.
     last = CoveredIds.of(call.request, call.answer).last if isinstance(call.answer, FoundIds) else ""
     ids: list[str] = []
     response: Any = response_type(rpc)

@@ -20,19 +20,20 @@ PresentSpan = Callable[[], Span | None]
 class RpcCalls:
     """Counts the calls of one RPC over one transport.
 
-    A call updates as little as possible: successes and calls in progress are derived when they are read.
+    It implements ``RpcObserver`` and ``GroupObserver`` of api/observation/observation.py. To keep calls cheap, the
+    numbers of successes and of calls in progress are not counted, but derived when they are read.
     """
 
     __slots__ = ("_begun", "_end", "_failures", "_span", "durations_s")
 
-    tells_apart = None
+    tells_apart = None  # no request header affects how a call is counted
 
     def __init__(self, span: PresentSpan | None = None) -> None:
         self._span = span
         self._begun = 0
         self._failures: dict[str, int] = {}
         self.durations_s = Histogram()
-        self._end = self._ended
+        self._end = self._ended  # bound once, and not for each call
 
     @property
     def begun(self) -> int:

@@ -82,7 +82,7 @@ class Destination:
         parts = _split(given.endpoint or (_GOOGLE_ENDPOINT if wire is Wire.GOOGLE else ""))
         if given.is_insecure and parts.scheme == "https":
             raise BadValue("insecure", f"must be false for an endpoint that begins with https, {given.endpoint!r}")
-        # A scheme decides. Without one, the connection is encrypted unless ``insecure`` is set.
+        # The endpoint's scheme says whether to encrypt. Without a scheme, encrypt unless ``insecure`` is set.
         is_encrypted = parts.scheme == "https" or not (parts.scheme or given.is_insecure)
         headers = dict(_header(item) for item in given.headers)
         if wire is Wire.OTLP_GRPC:

@@ -2,12 +2,10 @@
 
 Unlike with OpenTelemetry's batch processors, a producer can wait for room, and a batch can be retried without limit.
 
-    put ─▸ waiting ── enough of it, or a while ──▸ a batch ── taken ──▸ sent
-                │                                   │  ▴
-       no room: the oldest is lost                  └──┘ not taken: a growing pause, then again; or lost
-
-A batch that the collector refuses for good, or does not take in a bounded number of tries, is dropped and counted, and
-the next one is sent. The log has one warning when sending begins to fail and one line when it works again.
+A batch is sent when it is full, or after ``linger_s``. If that fails, it is retried with exponential backoff. It is
+dropped after ``max_tries``, or at once if the failure is permanent. A full queue drops its oldest item. All dropped
+items
+are counted as lost. The log has one warning when sending begins to fail, and one line when it works again.
 """
 
 from __future__ import annotations
@@ -126,13 +124,13 @@ class ExportQueue(Generic[T]):
         self._place = place
         self._send = send
         self._waiting: deque[T] = deque(maxlen=self._settings.max_waiting)
-        self._enough = asyncio.Event()
+        self._enough = asyncio.Event()  # a full batch is waiting, or the queue is being flushed
         self._has_room = asyncio.Event()
         self._ending = asyncio.Event()
         self._is_done = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         self._sent = self._lost = self._sending = 0
-        self._lost_before = 0
+        self._lost_before = 0  # the losses that ``_log_success`` has already seen
         self._pause_s = self._settings.first_pause_s
         self._not_before_s = 0.0
         self._trouble = _Trouble.NONE
@@ -289,8 +287,8 @@ class ExportQueue(Generic[T]):
 
 class _Trouble(Enum):
     NONE = "none"
-    REFUSED = "refused"
-    FLOODED = "flooded"
+    REFUSED = "refused"  # sending fails
+    FLOODED = "flooded"  # sending works, but the queue overflows
 
 
 async def _wait_for(event: asyncio.Event, max_s: float) -> None:

@@ -161,7 +161,8 @@ def _official_exporter(
 def _grpc_credentials(signal: Signal, variables: OtelEnvironment) -> grpc.ChannelCredentials | None:
     """Return TLS credentials from the files that the variables name, or None if they name none.
 
-    The exporter would use a client's certificate only if a CA is given too, and in the same form of the variable.
+    Left to itself, the exporter ignores a client certificate unless a CA is given too, and all three variables are
+    either those of the signal or those for all signals.
     """
 
     def read(option: str) -> bytes | None:

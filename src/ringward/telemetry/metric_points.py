@@ -1,6 +1,6 @@
 """Converts the metrics of ``/metrics`` to OpenTelemetry's data points, under the same names.
 
-Counters become cumulative sums, and histograms lose the running totals of their buckets.
+Counters become cumulative sums. Prometheus' buckets are cumulative, so each OTLP bucket is the difference of two.
 Source: OpenTelemetry, "Prometheus and OpenMetrics Compatibility".
 """
 

@@ -88,7 +88,7 @@ class OtelEnvironment:
     def timeout_s(self, name: str) -> float:
         """Return in seconds a timeout that a variable gives in milliseconds.
 
-        Zero means the longest timeout. Values below 1000 are seconds already, as in Python's SDK.
+        Zero means the longest possible timeout. A value below 1000 is taken as seconds, as in Python's SDK.
         """
         value = float(self.text(name) or _DEFAULT_TIMEOUT_MS) or _MAX_VALUE
         return value if value < 1000 else value / 1000

@@ -45,7 +45,7 @@ _BATCH_SIZE = 512
 _DELAY_MS = 1_000
 _NO_DELAY_MS = 10  # the processor refuses 0, and wakes up after each delay even if it has nothing to send
 _FLUSH_S = 1.0
-_DECISION_TIMEOUT_S = 9.0  # less than the decision log's queue waits for a batch
+_DECISION_TIMEOUT_S = 9.0  # below ExportQueueSettings.send_timeout_s
 
 
 @asynccontextmanager
@@ -134,7 +134,7 @@ async def metric_pipeline(
 
     async def flush() -> None:
         is_stopping.set()
-        await sending  # cancelled with this call
+        await sending  # if the flush times out, this cancels the task too
 
     sending = asyncio.create_task(send_periodically())
     async with _flushed_at_exit(counted, flush):

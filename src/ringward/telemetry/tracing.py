@@ -28,7 +28,9 @@ _NO_PARENT = Context()
 
 
 class Sampling:
-    """Asks the SDK's sampler before a span exists, so that calls that are not traced can be answered in batches.
+    """Decides whether to trace a call, using the SDK's sampler.
+
+    It decides before any span exists, so that the calls that are not traced can be answered in batches.
 
     Args:
         ratio: The share of calls without a caller's decision that are traced, from 0 to 1.
@@ -198,7 +200,7 @@ class _DroppedSpan:
     def set_error(self, description: str) -> None:
         pass
 
-    def child(self, name: str, kind: SpanKind) -> Span:  # noqa: ARG002 - a port
+    def child(self, name: str, kind: SpanKind) -> Span:  # noqa: ARG002 - required by Span
         return self
 
     def end(self) -> None:

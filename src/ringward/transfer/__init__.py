@@ -2,11 +2,15 @@
 
 It reaches a node only through its API. Each row of an import is written, rejected with a reason, or skipped on request
 or with a warning, and an interrupted import can resume. A condition or time limit is kept or reported, since dropping
-it would widen a grant.
+it would widen access.
+
+A *row* is one record of the input, such as a line of CSV, and yields *items*: relationships and attributes. A *fault*
+is
+the reason why an item cannot be stored, and a *place* is a file name or address, perhaps with a line, for messages.
 
     import       source.py defines rows, importing.py batches them, writing.py sends them, import_log.py saves progress
     files        opening.py detects the format, files/ reads CSV and JSON, foreign/ translates SpiceDB and OpenFGA;
-                 file_source.py checks their rows, and unused_options.py the options
+                 file_source.py checks their rows, and unused_options.py warns of options without effect
     databases    permify/ imports from Permify, reconcile/ compares with an application's own tables
     backup/      export files, and restoring them
     validation   store_validation.py and validation_folder.py prepare files for ``ringward validate``

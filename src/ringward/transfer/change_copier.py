@@ -35,7 +35,7 @@ class ChangeCopier:
 
     Attributes:
         refused: The number of items that the target has refused.
-        waiting: The relationships whose start or end such a target has yet to receive.
+        waiting: For a target without times, the relationships that have yet to be written or deleted there.
 
     Raises:
         CallFailed: The target is unreachable, rejects the key, or has no schema for the tenant.
@@ -128,7 +128,8 @@ class ChangeCopier:
         refusal = self._try_write(items, "")
         if not refusal:
             return
-        # Bisect to find the refused items. A single one is tried under each version in turn, until one accepts it.
+        # Bisect to find the refused items. A single one is tried under each version in turn, until one accepts it;
+        # ``_try_write`` returns a refusal, so ``all`` means that every version refused.
         if len(items) > 1:
             self._write(items[: len(items) // 2])
             self._write(items[len(items) // 2 :])

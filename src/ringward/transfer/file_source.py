@@ -18,6 +18,8 @@ from ringward.transfer.foreign.grants import Grants
 from ringward.transfer.foreign.names import RowNames
 from ringward.transfer.source import Conditional, Rejected, Row, RowItem, has_ended
 
+# The name of each group is a key of _REJECTIONS or _WARNINGS. ``unicode`` matches any id that is not ASCII, which
+# _SUSPECT_CHARACTERS then examines.
 _SUSPECT_ID = re.compile(
     r"(?P<wildcard>\*)|(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d+[.,]0+)"
     r"|(?P<missing>NaN|nan|NULL|null|None|N/A|NA|undefined)"
@@ -137,6 +139,10 @@ class FileSource(FileReader):
         return item if key is item.key else Relationship(key, item.period)
 
     def _change(self, grants: Grants, item: Conditional, line: int | str) -> RowItem:
+        """Return the change that stores a relationship whose relation takes conditions.
+
+        The result is a Relationship if that has ended and is to be skipped, and Rejected if an id is suspect.
+        """
         change = grants.change(item)
         if isinstance(change, Relationship):
             self.warnings.add(_ENDED, line, str(item.relationship))

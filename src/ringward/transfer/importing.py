@@ -1,7 +1,8 @@
 """Imports the rows of a source: reads and checks them in order, and writes them concurrently.
 
 Each row has exactly one outcome: it is written, rejected with a reason, or skipped on request or with a warning.
-Writes only add, or replace a relationship that no other row has, so their order makes no difference.
+Batches may be written in any order, since a write either adds, or replaces a relationship that no other row names. The
+exception is attributes: the last value counts, so batches with attributes are written one after another.
 """
 
 from __future__ import annotations
@@ -82,8 +83,7 @@ def import_rows(
     """Import the rows after the log's position.
 
     Batches are written concurrently and recorded in order, so the log never claims more than is done. After an error,
-    the
-    log says how far the import came.
+    the log says how far the import came.
 
     Args:
         calls: The number of concurrent writes.
@@ -111,6 +111,7 @@ def import_rows(
                 pending.append((batch, pool.submit(_write_batch, writer, batch, after)))
                 if batch.has_attributes:
                     last_attributes = pending[-1][1]
+                # Bound the number of batches in memory.
                 if len(pending) > 2 * calls:
                     settle_first()
             while pending:
@@ -144,7 +145,8 @@ def _write_batch(
     if after is not None:
         after.exception()
     refused: dict[Writable, str] = {}
-    # Sort by start, so that of two periods with a gap, the earlier is written and the later refused.
+    # A relationship has only one period, so of two periods with a gap between them the node refuses the second that
+    # it gets. Sort by start, so that it keeps the earlier.
     now = time.time()
     items = sorted(batch.items, key=lambda item: _start_of(item, now))
     while items:

@@ -78,7 +78,11 @@ def schema_key(text: str) -> str | None:
 
 
 def store_of_schema(document: SourceDocument, key: str) -> YamlMap:
-    """Return a store that has only a schema: the document's text, or its name if the key is that of a file."""
+    """Wrap a bare SpiceDB or OpenFGA schema in the YAML map of a store file, so that the same readers handle it.
+
+    Args:
+        key: ``schema`` or ``model`` to embed the document's text; ``schemaFile`` or ``model_file`` to name its file.
+    """
     text = Path(document.place).name if key in ("model_file", "schemaFile") else f"{document.text}\n"
     return YamlMap({key: YamlScalar(text, text, 0)}, {key: 0}, 0)  # a text begins in the line after its key
 

@@ -41,10 +41,13 @@ class Orphans:
 
 def find_orphans(node: NodeClient, stored: CompiledSchema, schema: CompiledSchema) -> Sequence[Orphans]:
     """Return the data that counts under the tenant's stored schema, and not under a new one."""
+    # A translated OpenFGA model stores the tuples of ``viewer`` in ``viewer_direct``, or in ``viewer_direct_`` if the
+    # model itself uses that name. If the new schema stores them in another relation, the old rows are orphans even
+    # though their relation may still exist, so treat it as removed.
     entities = dict(schema.entities)
     direct = direct_relations(schema)
     for (type_, permission), relation in direct_relations(stored).items():
-        if direct.get((type_, permission), relation) != relation:  # the name now means another relation
+        if direct.get((type_, permission), relation) != relation:
             kept = {name: targets for name, targets in entities[type_].relations.items() if name != relation}
             entities[type_] = replace(entities[type_], relations=kept)
     kinds = orphaned_kinds(stored, replace(schema, entities=entities))

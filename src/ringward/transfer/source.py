@@ -25,11 +25,13 @@ class Rejected(NamedTuple):
 
 
 class Conditional(NamedTuple):
-    """A relationship with the name of a condition, and with its stored values as a JSON object.
+    """A relationship with a condition (in SpiceDB, a caveat), as a reader finds it.
 
     Attributes:
+        condition: The condition's name; empty for none.
+        values: The values that are stored with the relationship, as a JSON object.
         unused: The columns of its row that are not imported, each with its cell.
-        may_lack_values: Whether the row has no column for values, so that any that its source had are lost.
+        may_lack_values: Whether the row has no column for values. If the original system had any, they are lost.
     """
 
     relationship: Relationship
@@ -40,7 +42,7 @@ class Conditional(NamedTuple):
 
     @property
     def reason(self) -> str:
-        """Why it is rejected under a schema without grants."""
+        """Why it is rejected if the schema has no relation that takes conditions."""
         return f"has a condition, {self.condition!r}, that no relation of the schema takes"
 
 
@@ -137,6 +139,7 @@ class RowRules:
         return ""
 
     def _fault_of_shape(self, item: RelationTuple) -> str:
+        # An empty subject relation is valid, so check a valid name in its place.
         for name in (item.entity_type, item.relation, item.subject_type, item.subject_relation or "_"):
             if fault := name_fault(name):
                 return fault

@@ -27,6 +27,8 @@ from ringward.transfer.source import ImportSource, RowRules, has_ended
 from ringward.validation.file import ValidationFile
 from ringward.validation.reader import parse_yaml
 
+# Cheap tests on the text, before it is parsed. A store file has one of the keys or a definition of _STORE, or an inline
+# SpiceDB schema with imports or partials. A file with ``scenarios`` is a validation file of Ringward.
 _STORE = re.compile(r"^(?:model|model_file|schemaFile)[ \t]*:|^[ \t]+definition[ \t]+[\w/]+[ \t]*\{", re.MULTILINE)
 _INLINE_COMPOSABLE = re.compile(
     r"""\A(?>.*?^schema[ \t]*:).*?(?:import\s*\\?["']|partial\s+\w+\s*\{)""", re.MULTILINE | re.DOTALL

@@ -11,7 +11,7 @@ from ringward.transfer.files.reading import FileOptions, InputShape
 def unused_options(options: FileOptions, shape: InputShape) -> Iterator[str]:
     """Yield a warning for each option that has no effect.
 
-    ``--where`` is refused instead, and ``--strict`` holds for an input without columns.
+    Two options are not covered: an unusable ``--where`` is an error, and ``--strict`` is met by an input without columns.
 
     Args:
         shape: The shape of the whole input, which is known after ``check_columns``.

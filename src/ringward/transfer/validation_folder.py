@@ -34,8 +34,9 @@ class _FileOutline(NamedTuple):
 def validation_files_in(folder: str) -> dict[str, list[str]]:
     """Return the YAML files to run, each with the files that it reads, including itself.
 
-    A file is left out if it has neither a schema nor assertions, and a file that has either names it. Any other file is
-    returned, so that one whose schema was lost still fails. This raises as ``files_in`` does.
+    A file that only holds data for another one, such as a file of tuples, is left out. A file without a schema or
+    assertions that no runnable file names is returned, so that it fails instead of being skipped silently. This raises
+    as ``files_in`` does.
     """
     outline_of = cache(_outline)
     paths = files_in(folder, (".yaml", ".yml"))

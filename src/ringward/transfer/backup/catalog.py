@@ -26,7 +26,7 @@ from ringward.storage.base import SchemaRecord, Tenant
 
 _log = logging.getLogger(__name__)
 
-_MAX_WRITE_BYTES = 512 * 1024  # of schema versions in one call, which compiles them all
+_MAX_WRITE_BYTES = 512 * 1024  # schema text per call; the node compiles all versions of a call
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,10 @@ class _SuppressFailure(AbstractContextManager[object, bool]):
 
 
 def if_implemented() -> _SuppressFailure:
-    """Suppress the failure of a call that the node does not implement."""
+    """Suppress the failure of a call that the node does not implement.
+
+    A block that ends in ``return`` thus falls through to the code after it, which is the fallback.
+    """
     return _SuppressFailure(lambda error: error.code is grpc.StatusCode.UNIMPLEMENTED)
 
 

@@ -4,8 +4,8 @@ A file is JSON lines: a header, the schema versions from the oldest, bundles, re
 with counts and the SHA-256 of all lines before it. Rows are read exactly as they were written, without the heuristics
 that other formats need. An unknown header field is not an error.
 
-If there are timed relationships, the trailer begins with their count. Releases without times expect the checksum
-there, so they reject the whole file.
+If any relationship has a start or an end, the trailer begins with their count and not with the checksum. That makes
+releases that don't support times reject the whole file.
 """
 
 from __future__ import annotations
@@ -41,12 +41,12 @@ from ringward.transfer.source import Row
 
 _FORMAT = "ringward-export-1"
 _START = f'{{"format": "{_FORMAT}"'
-_DEFINITIONS = ('{"format":', '{"schema":', '{"bundle":')
+_DEFINITIONS = ('{"format":', '{"schema":', '{"bundle":')  # how the lines that are not rows begin
 _DEFINITION_KEYS = frozenset(
     {"format", "tenant", "snap_token", "name", "created_at", "run", "gaps", "schema", "version", "bundle"}
 )
 _ROW_KEYS = frozenset({"timed", "entity", "attribute", "kind", "value"})
-_GAPS_OF_OLD_FILES = (Omission.REGISTRATION, Omission.SCHEMA_LAYOUT)
+_GAPS_OF_OLD_FILES = (Omission.REGISTRATION, Omission.SCHEMA_LAYOUT)  # assumed if the header has no "gaps"
 
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 

@@ -27,7 +27,7 @@ class ExportFolder(NamedTuple):
 
     Attributes:
         files: The path of each tenant's file, by tenant id.
-        is_complete: Whether the source is known to have had no other tenant.
+        is_complete: Whether the files are known to cover every tenant of the exported database.
     """
 
     files: Mapping[str, str]

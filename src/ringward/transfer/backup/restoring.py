@@ -37,8 +37,9 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
         choice: What to do if the tenant has another schema: ``write``, ``force`` or ``keep``. None if none was chosen.
 
     Raises:
-        UnusableFile: A choice is needed, a version id has another schema in the tenant, or ``write`` would orphan rows
-            of a tenant whose schema versions the file does not continue. Nothing has been written then.
+        UnusableFile: Nothing has been written, for one of these reasons: the schemas differ and ``choice`` is None; a
+            version id of the file has another schema in the tenant; or ``write`` would orphan stored rows, and the
+            tenant's latest version is not in the file.
         CallFailed: A call to the node failed.
     """
     target = _read_target(node)
@@ -51,8 +52,8 @@ def restore_definitions(node: NodeClient, state: TenantState, *, choice: str | N
         missing = _missing_versions(state, target, may_replace=choice is not None)
         latest = state.versions[-1].text
         if target.versions and not is_same_schema(target.versions[-1].text, latest):
-            # If the file has the tenant's latest version too, its source has made this schema change already. Orphans
-            # are then only reported.
+            # If the tenant's latest version is in the file, the exported tenant has been through this very schema
+            # change. Orphans are then reported, and don't stop the import.
             is_continued = any(record.version == target.versions[-1].version for record in state.versions)
             stored = compile_schema(target.versions[-1].text)
             schema = compile_schema(latest)

@@ -65,9 +65,10 @@ class VersionRules(RowRules):
         return self._admission(without_times(item))[0]
 
     def _admission(self, item: Stored) -> tuple[str, str]:
-        """Return the admitting version and the fault, of which one is empty.
+        """Return the id of the newest version that admits the item and "", or else "" and the reason why none does.
 
-        Both depend only on names, kinds and wildcards, so they are cached by these.
+        The result does not depend on the item's ids or value, apart from a wildcard and the value's kind, so it is
+        cached.
         """
         if isinstance(item, RelationTuple):
             names = (item.entity_type, item.relation, item.subject_type, item.subject_relation)

@@ -45,7 +45,7 @@ class TenantState:
     Attributes:
         registration: None if the tenant is not registered.
         versions: The schema versions, oldest first.
-        read_rows: Yields the relationships, then the attributes; the same ones on each call.
+        read_rows: Yields the relationships, then the attributes. It may be called again, and yields the same items.
         gaps: What the source could not provide.
     """
 
@@ -121,6 +121,7 @@ def _read_by_base_api(node: NodeClient) -> tuple[str, Sequence[SchemaRecord]]:
 
 def _up_to(latest: str, versions: Sequence[SchemaRecord]) -> Sequence[SchemaRecord]:
     """Return the versions up to ``latest``, without those written after the head was read."""
+    # ``latest`` is empty if the tenant had no schema, which selects no version.
     ids = ["", *(record.version for record in versions)]
     if latest not in ids:
         raise InvalidRequest("the tenant was deleted while it was read")

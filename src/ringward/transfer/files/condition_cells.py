@@ -16,7 +16,7 @@ from ringward.transfer.source import Conditional
 
 VALUES_ADVICE = "a condition's values belong in condition_context, or under context in the object condition"
 
-_LIMITED = re.compile(r"([^$\[]*)(\[.*\])", re.DOTALL)
+_LIMITED = re.compile(r"([^$\[]*)(\[.*\])", re.DOTALL)  # a relationship, and its suffixes in brackets
 _LIMITS = re.compile(r"(?:\[(?!expiration:)([\w/.-]+)(?::(\{.*\}))?\])?(?:\[expiration:([^\]]+)\])?", re.DOTALL)
 _COLUMN = re.compile(r"(?:optional )?(?:caveat|condition)(?: (name|context))?")
 _PARTS = {"name": "name", "caveatName": "name", "caveat_name": "name", "context": "context"}

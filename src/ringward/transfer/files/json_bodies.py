@@ -101,7 +101,7 @@ def _refuse_other_calls(fields: Mapping[str, Any], named: Set[str]) -> None:
     """Raise InvalidRequest for the body of a read, a delete or a partial schema write."""
     is_request = fields.keys() <= {*_TENANT_KEYS, "metadata", "filter", "partials"}
     has_filter = is_request and isinstance(fields.get("filter"), dict) and "entity" in fields["filter"]
-    # A filter has the keys of a tuple, so a template could turn a deletion into a write. Refuse it even then.
+    # A filter has the same keys as a tuple. Refuse it even if templates are given: they would turn a deletion into a write.
     if has_filter or any(isinstance(fields.get(key), dict) for key in _DELETE_FILTERS):
         raise InvalidRequest(
             "is the body of a delete or a read, which cannot be imported; to delete, use `ringward data delete`"
@@ -125,7 +125,8 @@ def _is_permify_write(fields: Mapping[str, Any], named: Set[str]) -> bool:
         return named.isdisjoint(map(column_name, fields)) and (bool(lists) or isinstance(schema, str))
     if named or not _ROW_COLUMNS.isdisjoint(map(column_name, fields)):
         return False
-    # It cannot be imported either way. As a body, it is rejected with the name of the unknown key.
+    # With an unknown key and without the columns of a row, it will be rejected in any case. Treat it as a body if it
+    # looks like one, since that error names the unknown key.
     has_rows = any(isinstance(row, dict) and "entity" in row for rows in lists for row in rows)
     return has_rows or (isinstance(schema, str) and _ENTITY.search(schema) is not None)
 
@@ -233,6 +234,7 @@ def _bare_row(row: object, named: Set[str]) -> object:
         return row
     fields = _without_comments(row, named)
     for key in ("entity", "subject", "value", "condition"):
+        # ``value`` is cleaned only if it is a typed value of the API, {"@type": …, "data": …}.
         if isinstance(fields.get(key), dict) and ("@type" in fields[key] or key != "value"):
             fields[key] = _without_comments(fields[key])
     return fields

@@ -86,6 +86,7 @@ class JsonMapper:
         named += [each.column for each in options.filters]
         self._named = list({column_name(name): name for name in named}.values())
         self._named_columns = set(map(column_name, named))
+        # Keys whose object stays one column in ``_unnest``.
         self._whole = {"value", *self._named_columns, *map(column_name, options.ignored_columns)}
         self._decode = json.JSONDecoder(object_pairs_hook=_unique_keys).decode
         self._first_row = FirstRow()
@@ -154,7 +155,8 @@ class JsonMapper:
     def _objects_in(self, text: str, place: str, line: int) -> Sequence[Mapping[str, Any]]:
         """Return the object of a JSON text, or the objects that it lists, raising as ``check`` does."""
         try:
-            # The faster decoder takes the last of two equal keys. Such rows are rejected later, but a schema is not.
+            # json.loads is faster, but does not notice duplicate keys. That is harmless for a row, which ``rows`` decodes
+            # again and rejects. A schema is taken from this pass, so it needs the strict decoder.
             value = parse_json(text, self._decode if '"schema"' in text else json.loads)
             body = self._body_of(value, line)
         except InvalidSchemaBody as error:

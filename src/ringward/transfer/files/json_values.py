@@ -18,6 +18,7 @@ _MAX_VALUE = 1 << 26  # characters
 _MAX_TOKEN = 16  # an error this close to the end of the buffer may be a literal or an escape that continues
 _SEPARATORS = re.compile(r"[\s,]*")
 _LINE_BREAK = re.compile(r"[\r\n]\s*")
+# A file that begins with a list, or whose first line ends in an opening bracket, or in a comma before an indented key.
 _SPANS_LINES = re.compile(r"\s*(\[|[^\n]*[{\[][ \t\r]*\n|[^\n]*[^}\s],\r?\n[ \t]+\")")
 _TRAILING_COMMA = re.compile(r",\s*([}\]])")
 _WRITE_CALL = re.compile(r'"(writes|deletes)"\s*:\s*[{\[]')
@@ -62,7 +63,8 @@ def _spans_lines(head: str) -> bool:
         end = error.pos
     except (ValueError, RecursionError):
         return False
-    # A malformed first line can only swallow the second, so an unfinished value must have more lines than that.
+    # In JSON lines, a first line that lacks its end makes the decoder fail in the second line. So an unfinished value
+    # shows that values span lines only if it reaches a third.
     is_whole = _is_json(head[:end])
     return head[:end].rstrip().count("\n") >= (1 if is_whole else 2)
 

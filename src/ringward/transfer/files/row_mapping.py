@@ -1,9 +1,15 @@
 """Maps the cells of a row to relationships and attributes, and accounts for the cells that no template uses.
 
-Columns that the options name, or that have the usual names of a start or an end, give their times to the row's
-relationships. An unused cell rejects its row if the column's name says how it restricts access. One that suggests a
-state or a time stops the import, since only the user knows what it means, unless its column is known to grant in every
-row. Any other gives a warning.
+A start or end column, recognized by its name or named by an option, gives its time to the row's relationships. For any
+other unused cell:
+
+- If the column is a known restriction, the row is rejected unless the value is harmless: ``active=false`` is rejected,
+  and ``active=true`` is imported.
+- If the name or the value suggests a state or a time, as ``status=pending`` does, the import stops, since only the user
+  knows what it means. It goes on if every row has a value that is known to grant access, such as ``status=active``.
+- Otherwise the cell is dropped with a warning.
+
+In this module a *place* is the index of a column.
 """
 
 from __future__ import annotations
@@ -26,7 +32,8 @@ from ringward.transfer.files.unmapped_columns import UnmappedColumn, describe_un
 from ringward.transfer.source import Conditional, Rejected, RowItem
 
 _UNSET = frozenset({"null", "{}", "[]"})
-_NEVER = _UNSET | {"false", "f", "no", "n", "0", "never", "infinity", str(2**63 - 1)}  # the last: a live row's xid
+# Values that mean "does not end" or "not revoked". 2**63 - 1 is the expiring transaction id of a row that is live.
+_NEVER = _UNSET | {"false", "f", "no", "n", "0", "never", "infinity", str(2**63 - 1)}
 _NO_START = _UNSET | {"0", "-infinity"}
 _GRANTED = frozenset({"true", "t", "yes", "y", "1", "allow", "permit", "grant"})
 _REVOKED = "deleted|revoked|removed|disabled|suspended|inactive|deny|denied"
@@ -56,7 +63,7 @@ class FirstRow:
     Attributes:
         line: Its line; None until there is one.
         granting: The index and value of each of its unmapped cells that is known to grant, by column name.
-        flags: Its columns that must be true, such as ``active``.
+        flags: The names of its unused columns that must be true, such as ``active``; None until they are recorded.
     """
 
     line: int | None = None
@@ -92,11 +99,11 @@ class RowMapper:
         ignored = set(map(column_name, options.ignored_columns))
         used = {place for template in self.templates for place in template.used}
         checked = [place for place, name in enumerate(names) if name not in ignored]
-        self._bounds = self._find_bounds([place for place in checked if place not in used])
+        self._bounds = self._find_bounds([place for place in checked if place not in used])  # [start, end]
         self.has_times = self._bounds != [None, None]
         self._conditions = ConditionColumns(columns, (place for place in checked if place not in used))
-        self._is_text = names == ["relationship"] and not given
-        self._filters: dict[tuple[int, bool], set[str]] = {}
+        self._is_text = names == ["relationship"] and not given  # each row is one item in its text form
+        self._filters: dict[tuple[int, bool], set[str]] = {}  # (place, is_negated) -> the values of --where
         for column, value, is_negated in options.filters:
             self._filters.setdefault((place_of(column, columns), is_negated), set()).add(value)
         # These columns need no template: times, conditions, and those that --where pins to given values. A negated
@@ -121,7 +128,9 @@ class RowMapper:
             for place in self._unused
             if place not in self._repeated and (options.strict or not self._restrictions[place])
         }
+        # The columns for which ``check`` has returned an error.
         self._reported: set[str] = set()
+        # The warning for each column, formatted once and not for each row.
         self._ignoring = [
             f"column {column!r} is not imported; if it does not restrict access, pass --ignore-column {column!r}"
             for column in columns

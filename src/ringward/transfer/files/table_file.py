@@ -26,7 +26,8 @@ _NO_DELIMITER = "\x1f"
 _HEAD_LINES = 200
 _MAX_ABOVE = 10  # rows above the header, such as a title
 _REJECTED_HEADINGS = (["line", "reason"], ["reason"])  # what a file of rejected rows has before the original columns
-_PERMIFY_ENDING = ["subject_relation", "attribute", "kind", "value"]  # only rejected rows of a Permify have no line
+# The rejected rows of an import from Permify have no line numbers, and are recognized by their last columns.
+_PERMIFY_ENDING = ["subject_relation", "attribute", "kind", "value"]
 _TOTALS = frozenset({"total", "totals", "total:", "subtotal", "grand total", "sum", "summe", "gesamt"})
 
 _NULL = r"\N"  # of PostgreSQL and MySQL
@@ -251,6 +252,7 @@ class TableFile(FileReader):
         rows = {delimiter: _first_rows(head, delimiter)[:_MAX_ABOVE] for delimiter in delimiters}
         tops = {delimiter: found[0][1] if found else [] for delimiter, found in rows.items()}
         if options.columns:
+            # Choose the first delimiter that splits the top row into as many cells as --columns names.
             delimiter = max(delimiters, key=lambda each: len(tops[each]) == len(options.columns))
             return self._layout_of(delimiter, options.columns, first)
         # The header is the first row whose columns can be mapped; a title may stand above it.

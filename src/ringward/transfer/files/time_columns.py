@@ -16,11 +16,14 @@ from ringward.model.periods import time_at
 
 _SERIAL_EPOCHS = {"excel": "1899-12-30", "excel-1904": "1904-01-01"}
 _MONTH_NAMES = "JANUARY FEBRUARY MARCH APRIL MAY JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER"
+# Each month by its first three letters, its first four, and its whole name.
 _MONTHS = {name[:length]: number for number, name in enumerate(_MONTH_NAMES.split(), 1) for length in (3, 4, None)}
 
 # The patterns match text in upper case and with single blanks.
 _UNIX_TIME = re.compile(r"(\d{10})(\d{3}|\.\d+)?", re.ASCII).fullmatch
-_SERIAL = re.compile(r"(\d{5}|2958465|2957003)([.,]\d+)?").fullmatch  # the long ones are 9999-12-31; 311220 is none
+# A spreadsheet's serial day number has five digits. Six are refused, since 311220 may be a date. The two long numbers
+# are 9999-12-31 in the two epochs.
+_SERIAL = re.compile(r"(\d{5}|2958465|2957003)([.,]\d+)?").fullmatch
 _CLOCK = re.compile(
     r"(?:,? (?:AT )?|T)(\d\d?)(:\d\d(?::\d\d(?:[.,]\d+)?)?) ?([AP]M)? ?(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)?$"
 ).search
@@ -102,7 +105,8 @@ def in_zone(time: datetime, zone: tzinfo | None, *, includes_day: bool = False) 
         return time
     if zone is None:
         raise InvalidRequest(f"expected a time with its zone, got '{time}'; --time-zone gives it one")
-    if time.date() == date.max:  # stands for "never", and would overflow
+    # 9999-12-31 stands for "never". Take the day before, since adding a day or an offset to it would overflow.
+    if time.date() == date.max:
         return time.replace(day=30, tzinfo=zone)
     zoned = time.replace(tzinfo=zone)
     if is_midnight(time):

@@ -10,7 +10,7 @@ import shlex
 
 _WORD_BREAK = re.compile(r"[\W_]+|(?<=[a-z])(?=[A-Z])")
 _MAX_REMEMBERED = 1000  # harmless values of a column
-_PLACEHOLDERS = 3  # numbers such as 0 and 99999 that a column of serial dates may have besides its dates
+_PLACEHOLDERS = 3  # a column of serial dates may also have this many other numbers, such as 0 and 99999
 
 _ENDED = (
     r"revoked|cancell?ed|expired|deleted|removed|disabled|suspended|inactive|deactivated|deprovisioned|terminated"
@@ -74,14 +74,14 @@ _PARTIAL_TIME = re.compile(
 _NUMERIC_DATE = re.compile(r"(19|20)\d\d(0[1-9]|1[0-2])[0-3]\d(\d{6})?|[1-4]\d{9}(\d{3}){0,3}(\.\d+)?").fullmatch
 _SERIAL_DATE = re.compile(r"[45]\d{4}([.,]\d+)?").fullmatch  # a spreadsheet's number for a day in 2009 to 2064
 
-# A value is known to grant only if all words of its column's name are known: ``ban_status=active`` grants nothing.
+# Words that don't change what a column means: ``account_status`` is like ``status``, but ``ban_status`` is not.
 _NEUTRAL_WORDS = re.compile(
     r"\b(current (?=stat))?(is|has|status|state|stage|lifecycle|decision|approval|zustand|statut|estado|account|user"
     r"|person|member(ship)?|employ(ee|ment)|worker|staff|hr|contract|access|grant|permission|role|assignment|share"
     r"|relation(ship)?|subject|subscription|licen[cs]e|enroll?ment|record|row|flag)\b"
 )
 _GRANTING_STATES = "active|enabled|approved|accepted|confirmed|granted|valid|current|live|aktiv|actif|activo"
-_GRANTING_VALUES = {  # by the rest of the name
+_GRANTING_VALUES = {  # a pattern for a column's name without its neutral words -> the values that grant access
     "": _GRANTING_STATES,
     f"(is)?({_GRANTING_STATES})": f"true|t|yes|y|1|{_GRANTING_STATES}",
     f"(is)?({_ENDED}|pending|locked|paused|frozen|closed|ended|retired|departed|former|leaver|left|void|invalid"

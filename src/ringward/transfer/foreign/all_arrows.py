@@ -5,8 +5,8 @@ That is the same as: some label allows, and none does not.
     permission view = label.allows not label.not_allows
 
 Each type of the relation gets the complement ``permission not_allows = always() not allows``, where ``always`` is a
-rule that is true. A type without ``allows`` has been given an empty one, so its entities deny. If ``allows`` fails, for
-want of context or depth, so does its complement: a failure never allows.
+rule that is true. A type without ``allows`` has been given one that never holds, so its entities deny. If ``allows``
+ends in an error, such as missing context, so does its complement: an error never allows.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _Member = tuple[str, str]
 class AllArrows:
     """The uses of ``.all()`` in a schema.
 
-    Every type that an arrow leads to must already have the arrow's name.
+    Before this is created, every type that an arrow ``label.allows`` leads to must have a member ``allows``.
 
     Args:
         relations: The relations, by type and name.
@@ -37,6 +37,7 @@ class AllArrows:
     ) -> None:
         self._relations = relations
         self._permissions = permissions
+        # For each use: type, permission, and the relation and name of its arrow.
         self._uses = [
             (type_, permission, *arrow.split("."))
             for type_, expressions in permissions.items()

@@ -3,8 +3,9 @@
 A list of subjects that has a wildcard becomes checks: the wildcard and the listed subjects are allowed, and the
 excepted ones denied. Both systems may leave out of such a list the subjects that the wildcard covers.
 
-Usersets in SpiceDB's lists become checks too: it lists only those that tuples name, while a lookup here also lists
-implied ones. So does a list with a subject marked ``[...]``, which says that a caveat applies but not its result.
+Two more cases in SpiceDB's lists become checks. One is a userset: SpiceDB lists only the usersets that tuples name,
+while a lookup here also lists implied ones. The other is a list with a subject marked ``[...]``, which says that a
+caveat applies but not what its result is.
 """
 
 from __future__ import annotations

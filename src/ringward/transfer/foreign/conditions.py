@@ -69,7 +69,10 @@ def take_condition(tokens: Tokens, title: str, *, needs_all_values: bool) -> For
 
 
 def rule_body(condition: ForeignCondition, stored: str) -> str:
-    """Return the body of a rule whose attribute ``stored`` has a grant's values.
+    """Return the body of the rule for a condition.
+
+    Args:
+        stored: The name of the rule's argument, which holds a grant's values as JSON.
 
     Raises:
         UnusableFile: The condition is invalid, or would mean something else here.
@@ -87,6 +90,7 @@ def rule_body(condition: ForeignCondition, stored: str) -> str:
         raise _refusal(condition, condition.body_line + code.count("\n", 0, difference[0]), difference[1])
 
     def replace(found: re.Match[str]) -> str:
+        """Turn a parameter such as ``amount`` into ``p.amount``, and leave functions and fields as they are."""
         return found[0] if found["call"] else values.get(found[0], found[0])
 
     expression = "".join(re.sub(r"\n[ \t]*", "\n    ", _NAME.sub(replace, part)) + string for part, string in pieces)

@@ -73,7 +73,8 @@ class _GrantType(NamedTuple):
 class Grants:
     """Builds the changes that store one input's relationships in relations that take conditions.
 
-    As in OpenFGA and SpiceDB, a relationship has one form: plain, or with one condition. A change deletes the others.
+    As in OpenFGA and SpiceDB, a relationship exists in one *form* only: plain, or with one condition. So each change
+    writes one form and deletes the others.
 
     Args:
         versions: The tenant's schemas, which are read only if a relation does not admit a row's plain form now.

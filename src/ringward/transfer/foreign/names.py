@@ -78,6 +78,7 @@ class RowNames:
 
     def relationship(self, row: RelationTuple) -> RelationTuple:
         """Return the row with mapped names, or the same object if nothing changes, raising as ``type`` does."""
+        # Entity type, relation, subject type and subject relation; the ids at 1 and 4 are never mapped.
         given = (row[0], row[2], row[3], row[5])
         shape = self._shapes.get(given) or self._shape(*given)
         return row if shape == given else RelationTuple(shape[0], row[1], shape[1], shape[2], row[4], shape[3])

@@ -1,9 +1,10 @@
 """Translates OpenFGA's models, written in its modelling language or in JSON.
 
-A relation there may be stored and computed at once, ``define viewer: [user] or editor``. Here that is a permission
-``viewer``, so that checks keep their names, over a relation ``viewer_direct``, to which its tuples go. If the model
-uses that name, underscores are appended until it is the longest of its form. So ``direct_relations`` finds the relation
-in the translated schema alone, also for tuples that are imported later.
+An OpenFGA relation may be stored and computed at once: ``define viewer: [user] or editor``. That becomes a relation
+``viewer_direct`` for the tuples, and a permission ``viewer``, so that checks keep their names.
+
+If the model itself uses ``viewer_direct``, the generated relation is ``viewer_direct_``, and so on. It thus always has
+the most underscores, by which ``direct_relations`` recognizes it when tuples are imported later.
 """
 
 from __future__ import annotations

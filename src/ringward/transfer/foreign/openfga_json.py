@@ -162,6 +162,7 @@ class _ModelReader:
 
 
 def _signs(text: str, node: YamlNode) -> list[Token]:
+    """Return the tokens of a fixed text, such as ``( but not )``, all at the line of the node."""
     return [(sign, node.line) for sign in text.split()]
 
 

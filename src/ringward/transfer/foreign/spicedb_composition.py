@@ -168,7 +168,8 @@ def _imported_place(importer: SourceDocument, path: str) -> str:
     if is_web_address(importer.place):
         return place_beside(importer, quote(posixpath.normpath(path)))
     beside = Path(importer.place).parent / path
-    return place if Path(place).absolute() == beside.absolute() else str(beside)  # not the working folder's file
+    # ``place_beside`` falls back to a file in the working folder, which SpiceDB does not.
+    return place if Path(place).absolute() == beside.absolute() else str(beside)
 
 
 def _in_dependency_order(partials: Mapping[str, ZedBlock]) -> list[ZedBlock]:

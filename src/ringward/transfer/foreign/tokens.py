@@ -76,12 +76,12 @@ def tokenize(text: str, line: int, *, word: str) -> Iterator[Token]:
     """
     match = re.compile(rf"(?P<blank>\s+|//[^\n]*|/\*.*?\*/)|{word}|->|.", re.DOTALL).match
     start = 0
-    last = ("", "")
+    last = ("", "")  # the two previous tokens
     while found := match(text, start):
         is_body = last == (")", "{")
         piece = text[start : _end_of_body(text, start)] if is_body else found[0]
         if is_body or not found["blank"]:
-            yield piece or " ", line
+            yield piece or " ", line  # an empty body must not look like the end of the tokens
             last = (last[1], piece)
         start = start + len(piece)
         line = line + piece.count("\n")

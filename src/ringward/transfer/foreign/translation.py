@@ -1,6 +1,7 @@
 """Holds a schema during translation from another language, and prints it as schema text.
 
-A target with a condition, ``payer: user with within``, becomes a userset of a type of grants (see grants.py):
+A target with a condition, ``payer: user with within``, becomes ``@account_payer_with_within#holds``. Each entity of
+that generated type is one grant (see grants.py):
 
     entity account_payer_with_within {
       relation holder @user
@@ -8,7 +9,8 @@ A target with a condition, ``payer: user with within``, becomes a userset of a t
       permission holds = holder and within(stored)
     }
 
-An arrow over such a relation arrives at the grant, which passes it on: ``view = holder.view and within(stored)``.
+An arrow such as ``payer.view`` now leads to the grant and not to the subject. So the grant's type gets a permission of
+that name, which continues to the subject: ``view = holder.view and within(stored)``.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ _ADVICE = (
     "the schema cannot be translated; write a schema of your own with `ringward schema write`, then import with"
     " --schema keep"
 )
-_CONDITIONS = " with "  # the scope of conditions in _defined, which cannot be the name of a type
+_CONDITIONS = " with "  # conditions are kept in ``_defined`` as members of this pseudo-type, which no type can be named
 
 
 class Translated(NamedTuple):
@@ -169,6 +171,7 @@ class Translation:
         if (type_, name) in self._defined:
             self.complain(line, f"{name!r} is already defined at {self._defined[type_, name].place}")
         self._mentions = {}
+        # A generated member shares the definition of the user's member, so that messages point there.
         self._defined[type_, name] = self._defined.get((type_, part_of)) or _Definition(
             name, f"{self.place}:{line}", self._mentions, note
         )
@@ -180,7 +183,7 @@ class Translation:
     def add_empty(self, type_: str, name: str) -> None:
         """Give a type a permission that never holds, unless it has a member of that name."""
         if name not in self.relations[type_]:
-            self.permissions[type_].setdefault(name, name)  # a cycle contributes nothing
+            self.permissions[type_].setdefault(name, name)  # ``permission x = x``: a cycle, which allows nobody
 
     def finish(self, *, allows_dangling_arrows: bool = False) -> Translated:
         """Return the translated schema.
@@ -260,6 +263,7 @@ class Translation:
         for condition, holders in by_condition.items():
             if condition not in self._conditions:
                 self.problems.append(f"{origin.place_of(condition)}: {self._original(condition)!r} is not defined")
+            # The names that arrows over this relation lead to. The grant's type must forward each of them.
             passed = [name for _, over, name in self._arrows(type_) if over == relation]
             holder = unused_name("holder", passed)
             holds = unused_name("holds", passed)

@@ -1,7 +1,8 @@
 """Imports the data of a running Permify from its PostgreSQL database, and follows its changes.
 
-The database is only read, from one snapshot in each round. Applying a change twice has no effect, so an interrupted run
-can resume. A final comparison finds the deletions of which Permify has kept no trace.
+The database is only read. The import runs in rounds, each of which reads one PostgreSQL snapshot and applies the
+changes since the previous one. Applying a change twice has no effect, so an interrupted run can resume. A final
+comparison finds the deletions of which Permify has kept no trace.
 
     mirror.py        drives the rounds, saves the position, and verifies the result
     database.py      queries Permify's tables

@@ -299,4 +299,5 @@ def _is_later(column: str, since: str = "$2") -> str:
 
 
 async def _awaited(work: Any) -> Any:
+    """Wrap an awaitable in a coroutine, which ``asyncio.Runner.run`` requires."""
     return await work

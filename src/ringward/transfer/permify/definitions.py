@@ -43,7 +43,8 @@ class SchemaUpdate(NamedTuple):
         stored: The versions that the node has, oldest first.
         latest: The schema that checks use afterwards.
         missing: The versions to append, oldest first.
-        rewrite: A text to write after them under a new id, since it must be the latest and its id is taken.
+        rewrite: The text of Permify's latest schema, if the node has it only as an older version. It is then written
+            again, under a new id. Otherwise empty.
         problems: Messages about versions that are left out.
     """
 

@@ -1,8 +1,8 @@
 """Synchronizes a node's tenants with a Permify, resuming where an earlier run stopped.
 
-The saved state is the moment up to which all changes are applied, and for each tenant how far its rows are copied. A
-run, and every round while following, first applies the changes since that moment, then copies the remaining rows.
-Applying a change twice has no effect, so it does not matter where the last run ended.
+The saved state is a *moment*, the PostgreSQL snapshot up to which all changes are applied (see database.py), and for
+each tenant how far the initial copy of its rows has come. Each round first applies the changes since that moment, then
+copies the remaining rows. Applying a change twice has no effect, so it does not matter where the last run ended.
 """
 
 from __future__ import annotations
@@ -226,6 +226,7 @@ class Mirror:
         # Each tenant has its own file, so its id goes into the name, unless both the tenant and the file were chosen.
         if not (self._options.tenant and self._options.rejected):
             rejected = rejected.with_name(f"{quote(tenant, safe='')}.{rejected.name}")
+        # The log's version is a constant, since a changed database does not invalidate the position of the copy.
         log = ImportLog((*self._subject, tenant), 1, rejected, has_lines=False)
         return TenantMirror(self._node, tenant, log, self._options)
 
@@ -253,9 +254,11 @@ class TenantMirror:
         self._failure = ""
         self._problems: list[str] = []
         self._schema: CompiledSchema | None = None
-        self._filled_from: PermifySnapshot | None = None  # the snapshot that an empty tenant got all its rows from
-        self._rules: VersionRules | None = None
-        self._former: RowRules | None = None  # the rules of a complete copy from before a schema change
+        # The snapshot that all rows were copied from, if the tenant was empty before.
+        self._filled_from: PermifySnapshot | None = None
+        self._rules: VersionRules | None = None  # None while the tenant has no schema
+        # After a schema change, the rules under which the last copy was completed. What they admit is already stored.
+        self._former: RowRules | None = None
 
     @property
     def is_copied(self) -> bool:

@@ -165,7 +165,8 @@ class _Postgres:
         self._runner.close()
 
     def _run(self, work: Awaitable[_T]) -> _T:
-        # Not returned as the task's result, since Runner builds a repr of that when it restores SIGINT.
+        # Pass the result through a list. If the task returned it, asyncio.Runner would build a repr of all the rows
+        # when it restores the handler of SIGINT.
         results: list[_T] = []
 
         async def wait() -> None:

@@ -1,7 +1,7 @@
 """Compares the application with the tenant and repairs the differences, while the application changes both.
 
-The application writes its row and Ringward in either order, at most the *settle time* apart. So a difference between
-the two whole reads is only a candidate, and goes through two steps, in batches:
+The application makes each change twice, in its database and in Ringward, in either order and at most the *settle time*
+apart. So a difference that the first full comparison finds is only a candidate. It goes through two steps, in batches:
 
 1. Confirm. After the settle time, read both sides again. A change that was under way is complete by now, so only the
    same difference counts. A repair writes it at once.
@@ -27,7 +27,7 @@ MAX_DELETIONS = 1000
 
 _BATCH_SIZE = 10_000  # a query without an index is scanned twice for each batch
 _MAX_WAITING = 12  # batches in memory
-_MAX_ROUNDS = 10
+_MAX_ROUNDS = 10  # after this many, a difference that keeps changing is reported as unsettled
 _CHANGES_PER_CALL = 1000
 _CALLS = 4
 
@@ -187,7 +187,7 @@ class Reconciler:
             )
 
     def _batches(self, candidates: Iterator[Difference], due_at: float) -> Iterator[_RepairBatch]:
-        """Yield new batches, and before them the waiting ones that are due."""
+        """Yield the candidates in batches, interleaved with the batches that ``_requeue`` has queued for their next step."""
         while found := [*islice(candidates, _BATCH_SIZE)]:
             yield _RepairBatch(due_at, found)
             while self._waiting and (len(self._waiting) >= _MAX_WAITING or self._waiting[0].due_at <= self._clock()):
@@ -198,6 +198,7 @@ class Reconciler:
                 yield self._waiting.popleft()
 
     def _confirm(self, batch: _RepairBatch, pool: Executor) -> None:
+        """Read the differences again, and count or repair the unchanged ones; those that changed wait for another round."""
         confirmed: list[Difference] = []
         moved: list[Difference] = []
         for before, now in self._read_again(batch.differences):
@@ -238,7 +239,7 @@ class Reconciler:
         """
         if not differences:
             return []
-        before = {each[:6]: each for each in differences}
+        before = {each[:6]: each for each in differences}  # by ``Key``
         stored = self._tenant.read(before.keys())
         wanted = self._application.read(before.keys())
         return [(each, Difference(*key, wanted.get(key), stored.get(key))) for key, each in before.items()]

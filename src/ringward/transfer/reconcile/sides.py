@@ -24,7 +24,11 @@ from ringward.transfer.source import RowRules
 _log = logging.getLogger(__name__)
 
 Key = tuple[str, ...]
-"""A ``Row`` without its value."""
+"""The first six fields of a ``Row``, whose value is at index 6.
+
+They are 0 entity type, 1 entity id, 2 relation or attribute, 3 subject type, 4 subject id and 5 subject relation. The
+last three are empty for an attribute.
+"""
 
 INVALID = "~invalid"
 """The value of an attribute whose cell cannot be read. It sorts after all JSON, so a comparison keeps it."""
@@ -33,7 +37,9 @@ AMBIGUOUS = "~ambiguous"
 """The value of an attribute for which rows disagree."""
 
 _EMPTY_VALUES = ('""', "[]")  # these count as absent, since a rule sees the same when nothing is stored
-_FEW_ENTITIES = 10  # up to this many, filter by subject too, since each may be huge; more would give too many pairs
+# When up to this many entities are read again, filter by subject too, since one entity may have very many subjects.
+# With more entities, the two filters would match too many combinations.
+_FEW_ENTITIES = 10
 _IDS_PER_CALL = 1000
 _MAX_QUOTED = 100
 
@@ -116,7 +122,7 @@ class ApplicationSide:
 
     def _read_source(self, source: _QuerySource, refuse: Callable[[str], object]) -> Iterator[Row]:
         for cells in self._database.rows(source.query.sql, {}):
-            is_matched = source.query.skip_unmatched
+            is_matched = source.query.skip_unmatched  # with that option, no row is refused as unmatched
             for declared, template in source.templates:
                 try:
                     row = self._checked_row(template, cells)
@@ -255,6 +261,7 @@ def _by_name(keys: Collection[Key]) -> dict[tuple[str, str], list[Key]]:
 def _selections(keys: Sequence[Key]) -> Iterator[tuple[Sequence[str], object]]:
     """Yield pairs of entity ids and a ``SubjectFilter`` or None, which together cover the keys of one name."""
     ids = sorted({key[1] for key in keys})
+    # Attributes have no subject type, and so nothing to filter by.
     if len(ids) > _FEW_ENTITIES or not keys[0][3]:
         yield from ((part, None) for part in _parts(ids))
         return

@@ -67,9 +67,13 @@ class Declared(NamedTuple):
     limits_subjects: bool = False
 
     def covers(self, key: Sequence[str]) -> bool:
-        """Return whether a stored row is compared under this template.
+        """Return whether this template is responsible for a stored row, so that the row is extra if no query yields it.
 
-        Without a constant in the subject's id, subjects of all types are compared.
+        ``doc:{id}#owner@user:{owner}`` covers every owner of a document, even a team. If the subject's id has a
+        constant part, as in ``@user:ldap-{owner}``, it covers only the subjects that it can produce.
+
+        Args:
+            key: A ``Key`` of sides.py.
         """
         return self.can_give(key) if self.limits_subjects else self._matches_entity(key)
 
