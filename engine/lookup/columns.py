@@ -190,6 +190,8 @@ class ColumnCandidates:
         """Return a superset of ``scan_timed``, which may grow at any await; None for more than ``MAX_TIMED``."""
         tracker = self._tracker
         if relation not in tracker.timed:
+            # ``timed_at`` knows nothing of times from before the horizon, so the first scan is skipped only if the
+            # horizon has never moved.
             never_had_times = tracker.timed_at is None and _EMPTY.covers(tracker.horizon)
             tracker.timed[relation] = _TimedRelationships(tracker.head if never_had_times else None)
         timed = tracker.timed[relation]

@@ -150,7 +150,7 @@ def _result_to_proto(outcome: AssertionResult) -> pb.CheckedAssertion:
 
 
 def _context_text(context: Context) -> str:
-    # Numbers in context data are floats, so show 5.0 as 5.
+    # A whole number that is a float is shown without its fraction: 5, not 5.0.
     data = (f"{key}: {json.dumps(value, ensure_ascii=False)}".removesuffix(".0") for key, value in context.data.items())
     return ", ".join([*map(str, (*context.tuples, *context.attributes)), *data])
 
