@@ -15,15 +15,7 @@ from ringward.cluster.invoker.state.state import StateRequest, TokenUse
 from ringward.engine.plan import Plan
 from ringward.insight.explain.evaluation import ExplainEvaluation
 from ringward.insight.explain.explain import explain, with_other_paths
-from ringward.insight.explain.explanation import (
-    Evidence,
-    ExplainRequest,
-    Explanation,
-    Fact,
-    FactChange,
-    Step,
-    entities_in,
-)
+from ringward.insight.explain.explanation import Evidence, ExplainRequest, Explanation, Fact, Step, entities_in
 from ringward.insight.explain.forecast import forecast_of
 from ringward.insight.explain.provenance import entry_of_times, event_of, evidence_of, revocations_of
 from ringward.insight.explain.unknown_ids import unknown_ids
@@ -187,8 +179,8 @@ class Explainer:
             events.append(event._replace(author=write.author if write else None))
         proposals = []
         for proposal in explanation.proposals:
-            own = {row: times for row, times in periods.items() if FactChange(adds=True, fact=row) in proposal.changes}
-            proposals.append(replace(proposal, periods=own))
+            adds = {change.fact for change in proposal.changes if change.adds}
+            proposals.append(replace(proposal, periods={row: times for row, times in periods.items() if row in adds}))
         return replace(explanation, forecast=forecast, events=events, proposals=proposals)
 
     async def _dated_facts(self, tenant: str, moment: _Moment, explanation: Explanation) -> Mapping[Fact, Evidence]:
