@@ -243,7 +243,7 @@ class Plan:
 
     def _compile(self, key: _PlanKey) -> _SubjectPlan:
         target, fits_schema = key
-        predicates = plan_predicates(self.schema, target, leave_out=fits_schema)
+        predicates = plan_predicates(self.schema, target, fits_schema=fits_schema)
         unions = compile_unions(predicates, target) if fits_schema else {}
         return _SubjectPlan(predicates, unions, derived_bytes((predicates, unions)))
 

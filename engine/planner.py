@@ -47,7 +47,7 @@ _MAX_LEAVES = 200  # the most leaves that are collected for one permission; hard
 
 
 def plan_predicates(
-    schema: CompiledSchema, target: RelationTarget, *, leave_out: bool
+    schema: CompiledSchema, target: RelationTarget, *, fits_schema: bool
 ) -> dict[tuple[str, str], PredicatePlan]:
     """Return the plan of each predicate, by entity type and name.
 
@@ -56,7 +56,7 @@ def plan_predicates(
     Args:
         fits_schema: False to keep every operand, for contextual tuples that go beyond the schema.
     """
-    return _Planner(schema, target, leave_out).predicates()
+    return _Planner(schema, target, fits_schema).predicates()
 
 
 def joined_wanted(plans: Iterable[PredicatePlan]) -> Wanted:
@@ -77,10 +77,10 @@ def _sorted(names: Iterable[tuple[str, ...]]) -> tuple[str, ...]:
 
 
 class _Planner:
-    def __init__(self, schema: CompiledSchema, target: RelationTarget, leave_out: bool) -> None:
+    def __init__(self, schema: CompiledSchema, target: RelationTarget, fits_schema: bool) -> None:
         self._schema = schema
         self._target = target
-        self._leave_out = leave_out
+        self._fits_schema = fits_schema
 
     def predicates(self) -> dict[tuple[str, str], PredicatePlan]:
         entities = self._schema.entities.values()
@@ -163,7 +163,7 @@ class _Planner:
         if reach is None:
             # Only relations and permissions have a reach. An attribute can allow any subject.
             return name in entity.attributes
-        return not self._leave_out or reach.anyone or self._target in reach.targets
+        return not self._fits_schema or reach.anyone or self._target in reach.targets
 
 
 def _gate_of(

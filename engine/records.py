@@ -92,9 +92,9 @@ def facts_from_record(record: Record, subject: SubjectRef, wanted: Wanted) -> Fa
         if is_same_type and relation in wanted.memberships and f"{kind}:{subject.id}" in held:
             memberships.add(relation)
         if subject_relation and relation in wanted.usersets:
-            _list(usersets, slot, held)
+            _add_subjects(usersets, slot, held)
         if relation in wanted.subjects:
-            _list(subjects, slot, islice(held, _MAX_PARTIAL) if wanted.is_partial else held)
+            _add_subjects(subjects, slot, islice(held, _MAX_PARTIAL) if wanted.is_partial else held)
     return Facts(memberships, usersets, subjects, attributes)
 
 
@@ -119,7 +119,7 @@ def _add(record: dict[str, Any], relation: str, subject: SubjectRef) -> None:
     record.setdefault(slot_of(relation, subject.type, subject.relation), {})[f"{subject.type}:{subject.id}"] = None
 
 
-def _list(by_relation: dict[str, Sequence[SubjectRef]], slot: str, held: Iterable[EntityKey]) -> None:
+def _add_subjects(by_relation: dict[str, Sequence[SubjectRef]], slot: str, held: Iterable[EntityKey]) -> None:
     relation, kind, subject_relation = parse_slot(slot)
     if found := [SubjectRef(kind, key[len(kind) + 1 :], subject_relation) for key in held]:
         found += by_relation.get(relation, ())

@@ -64,7 +64,7 @@ class SchemaCatalog:
         self._max_text_bytes = max_text_bytes
         self._by_digest: dict[str, Plan] = {}
         self._digests: dict[Plan, str] = {}
-        self._versions: Counter[Plan] = Counter()
+        self._reference_counts: Counter[Plan] = Counter()
         self._compiling: ThreadJobs[str, Plan] = ThreadJobs()
         self._evicted: TTLCache[_Key, None] = TTLCache(entries, _RECENT_S)
         self._warned_at = -inf
@@ -144,7 +144,7 @@ class SchemaCatalog:
         self._remove(key)
         plan = self._by_digest.setdefault(digest, plan)
         self._plans[key] = _CachedPlan(plan, incarnation)
-        self._versions[plan] += 1
+        self._reference_counts[plan] += 1
         if len(self._plans) > self._entries:
             self._remove(next(iter(self._plans)))
         if plan not in self._digests:
@@ -156,7 +156,7 @@ class SchemaCatalog:
         self.size_bytes += size_bytes
         while (excess := self.size_bytes - self.max_bytes) > 0:
             # The largest plan is exempt from the budget, so stop once the others fit without it.
-            if any(plan.core_bytes >= excess for plan in self._versions):
+            if any(plan.core_bytes >= excess for plan in self._reference_counts):
                 return
             key = next(iter(self._plans))
             self._evicted[key] = None
@@ -166,9 +166,9 @@ class SchemaCatalog:
         if key not in self._plans:
             return
         plan = self._plans.pop(key).plan
-        self._versions[plan] -= 1
-        if not self._versions[plan]:
-            del self._versions[plan], self._by_digest[self._digests.pop(plan)]
+        self._reference_counts[plan] -= 1
+        if not self._reference_counts[plan]:
+            del self._reference_counts[plan], self._by_digest[self._digests.pop(plan)]
             self.size_bytes -= plan.size_bytes
             plan.on_growth = None
 

@@ -48,13 +48,13 @@ def wildcard_reader(read: Read, schema: CompiledSchema) -> Read:
 
 
 async def _read_with_wildcards(read: Read, reads: Sequence[EntityRead]) -> Sequence[Facts]:
-    second = {
+    wildcard_reads = {
         number: EntityRead(entity_type, entity_id, SubjectRef(subject.type, WILDCARD), wanted.of_wildcard)
         for number, (entity_type, entity_id, subject, wanted) in enumerate(reads)
         if isinstance(wanted, _WantedWithWildcards)
     }
-    found = list(await read([*reads, *second.values()]))
-    for (number, asked), facts in zip(second.items(), found[len(reads) :], strict=True):
+    found = list(await read([*reads, *wildcard_reads.values()]))
+    for (number, asked), facts in zip(wildcard_reads.items(), found[len(reads) :], strict=True):
         if facts.memberships:
             usersets = found[number].usersets
             added = {relation: (asked.subject, *usersets.get(relation, ())) for relation in facts.memberships}

@@ -92,12 +92,12 @@ class Pruner:
                 graph, f"{subject[0]}:{subject[1]}", self._contextual
             )
             self.steps += ancestors.steps
-        has_memory = False
+        has_index = False
         if ancestors.can_grow(limit):
-            has_memory = self._grow_in_memory(ancestors, limit, max_steps)
+            has_index = self._grow_in_memory(ancestors, limit, max_steps)
         if ancestors.is_complete:
             return ancestors
-        if not ancestors.can_grow(limit) or (has_memory and width < _MIN_WIDTH_TO_READ):
+        if not ancestors.can_grow(limit) or (has_index and width < _MIN_WIDTH_TO_READ):
             return None
         self.pending[ancestors] = max(limit, self.pending.get(ancestors, _MIN_STEPS_IN_STORE))
         return ancestors

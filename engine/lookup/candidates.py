@@ -87,8 +87,8 @@ class CandidateSources:
         self._contextual: dict[tuple[str, str, str, str], dict[str, set[str]]] = {}
         for (entity_type, entity_id, relation), subjects in overlay.subjects.items():
             for found in subjects:
-                leading = self._contextual.setdefault((entity_type, relation, found.type, found.relation), {})
-                leading.setdefault(found.id, set()).add(entity_id)
+                holders = self._contextual.setdefault((entity_type, relation, found.type, found.relation), {})
+                holders.setdefault(found.id, set()).add(entity_id)
 
     def of(self, leaf: SetLeaf, intermediate: Mapping[Predicate, KnownIds]) -> CandidateSource:
         """Return the source of a leaf whose intermediate sets are complete."""
@@ -128,10 +128,10 @@ class CandidateSources:
         return (EntitiesHolding(edge.entity_type, edge.relation, *edge.subject, sorted(ids)),)
 
     def _given(self, edge: TupleEdge, ids: Set[str]) -> Set[str]:
-        leading = self._contextual.get((edge.entity_type, edge.relation, *edge.subject))
-        if not leading:
+        holders = self._contextual.get((edge.entity_type, edge.relation, *edge.subject))
+        if not holders:
             return NO_IDS
-        return NO_IDS.union(*(entities for subject_id, entities in leading.items() if subject_id in ids))
+        return NO_IDS.union(*(entities for subject_id, entities in holders.items() if subject_id in ids))
 
     def _of_attribute(self, entity_type: str, attribute: str) -> CandidateSource:
         """Return the source of the entities whose boolean attribute is true."""

@@ -60,7 +60,7 @@ class Closure:
         self._found = {predicate: KnownIds() for predicate in self._definitions}
         self._denied: dict[Predicate, set[str]] = {predicate: set() for predicate in self._definitions}
         # For each set, the sets that its ids lead to: through an edge, or with None as the same ids.
-        self._onward: dict[Predicate, list[tuple[Predicate, TupleEdge | None]]] = {
+        self._successors: dict[Predicate, list[tuple[Predicate, TupleEdge | None]]] = {
             predicate: [] for predicate in self._definitions
         }
         self._initial: dict[Predicate, list[CandidateSource]] = {}
@@ -71,7 +71,7 @@ class Closure:
                         for edge in edges:
                             self._connect(predicate, edge)
                     case IntermediateSet(other):
-                        self._onward[other].append((predicate, None))
+                        self._successors[other].append((predicate, None))
                     case _:
                         self._initial.setdefault(predicate, []).append(sources.of(leaf, {}))
 
@@ -84,7 +84,7 @@ class Closure:
         while new:
             sources: dict[Predicate, list[CandidateSource]] = {}
             for predicate, ids in new.items():
-                for following, edge in self._onward[predicate]:
+                for following, edge in self._successors[predicate]:
                     if edge is None:
                         source = CandidateSource(given_sure=ids.sure, given_unsure=ids.unsure)
                     else:
@@ -95,7 +95,7 @@ class Closure:
 
     def _connect(self, predicate: Predicate, edge: TupleEdge) -> None:
         if edge.source is not None:
-            self._onward[edge.source].append((predicate, edge))
+            self._successors[edge.source].append((predicate, edge))
         else:
             from_subject = self._sources.of(ThroughTuples((edge,)), {})
             self._initial.setdefault(predicate, []).append(from_subject)

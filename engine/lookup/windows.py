@@ -74,17 +74,17 @@ class Windows:
         self._bounding = self._driving  # a window ends where the first of their lists ends
         self._testing = tuple(leaf for leaf in all_leaves(goal) if leaf not in self._driving and not is_restricted)
         # These testing leaves are cheap enough to be read with the driving ones, before there are any candidates.
-        self._along = self._affordable(self._testing, candidates=0)
-        self._together = _Lists(sources, (*self._driving, *self._along))
+        self._read_with_driving = self._affordable(self._testing, candidates=0)
+        self._first_read = _Lists(sources, (*self._driving, *self._read_with_driving))
         driving = [sources[leaf] for leaf in self._driving]
         self._given = sorted(NO_IDS.union(*(source.given_sure | source.given_unsure for source in driving)))
 
     def list_all_leaves(self) -> bool:
         """List every leaf but rules from now on, whatever it costs, and return whether that changes anything."""
         before = self._bounding
-        self._along = [leaf for leaf in self._testing if not isinstance(leaf, WhereRule)]
-        self._bounding = (*self._driving, *self._along)
-        self._together = _Lists(self._sources, self._bounding)
+        self._read_with_driving = [leaf for leaf in self._testing if not isinstance(leaf, WhereRule)]
+        self._bounding = (*self._driving, *self._read_with_driving)
+        self._first_read = _Lists(self._sources, self._bounding)
         return self._bounding != before
 
     async def following(self, beyond: str, about: int) -> Window:
@@ -93,10 +93,10 @@ class Windows:
         Every window looks into every list, so it should have some candidates for each. It may also be as large as the
         intermediate sets, which a page has to find again for a new window.
         """
-        for_all_lists = min(_CANDIDATES_PER_LIST * self._together.lists, _MANY_CANDIDATES)
-        max_size = max(self._together.lists, for_all_lists, self._traversed, _MAX_WINDOW)
+        for_all_lists = min(_CANDIDATES_PER_LIST * self._first_read.lists, _MANY_CANDIDATES)
+        max_size = max(self._first_read.lists, for_all_lists, self._traversed, _MAX_WINDOW)
         about = min(max(about, _MIN_WINDOW), max_size)
-        listed = await self._listed(self._together, beyond, about)
+        listed = await self._listed(self._first_read, beyond, about)
         start = bisect_right(self._given, beyond)
         given = self._given[start : start + about]
         # The driving leaves give the candidates, but only up to where the first list is cut off: beyond that, some may
@@ -117,7 +117,7 @@ class Windows:
         last = max(candidates)
         # Now that the number of candidates is known, list the other leaves, and again those whose lists ended too
         # early.
-        short = [leaf for leaf in self._along if not listed[leaf].reaches(last)]
+        short = [leaf for leaf in self._read_with_driving if not listed[leaf].reaches(last)]
         open_leaves = [leaf for leaf in self._testing if leaf in short or leaf not in listed]
         listed |= await self._tested(open_leaves, candidates, beyond)
         await give_way()

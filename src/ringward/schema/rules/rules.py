@@ -55,7 +55,7 @@ class Rule:
     context_keys: frozenset[str] | None = field(compare=False, repr=False)
     declared: Mapping[str, Parameter] = field(compare=False, repr=False)
     _expression: cel.Expression = field(compare=False, repr=False)
-    _workload: RuleExpression = field(compare=False, repr=False)
+    _cost_model: RuleExpression = field(compare=False, repr=False)
     _largest_input: int = field(compare=False, repr=False)  # inputs up to this total size need no estimate
     _inputs: tuple[str, ...] = field(compare=False, repr=False)  # the parameters the body mentions
     _reads_context: bool = field(compare=False, repr=False)
@@ -85,34 +85,34 @@ class Rule:
         # An alias is as long as its parameter, so replacing it in the bytes leaves the protobuf encoding valid.
         for parameter, alias in aliases.items():
             checked_expr = checked_expr.replace(alias.encode(), parameter.encode())
-        workload = RuleExpression(tree_of(checked_expr))
+        cost_model = RuleExpression(tree_of(checked_expr))
         try:
-            declared = declared_parameters(workload.tree)
+            declared = declared_parameters(cost_model.tree)
         except ValueError as error:
             raise _fault(str(error)) from None
         # Booleans and numbers have size 1, while a string can have any size.
         elements = {name: None if kind.element is AttributeKind.STRING else 1 for name, kind in parameters.items()}
-        largest = workload.largest_input({**elements, "context": None})
+        largest = cost_model.largest_input({**elements, "context": None})
         if largest < MIN_INPUT_SIZE:
             hint = "a macro repeats a costly operation: nested map calls that double a value, or a large counted regex"
             raise _fault(f"rule may need more than {MAX_WORK} steps even for small inputs", hint=hint)
         # Only the expression that runs gets the checks of time zones. checked_expr stays as the author wrote it.
-        if needs_zone_checks(workload.tree):
+        if needs_zone_checks(cost_model.tree):
             try:
                 expression = _compiled(parameters, with_zone_checks(body, may_nest=True), aliases, zone_extension())
             except InvalidSchema:  # the rule is at the parser's depth limit
                 expression = _compiled(parameters, with_zone_checks(body, may_nest=False), aliases, zone_extension())
-        mentioned = workload.inputs()
+        mentioned = cost_model.inputs()
         inputs = tuple(parameter for parameter in parameters if parameter in mentioned)
         return cls(
             name,
             parameters,
             body,
             checked_expr,
-            context_keys(workload.tree),
+            context_keys(cost_model.tree),
             declared,
             _expression=expression,
-            _workload=workload,
+            _cost_model=cost_model,
             _largest_input=largest,
             _inputs=inputs,
             _reads_context="context" in mentioned,
@@ -154,7 +154,7 @@ class Rule:
         # The library raises some errors and returns others as the value.
         if isinstance(result, bool):
             return result
-        tree = self._workload.tree
+        tree = self._cost_model.tree
         raise self._failure(failure_reason(_plain(str(result)), tree, data, reads_attributes=bool(self._inputs)))
 
     def _failure(self, reason: str) -> RuleFailed:
@@ -167,7 +167,7 @@ class Rule:
             return
         if size <= MAX_INPUT_SIZE:
             known = {name: CostEstimate.of(value) for name, value in variables.items()}
-            if self._workload.bound(known) <= MAX_WORK:
+            if self._cost_model.bound(known) <= MAX_WORK:
                 return
         raise RuleFailed(f"inputs too large: it could need more than {MAX_WORK} steps")
 
