@@ -28,8 +28,9 @@ def url_fault(address: str, *, port: str = "gRPC", default: int = 3478) -> str:
 
 def refuse_urls(*addresses: str) -> None:
     """Raise click.UsageError, saying which port is meant, if the address of a node is a URL."""
-    for fault in filter(None, map(url_fault, addresses)):
-        raise click.UsageError(fault)
+    for address in addresses:
+        if fault := url_fault(address):
+            raise click.UsageError(fault)
 
 
 def is_same_address(one: str, other: str) -> bool:

@@ -211,7 +211,9 @@ class _Types:
         """Yield the rows for an object's fields, and for those of the objects directly inside it."""
         for name, field in schema.get("properties", {}).items():
             is_list = "items" in field
-            inner = self._inlined(field["items"] if is_list else field.get("anyOf", [field])[0]) or {}
+            # The schema of one value: a list's item, or else the field itself or the first of its alternatives.
+            element = field["items"] if is_list else field.get("anyOf", [field])[0]
+            inner = self._inlined(element) or {}
             # Expand objects only one level deep. Deeper objects, and all other types, are named in the type column.
             if prefix or "properties" not in inner:
                 inner = {}
@@ -259,7 +261,8 @@ def _example(value: Any, indent: str = "", key: str = "") -> str:
     else:
         opening = "["
         items = [_example(item, f"{indent}  ") for item in value]
-    return "\n".join([f"{indent}{key}{opening}", ",\n".join(items), f"{indent}{line[-1]}"])
+    closing = line[-1]
+    return "\n".join([f"{indent}{key}{opening}", ",\n".join(items), f"{indent}{closing}"])
 
 
 def _references(part: Any) -> list[str]:

@@ -30,7 +30,8 @@ def rejected_path(files: Sequence[TextFile], chosen: Path | None) -> Path:
         return path
     head = TextFile(str(path)).head()
     # A stream has no path to compare, but may be redirected from this very file. So compare its first characters.
-    if any(path.samefile(file.path) if file.path else head and head == file.head() for file in files):
+    is_input = any(path.samefile(file.path) if file.path else head and head == file.head() for file in files)
+    if is_input:
         raise UnusableFile(f"{path} is being imported, and rejected rows would replace it; pass another --rejected")
     has_rejected_header = head.lstrip('"').startswith(("line", "reason")) and "reason" in head[:16]
     if head and not has_rejected_header:

@@ -24,12 +24,13 @@ from ringward.model.errors import Misconfigured
 from ringward.telemetry.destinations import BadValue, Destination, ExporterValues, Signal
 from ringward.text.value_forms import parse_number, parse_port
 
-_ADDRESSES = ("database.uri", "database.writer.uri", "database.reader.uri")
+_WRITER_AND_READER = ("database.writer.uri", "database.reader.uri")
+_ADDRESSES = ("database.uri", *_WRITER_AND_READER)
 
 _PUBLIC_URL = re.compile(r"https?://([\w.-]+|\[[0-9a-fA-F:.]+\])(:[0-9]{1,5})?(/[\w.~%/-]*)?", re.ASCII)
 
 _FOR_POSTGRES = (
-    *_ADDRESSES[1:],
+    *_WRITER_AND_READER,
     "database.auto_migrate",
     "database.max_connections",
     "database.max_open_connections",
@@ -143,7 +144,7 @@ def _postgres_problems(values: Mapping[str, Value], places: Mapping[str, str]) -
 
 def _address_warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
     # If database.uri is given, the other two addresses are ignored.
-    for key in _ADDRESSES[:1] if values["database.uri"] else _ADDRESSES[1:]:
+    for key in ("database.uri",) if values["database.uri"] else _WRITER_AND_READER:
         with suppress(ValueError):  # already reported as a problem
             for warning in store_warnings(PostgresUri.parse(str(values[key]))):
                 yield f"{places[key]}: {key}: {warning}"
@@ -156,7 +157,7 @@ def _database_warnings(values: Mapping[str, Value], places: Mapping[str, str]) -
     if engine == "memory" and "database.uri" in places:
         yield f"{places['database.uri']}: database.uri: ignored, since database.engine is memory"
     if engine == "postgres" and values["database.uri"]:
-        for key in _ADDRESSES[1:]:
+        for key in _WRITER_AND_READER:
             if values[key]:
                 yield f"{places[key]}: {key}: ignored, since database.uri is given"
     if engine != "postgres":
@@ -192,8 +193,9 @@ def _warnings(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterato
     yield from _watch_warnings(values)
     for key, place in places.items():
         setting = SETTINGS_BY_KEY[key]
-        has_own_warning = setting.has_effect or key == "server.http.grpc_target_host"
-        if not has_own_warning and values[key] != setting.default_value:
+        # server.http.grpc_target_host has a warning of its own above.
+        is_unused = not setting.has_effect and key != "server.http.grpc_target_host"
+        if is_unused and values[key] != setting.default_value:
             yield f"{place}: {key}: has no effect in this version"
 
 
@@ -295,14 +297,15 @@ def decision_rule(text: str) -> DecisionRule:
         ValueError: The text is malformed. The message says what is accepted.
     """
     # Split from the right, since a tenant id may have colons.
-    tenant, _, rest = text.rpartition(":")[0].rpartition(":")
+    names, _, fraction = text.rpartition(":")
+    tenant, _, permission = names.rpartition(":")
     try:
-        sample = parse_number(text.rpartition(":")[2])
+        sample = parse_number(fraction)
     except ValueError:
         sample = math.nan
-    if not (tenant and rest and 0 <= sample <= 1):
+    if not (tenant and permission and 0 <= sample <= 1):
         raise ValueError("expected TENANT:PERMISSION:FRACTION, as in *:view:0.1, with a fraction from 0 to 1")
-    return DecisionRule("" if tenant == "*" else tenant, "" if rest == "*" else rest, sample)
+    return DecisionRule("" if tenant == "*" else tenant, "" if permission == "*" else permission, sample)
 
 
 def _decision_log_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:

@@ -35,13 +35,13 @@ def derived_budgets(values: Mapping[str, Value], *, given: Collection[str], limi
     free = limit - _process_bytes(limit) - sizes[_CACHE]
     if _SCHEMAS not in given:
         unclaimed = free - sum(sizes[key] for key in (_INDEX, _REQUESTS) if key in given)
-        sizes[_SCHEMAS] = max(_MIN_BYTES, min(sizes[_SCHEMAS], unclaimed // 6)) // _MIB * _MIB
+        sizes[_SCHEMAS] = _whole_mib(max(_MIN_BYTES, min(sizes[_SCHEMAS], unclaimed // 6)))
     free = max(0, free - sizes[_SCHEMAS])
     if _INDEX not in given:
         requests = sizes[_REQUESTS] if _REQUESTS in given else min(sizes[_REQUESTS], max(_MIN_BYTES, free // 2))
-        sizes[_INDEX] = min(sizes[_INDEX], max(0, free - requests)) // _MIB * _MIB
+        sizes[_INDEX] = _whole_mib(min(sizes[_INDEX], max(0, free - requests)))
     if _REQUESTS not in given:
-        sizes[_REQUESTS] = min(sizes[_REQUESTS], max(_MIN_BYTES, free - sizes[_INDEX])) // _MIB * _MIB
+        sizes[_REQUESTS] = _whole_mib(min(sizes[_REQUESTS], max(_MIN_BYTES, free - sizes[_INDEX])))
     if _CALLS not in given:
         sizes[_CALLS] = min(sizes[_CALLS], sizes[_REQUESTS] // _CALL_BYTES)
     return sizes
@@ -54,8 +54,13 @@ def overcommit_warning(values: Mapping[str, Value], *, limit: int) -> str:
         return ""
     return (
         f"{', '.join(_BUDGETS)} and the process itself add up to {total // _MIB}MiB, but the node may use"
-        f" {print_size(limit // _MIB * _MIB)}: it can be killed under load; lower them, or raise its memory limit"
+        f" {print_size(_whole_mib(limit))}: it can be killed under load; lower them, or raise its memory limit"
     )
+
+
+def _whole_mib(size_bytes: int) -> int:
+    """Round a number of bytes down to a multiple of 1 MiB."""
+    return size_bytes // _MIB * _MIB
 
 
 def _process_bytes(limit: int) -> int:

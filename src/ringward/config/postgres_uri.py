@@ -186,9 +186,8 @@ def _hosts_of_keywords(options: dict[str, str]) -> str:
     hosts = options.pop("host").split(",")
     ports = options.pop("port", "").split(",")
     ports = ports * len(hosts) if len(ports) == 1 else ports
-    places = [
-        f"{f'[{host}]' if ':' in host else host}{port and f':{port}'}" for host, port in zip(hosts, ports, strict=False)
-    ]
+    bracketed = (f"[{host}]" if ":" in host else host for host in hosts)  # IPv6
+    places = [f"{host}:{port}" if port else host for host, port in zip(bracketed, ports, strict=False)]
     if len(ports) != len(hosts) or not all(map(_is_host, places)):
         raise ValueError("expected names of hosts, and a port from 1 to 65535 for all of them or for each")
     return ",".join(places)

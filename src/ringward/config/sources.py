@@ -76,9 +76,11 @@ def from_environment(environment: Mapping[str, str]) -> SourceSettings:
     # RINGWARD_ comes last, so that it overwrites PERMIFY_.
     for prefix in (COMPATIBLE_ENV_PREFIX, ENV_PREFIX):
         for name in sorted(environment):
+            if not name.startswith(prefix):
+                continue
             suffix = name.removeprefix(prefix)
             text = environment[name]
-            if suffix == name or not text.strip() or name in _NO_SETTINGS or _is_service_link(suffix, text):
+            if not text.strip() or name in _NO_SETTINGS or _is_service_link(suffix, text):
                 continue
             if suffix in key_of:
                 readings.given[key_of[suffix]] = RawSetting(text, name)

@@ -113,7 +113,8 @@ class Outline:
         """Return the comments directly above a declaration and after it on its line, without their markers."""
         top, end = declaration.span
         spans: list[TextSpan] = []
-        for span in reversed(self._skipped[: bisect_right(self._skipped, (top,))]):
+        above = self._skipped[: bisect_right(self._skipped, (top,))]
+        for span in reversed(above):
             gap = self.text[span.end : top]
             before = self.code[self.code.rfind("\n", 0, span.start) + 1 : span.start]
             # Stop at code, at a blank line, and at a comment that trails the code of an earlier line.

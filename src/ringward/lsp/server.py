@@ -153,11 +153,10 @@ class _SchemaServer(LanguageServer):
 
     def _publish(self, uri: str, found: list[SchemaDiagnostic]) -> None:
         positions = self.positions(found[0].file.text if found else "")
-        severities = types.DiagnosticSeverity.Error, types.DiagnosticSeverity.Warning
-        diagnostics = [
-            types.Diagnostic(positions.range(each.span), each.message, severities[each.is_warning], source="ringward")
-            for each in dict.fromkeys(found)
-        ]
+        diagnostics = []
+        for each in dict.fromkeys(found):
+            severity = types.DiagnosticSeverity.Warning if each.is_warning else types.DiagnosticSeverity.Error
+            diagnostics.append(types.Diagnostic(positions.range(each.span), each.message, severity, source="ringward"))
         self.text_document_publish_diagnostics(types.PublishDiagnosticsParams(uri, diagnostics))
 
 

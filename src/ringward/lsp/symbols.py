@@ -116,11 +116,11 @@ class SymbolTable:
                 return self._declared("", "entity")
             case [*_, "@", subject, "."]:
                 return self._operands(subject)
-            case [*_, relation, "."]:
+            case [*_, relation, "."]:  # `parent.`
                 return [each for end in self._types_of(entity, relation) for each in self._checkable(end)]
-            case [*_, before, "(" | ","] if before not in _BEFORE_OPERAND:
+            case [*_, before, "(" | ","] if before not in _BEFORE_OPERAND:  # an argument of a rule: `is_open(`
                 return self._declared(entity, "attribute")
-            case [*_, last] if last in _BEFORE_OPERAND:
+            case [*_, last] if last in _BEFORE_OPERAND:  # `view =`, `owner or`
                 return self._operands(entity) + self._declared("", "rule")
         return _OPERATORS
 

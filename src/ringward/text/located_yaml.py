@@ -112,8 +112,9 @@ def _check_limits(text: str, name: str) -> None:
             is_key.pop()
             continue
         if is_key[-1] is not None:
-            # Keys don't count as values, so cancel the 1 that is added below.
-            values -= is_key[-1]
+            if is_key[-1]:
+                # Keys don't count as values, so cancel the 1 that is added below.
+                values -= 1
             is_key[-1] = not is_key[-1]
         if isinstance(event, yaml.ScalarEvent):
             length = len(event.value)
@@ -124,7 +125,7 @@ def _check_limits(text: str, name: str) -> None:
                 problem = f"a number has more than {_MAX_NUMBER_LENGTH} characters; put it in quotes if it is text"
         elif isinstance(event, yaml.CollectionStartEvent):
             enclosing.append((event.anchor, values, characters, deepest))
-            is_key.append(isinstance(event, yaml.MappingStartEvent) or None)
+            is_key.append(True if isinstance(event, yaml.MappingStartEvent) else None)
             values = values + 1
             deepest = len(enclosing)
         elif isinstance(event, yaml.AliasEvent):

@@ -116,7 +116,8 @@ class TextFile:
             UnusableFile: The file cannot be read, or is too large to hold in memory.
         """
         with self.opened() as text:
-            pieces = list(islice(iter(partial(text.read, 1 << 20), ""), MAX_CHARACTERS >> 20))
+            mebi_pieces = iter(partial(text.read, 1 << 20), "")
+            pieces = list(islice(mebi_pieces, MAX_CHARACTERS >> 20))
             if text.read(1):
                 raise UnusableFile(f"{self.place}: larger than {MAX_CHARACTERS >> 20} MiB; use CSV or JSON lines")
         return "".join(pieces)

@@ -14,6 +14,7 @@ from ringward.cluster.peers.admin import KeyOwners, MemberShare, NodeReport, Unr
 from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad, PartialTenant
 
 Found = Sequence[NodeReport | UnreachableNode]
+"""The result of ``describe``: the report of the called node, followed by an entry for each other node it asked."""
 
 _NOTHING = "-"
 _UNKNOWN = "?"
@@ -115,8 +116,17 @@ def owners_json(ownership: KeyOwners) -> object:
 
 def status_tables(found: Found) -> Sequence[TextTable]:
     """Return five tables: node counters, peers, partly loaded tenants, unreachable nodes, and the last minute."""
-    works = [_counters_row(one) for one in found]
-    red_rows = frozenset(number for number, one in enumerate(found) if isinstance(one, UnreachableNode))
+    counters = TextTable(
+        _COUNTERS_HEADING,
+        [_counters_row(one) for one in found],
+        right_aligned=frozenset(range(2, len(_COUNTERS_HEADING))),
+        red_rows=frozenset(number for number, one in enumerate(found) if isinstance(one, UnreachableNode)),
+    )
+    return counters, _peers_table(found), _partial_table(found), unreachable_table(found), _minute_table(found)
+
+
+def _peers_table(found: Found) -> TextTable:
+    """Return a table with a row for each node and each peer that it sends checks to."""
     peers = [(one.address, peer) for one in _reports(found) for peer in one.peers]
     rows = [
         (
@@ -127,11 +137,7 @@ def status_tables(found: Found) -> Sequence[TextTable]:
         for address, peer in peers
     ]
     troubled = frozenset(number for number, (_, peer) in enumerate(peers) if peer.trouble)
-    asking = TextTable(_PEER_HEADING, rows, right_aligned=frozenset(range(3, 7)), red_rows=troubled)
-    working = TextTable(
-        _COUNTERS_HEADING, works, right_aligned=frozenset(range(2, len(_COUNTERS_HEADING))), red_rows=red_rows
-    )
-    return working, asking, _partial_table(found), unreachable_table(found), _minute_table(found)
+    return TextTable(_PEER_HEADING, rows, right_aligned=frozenset(range(3, 7)), red_rows=troubled)
 
 
 @dataclass(frozen=True, slots=True)

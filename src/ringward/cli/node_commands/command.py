@@ -147,8 +147,10 @@ def long_running(node: NodeClient, activity: str, *, if_cancelled: str) -> Itera
     """
     is_default = click.get_current_context().get_parameter_source("timeout") is ParameterSource.DEFAULT
     try:
-        with elapsed_shown(activity), closing(node.without_timeout()) if is_default else nullcontext(node) as client:
-            yield client
+        with elapsed_shown(activity):
+            calling = closing(node.without_timeout()) if is_default else nullcontext(node)
+            with calling as client:
+                yield client
     except (KeyboardInterrupt, CallFailed) as error:
         if if_cancelled and (isinstance(error, KeyboardInterrupt) or error.code is grpc.StatusCode.DEADLINE_EXCEEDED):
             warn(f"cancelled; {if_cancelled}")

@@ -237,7 +237,8 @@ def delete(node: NodeClient, patterns: Sequence[DataPattern], dry_run: bool, yes
         if error.code is not grpc.StatusCode.UNIMPLEMENTED:
             raise
         # The server lacks Ringward's own call. Fall back to that of Permify's API, which returns no count.
-        *_, token = [delete_by_pattern(node, node.tenant, pattern) for pattern in patterns]
+        tokens = [delete_by_pattern(node, node.tenant, pattern) for pattern in patterns]
+        token = tokens[-1]
         warn(f"{node.address} does not tell how many rows it deleted")
         warn_of_wildcards(*unmatched)
         print_one({"snap_token": token}, f"deleted, snap token {token}", output)
@@ -280,25 +281,29 @@ def watch(
 
     Exit code: 130 after Ctrl-C, or 1 if the copy of --to then differs; 2 on error.
     """
-    shown = snap_token
+    previous_token = snap_token
 
     def show(transaction: FeedCommit) -> None:
-        nonlocal shown
+        nonlocal previous_token
         changes = transaction.data_changes
+        # Resuming from a transaction's own token would skip its remaining changes. So all but the last change get the
+        # previous token, which repeats some changes instead.
+        with_resume_tokens = (
+            (change, transaction.snap_token if number == len(changes) else previous_token)
+            for number, change in enumerate(changes, 1)
+        )
         print_each(
-            enumerate(changes, 1),
-            text=lambda each: f"{_SIGNS.get(each[1].operation, '?')} {item_of(each[1])}",
+            with_resume_tokens,
+            text=lambda each: f"{_SIGNS.get(each[0].operation, '?')} {item_of(each[0])}",
             value=lambda each: {
-                **{name: value for name, value in to_object(each[1]).items() if value is not None},
+                **{name: value for name, value in to_object(each[0]).items() if value is not None},
                 "snap_token": transaction.snap_token,
-                # Until the last change of a transaction, resume before it: that repeats changes instead of skipping
-                # any.
-                "resume_token": transaction.snap_token if each[0] == len(changes) else shown,
+                "resume_token": each[1],
             },
             # An endless stream could never close a JSON list.
             output="text" if output == "text" else "jsonl",
         )
-        shown = transaction.snap_token
+        previous_token = transaction.snap_token
 
     if node.access.reason and not other:
         raise click.UsageError("--reason is for the changes that --to makes")

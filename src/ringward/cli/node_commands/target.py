@@ -46,7 +46,8 @@ def target_options(
         return load_contexts().options_of(context)
     variables = {name: text for name, text in read_variables().items() if name in _CHOOSING and name not in overridden}
     selected = variables.pop("context", "")
-    if "context" in overridden and "context" in read_variables() and "tenant" not in {*overridden, *variables}:
+    is_context_dropped = "context" in overridden and "context" in read_variables()
+    if is_context_dropped and "tenant" not in {*overridden, *variables}:
         warn(
             f"{describe_variables(['context'])}, but --address overrides it, so its tenant is not used;"
             " choose with --tenant or --context"
@@ -58,10 +59,10 @@ def target_options(
     if "address" in variables and is_same_address(variables["address"], str(saved.get("address", default_address))):
         # It is the same node. Call the saved address, and keep the credentials that were saved for it.
         del variables["address"]
-    # RINGWARD_TENANT may override the tenant of a context that RINGWARD_CONTEXT selects, but not that of the context in
-    # use.
+    # Find the variables that contradict the context. RINGWARD_TENANT may override the tenant of a context that
+    # RINGWARD_CONTEXT selects, but not that of the context in use, which `ringward context use` has chosen.
     compared = ("address",) if selected else ("address", "tenant")
-    names = [name for name in compared if name in variables and saved.get(name, variables[name]) != variables[name]]
+    names = [name for name in compared if name in variables and name in saved and saved[name] != variables[name]]
     if names:
         origin = f"of {TARGET_VARIABLES['context']}" if selected else "in use"
         conflict = (

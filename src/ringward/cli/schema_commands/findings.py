@@ -24,12 +24,16 @@ def findings_value(
 ) -> dict[str, object]:
     """Return the effects on a tenant's data as a JSON value, with null for what was not compared."""
     return {
-        **{
-            key: rows and [{"data": each.what, "count": each.count, "example": each.example} for each in rows]
-            for key, rows in (("orphans", orphans), ("revived", revived))
-        },
-        "access": impacts and [to_object(each) for each in impacts],
+        "orphans": _rows_value(orphans),
+        "revived": _rows_value(revived),
+        "access": None if impacts is None else [to_object(each) for each in impacts],
     }
+
+
+def _rows_value(rows: Sequence[Orphans] | None) -> list[object] | None:
+    if rows is None:
+        return None
+    return [{"data": each.what, "count": each.count, "example": each.example} for each in rows]
 
 
 def print_changes(changes: Sequence[SchemaChange]) -> None:

@@ -45,7 +45,8 @@ def load_schema(
         # Try our own language first: the comments of a valid schema may quote another system's model.
         with suppress(UnusableFile, InvalidSchema, LimitExceeded):
             composed = ComposedSchema(schema_of(document))
-            if not any(file.parsed[1] for file in composed.files):  # no syntax errors
+            syntax_errors = (file.parsed[1] for file in composed.files)
+            if not any(syntax_errors):
                 return composed
         translated = translated_schema(document, warn)
         if translated and not translates:

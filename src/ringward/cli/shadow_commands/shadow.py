@@ -99,12 +99,11 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
     """
     http = primary_http or (primary[0], _HTTP_PORT)
     own = {given["grpc_port"], given["http_port"]}
+    second_host, _, second_port = node.address.rpartition(":")
     # A target on one of this command's own ports would send each call back to the relay.
-    for address in (primary, http, node.address.rpartition(":")[::2]):
-        if address[0].strip("[]") in _THIS_MACHINE and int(address[1] or 0) in own:
-            raise click.UsageError(
-                f"{address[0]}:{address[1]} is where this command listens; choose other ports for it"
-            )
+    for host, port in (primary, http, (second_host, second_port)):
+        if host.strip("[]") in _THIS_MACHINE and int(port or 0) in own:
+            raise click.UsageError(f"{host}:{port} is where this command listens; choose other ports for it")
     if not (given["grpc_tls_cert_path"] or given["http_tls_cert_path"]):
         warn_of_ignored("primary_ca", "primary_name", reason="without --grpc-tls-cert-path or --http-tls-cert-path")
     has_timeout = is_given(click.get_current_context(), "timeout")
@@ -122,7 +121,8 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
             is_encrypted=routes[0].target_tls is not None,
             server_name=given["primary_name"],
             ca=given["primary_ca"].read_bytes() if given["primary_ca"] else None,
-            timeout_s=(node.access if has_timeout else NodeAccess()).timeout_s,  # variables are for --address alone
+            # Only the flag --timeout applies to the primary too. A variable or a context applies to --address alone.
+            timeout_s=(node.access if has_timeout else NodeAccess()).timeout_s,
         ),
         second=node.access,
         folder=given["save"],

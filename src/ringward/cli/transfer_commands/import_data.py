@@ -145,7 +145,12 @@ def import_file(
             raise click.UsageError(f"--{names[0]} is for files; the database of a Permify needs none")
         is_chosen = click.get_current_context().get_parameter_source("tenant") is not ParameterSource.DEFAULT
         wanted = MirrorOptions(
-            node.tenant if is_chosen else "", given["schema"], rejected, calls, dry_run, given["reconcile"]
+            tenant=node.tenant if is_chosen else "",
+            schema=given["schema"],
+            rejected=rejected,
+            calls=calls,
+            is_dry_run=dry_run,
+            reconciles=given["reconcile"],
         )
         import_permify(node, place, wanted, follow=given["follow"], from_start=from_start)
         return

@@ -61,18 +61,22 @@ class CommonSchemas:
     def _was_rolled_back(self, history: SchemaHistory) -> bool:
         """Return whether the tenant went back from a common schema to one that the other tenants had before it."""
         latest = history[-1]
+        # The newest other schema of this tenant that is the target, or that most tenants have had.
         common = (one for one in reversed(history) if one == self._target or self._has_majority(one))
-        left = next((one for one in common if one != latest), None)
-        if left is None:
+        abandoned = next((one for one in common if one != latest), None)
+        if abandoned is None:
             return False
-        times = _count_moves(history, left, latest)  # all tenants may have made this move once before
-        moved = stayed = 0
+        # Count the moves, since all tenants may have been rolled back once before. Among `1 2 1 2`, `1 2 1 2` and
+        # `1 2 1 2 1`, each went from 2 to 1, but only the last did so twice.
+        own_moves = _count_moves(history, abandoned, latest)
+        moved_too = 0
+        stayed = 0
         for other, count in self._histories.items():
-            if _count_moves(other, left, latest) >= times:
-                moved += count
-            elif _count_moves(other, latest, left):
+            if _count_moves(other, abandoned, latest) >= own_moves:
+                moved_too += count
+            elif _count_moves(other, latest, abandoned):
                 stayed += count
-        return stayed >= moved
+        return stayed >= moved_too
 
 
 def late_returns(versions: Mapping[str, Sequence[tuple[str, datetime]]]) -> set[str]:
@@ -85,15 +89,19 @@ def late_returns(versions: Mapping[str, Sequence[tuple[str, datetime]]]) -> set[
     """
     # Merge consecutive versions with the same fingerprint: writing a schema again is no change.
     changes = {name: [next(run) for _, run in groupby(own, itemgetter(0))] for name, own in versions.items() if own}
+    # For each schema, the sorted times at which tenants left it for good.
     left_at: defaultdict[str, list[datetime]] = defaultdict(list)
+    # For each tenant that had its latest schema before: that schema, and the time at which it went back.
     returns = {}
     for tenant, own in changes.items():
-        # The dict keeps, for each schema, the last time at which the tenant left it.
-        for schema, time in {schema: time for (schema, _), (_, time) in pairwise(own)}.items():
+        # A schema is left when the next one is written. If it was left twice, the later time overwrites the earlier.
+        last_left_at = {schema: next_time for (schema, _), (_, next_time) in pairwise(own)}
+        for schema, time in last_left_at.items():
             if schema == own[-1][0]:
                 returns[tenant] = own[-1]
             else:
                 insort(left_at[schema], time)
+    # bisect_left counts the tenants that had left the schema before this one went back to it.
     return {name for name, (schema, time) in returns.items() if 2 * bisect_left(left_at[schema], time) > len(changes)}
 
 

@@ -144,8 +144,9 @@ class TenantRollout:
             raise CallFailed("its schema was changed meanwhile, and is not overwritten", grpc.StatusCode.ABORTED)
         self.version = write_version(self.node, text).version
         self.is_written = True
-        # Versions are listed newest first, so ours must directly follow the planned one. "" stands for no schema.
-        if [*schema_versions(self.node), ""][:2] != [self.version, planned]:
+        # Versions are listed newest first, so the planned one must directly follow ours. "" stands for no schema.
+        newest_two = [*schema_versions(self.node), ""][:2]
+        if newest_two != [self.version, planned]:
             self._refuse_others_since(planned, text)
 
     def _refuse_others_since(self, planned: str, text: str) -> None:
