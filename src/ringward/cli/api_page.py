@@ -135,6 +135,7 @@ def _index(calls: dict[str, list[_DocumentedCall]]) -> Iterator[str]:
 
 def _errors(document: Schema) -> Iterator[str]:
     yield "| status | meaning |\n|--|--|"
+    # Collect the status and the name of each shared response that any operation refers to.
     names = re.findall(r'"(\d+)": {"\$ref": "#/components/responses/(\w+)"', json.dumps(document["paths"]))
     for status, name in sorted(set(names)):
         yield _row(status, document["components"]["responses"][name]["description"])
@@ -202,6 +203,7 @@ class _Types:
         if choices := schema.get("oneOf"):
             if "@type" not in choices[0].get("properties", {}):
                 return "\n\nAlternatively:\n\n".join(self.body(label, choice) for choice in choices)
+            # The choices are told apart by ``@type``, as in a protobuf Any: one row for each.
             rows = [_row(*map(self._type, choice["properties"].values())) for choice in choices]
             return "\n".join(["| `@type` | `data` |\n|--|--|", *rows])
         rows = list(self._fields(schema, "", is_sent=is_sent))

@@ -89,6 +89,7 @@ def _valid_item(parse: Callable[[str], _T], text: str) -> _T:
 
 
 def _warn_of_list(item: _T) -> _T:
+    """Warn if the item is an attribute whose list value looks mistyped, and return the item."""
     if warning := list_warning(item):
         warn(warning)
     return item
@@ -112,7 +113,7 @@ def _time(text: str) -> datetime:
 
 
 TIME = TextForm(_time, "time")
-"""The type of arguments that are a time, or a duration before now."""
+"""A time, or a duration before now: ``1h`` is an hour ago."""
 
 
 def _moment(text: str) -> datetime:
@@ -123,7 +124,7 @@ def _moment(text: str) -> datetime:
 
 
 MOMENT = TextForm(_moment, "time")
-"""The type of arguments that are a time; in the local zone unless they name one."""
+"""Like TIME, but accepts no duration. In both, a time without a zone is local."""
 
 
 def _duration(text: str) -> timedelta:

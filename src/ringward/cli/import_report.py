@@ -20,9 +20,10 @@ from ringward.transfer.unused_options import unused_options
 
 
 def rejected_path(files: Sequence[TextFile], chosen: Path | None) -> Path:
-    """Return where rejected rows go; by default ``a.csv`` has ``a.rejected.csv``.
+    """Return the file for rejected rows: the chosen one, or by default ``a.rejected.csv`` for the input ``a.csv``.
 
-    That file is replaced. Raises UnusableFile if it is an input, or holds something other than rejected rows.
+    Raises:
+        UnusableFile: The file, which the import will replace, is an input or holds something other than rejected rows.
     """
     main = files[0].path
     path = chosen or (main.with_suffix(".rejected.csv") if main else Path("import.rejected.csv"))

@@ -18,7 +18,7 @@ def with_options_moved(context: click.Context, args: list[str]) -> list[str]:
     The options are not validated here: a command refuses those that it does not have.
     """
     if not any(word.partition("=")[0] in WORDS_OF_OPTION for word in args):
-        return args  # the loop below would import a command
+        return args  # nothing to move, so skip the loop below, which imports the command's module
     command = context.command
     names = list[str]()
     rest = args

@@ -70,7 +70,8 @@ _COMMANDS = {
     "completion": "ringward.cli.completion:completion",
 }
 
-# The first five refuse an unknown variable. The last runs at the start of each shell.
+# These commands don't warn of an unknown RINGWARD_ variable. `completion` runs at the start of each shell. The others
+# load a node's configuration, which refuses such a variable.
 _WITHOUT_VARIABLE_WARNINGS = ("serve", "config", "migrate", "repair", "cluster", "completion")
 
 

@@ -56,7 +56,7 @@ class StopRequested(Exception):
 
 @asynccontextmanager
 async def cancel_on(stop: asyncio.Event) -> AsyncIterator[None]:
-    """Cancel the work in the context when the event is set, and raise ToldToStop."""
+    """Cancel the block when the event is set, and raise StopRequested."""
     loop = asyncio.get_running_loop()
     try:
         # A timeout without a deadline serves as a cancel scope: moving its deadline to now cancels the block.
@@ -86,7 +86,10 @@ def nonblocking_output() -> Iterator[None]:
 
 
 def _ensure_open(descriptor: int) -> None:
-    """Open a closed standard stream to the null device; else a socket could get its number, and receive the logs."""
+    """Point a standard stream at the null device if it is closed.
+
+    Otherwise a socket could get the free descriptor, and the logs would be written to that socket.
+    """
     try:
         os.fstat(descriptor)
     except OSError:

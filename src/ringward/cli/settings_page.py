@@ -77,6 +77,7 @@ def main() -> None:
 
 def _row(setting: Setting) -> str:
     default = f"`{setting.default}`" if setting.default else ""
+    # Put URLs in backticks, without the punctuation that follows them.
     help_text = re.sub(r"(?<![\w`])(\S+://\S*?)(?=[,;]? |[,;.]$)", r"`\1`", setting.help)
     names = f"`{setting.key}` | `--{setting.flag_name}` | `{ENV_PREFIX}{setting.env_suffix}`"
     return f"| {names} | {default} | {help_text} |"

@@ -27,7 +27,12 @@ def console(*, is_error: bool = False) -> Console:
 
 
 def say(text: str = "", *, style: str = "", is_error: bool = False) -> None:
-    """Print a line, or several; style is rich's, such as ``bold red``."""
+    """Print text of one or more lines.
+
+    Args:
+        style: A style of rich, such as ``bold red``.
+        is_error: Print on the error stream instead of standard output. The text need not be an error.
+    """
     console(is_error=is_error).print(printable(text), style=style or None)
 
 
@@ -42,7 +47,7 @@ def warn(text: str) -> None:
 
 
 def print_library_logs() -> None:
-    """From now on, print what the packages below the commands log as lines on the error stream."""
+    """From now on, print the log records of the packages that commands call as plain lines on the error stream."""
     for name in ("ringward.config", "ringward.node_access", "ringward.shadow", "ringward.transfer"):
         logger = logging.getLogger(name)
         logger.handlers = [_LineHandler()]

@@ -206,6 +206,7 @@ def node_settings(configuration: Configuration) -> NodeSettings:
             enabled=configuration.is_on("service.watch.enabled"),
             heartbeat_interval_s=configuration.seconds("service.watch.heartbeat_interval"),
             stall_timeout_s=configuration.seconds("service.watch.stall_timeout"),
+            # A stream may begin just before its connection reaches the maximum age. Only the grace period is left then.
             max_s=age_grace_s if age_s < math.inf else math.inf,
         ),
         http=_rest_settings(configuration),
@@ -333,7 +334,10 @@ def _database_settings(configuration: Configuration) -> DatabaseSettings:
 
 
 def _postgres_settings(configuration: Configuration) -> PostgresSettings:
-    """Return the settings for PostgreSQL, in which a zero means another setting or the usual value, as in Permify."""
+    """Return the settings for PostgreSQL.
+
+    As in Permify, 0 means "not set": the setting's older name counts then, or a built-in value.
+    """
     both = configuration.text("database.uri")
     writer = PostgresUri.parse(both or configuration.text("database.writer.uri"))
     reader_text = "" if both else configuration.text("database.reader.uri")
@@ -400,7 +404,8 @@ def _key_file(configuration: Configuration) -> KeyFileSettings | None:
 def _oidc_settings(configuration: Configuration) -> OidcSettings:
     """Return the settings for OIDC.
 
-    A backoff_frequency of 0 spreads the fetches evenly. It is the default, although Permify does not run with it.
+    A backoff_frequency of 0, the default, spreads the fetches of keys evenly over backoff_interval. Permify does not
+    run with that value.
     """
     tries = configuration.integer("authn.oidc.backoff_max_retries") + 1
     window_s = configuration.seconds("authn.oidc.backoff_interval")

@@ -17,7 +17,7 @@ _BUDGETS = (_CACHE, _SCHEMAS, _INDEX, _REQUESTS)
 
 _MIB = 2**20
 _IDLE_BYTES = 96 * _MIB  # interpreter and libraries
-_MAX_SMALL_CACHES_BYTES = 64 * _MIB  # parsed requests, tokens, heads, recent changes and connections
+_MAX_SMALL_CACHES_BYTES = 64 * _MIB  # parsed requests, tokens, newest snapshots, recent changes and connections
 _MIN_BYTES = 16 * _MIB  # for schemas, and for requests
 _CALL_BYTES = 20 * 1024  # a small call that waits for the database
 
@@ -25,7 +25,11 @@ _CALL_BYTES = 20 * 1024  # a small call that waits for the database
 def derived_budgets(values: Mapping[str, Value], *, given: Collection[str], limit: int) -> Mapping[str, int]:
     """Return the memory budgets, with those that are not given lowered from their defaults to fit the limit.
 
-    Schemas get at most a sixth of what is free. Requests get at least half of the rest, up to their default.
+    The process itself, the answer cache and the given budgets come first. Of the remaining memory, schemas get at most
+    a
+    sixth. The index and the requests share the rest, of which half is kept for requests, up to their default. Schemas
+    and
+    requests get at least 16 MiB each, even if that exceeds the limit.
 
     Args:
         given: The keys of the settings that the user has set, which stay as they are.

@@ -150,6 +150,7 @@ def _encoded(text: str, *, also: str = "") -> str:
         also: Further characters that need no encoding.
     """
     pieces = _ESCAPE.split(text)
+    # The pattern has a group, so the escapes are the pieces with odd indexes.
     pieces[::2] = [quote(piece, safe=f"!$&'()*+,:={also}", errors="surrogateescape") for piece in pieces[::2]]
     return "".join(pieces)
 
@@ -215,7 +216,7 @@ _SETTINGS = {
     "pool_max_conn_idle_time": "database.max_connection_idle_time",
     "pool_health_check_period": "database.health_check_period",
 }
-"""Settings with the same meaning. If a setting has two names, it is the one with the lower priority."""
+"""The setting that each option implies. Of a setting's two names it is the older, so that a given newer one wins."""
 
 _WITHOUT_EFFECT = frozenset(
     {
@@ -272,7 +273,8 @@ _FOR_DRIVER = frozenset(
         "user",
     }
 )
-_FOR_SERVER = frozenset({"application_name", "options", "role", "search_path"})  # some of many
+# The driver passes any option that it does not know on to the server. These are only the usual ones.
+_FOR_SERVER = frozenset({"application_name", "options", "role", "search_path"})
 
 _KNOWN_OPTIONS = (
     _FOR_DRIVER
@@ -354,9 +356,8 @@ def _seconds(name: str, value: str) -> Mapping[str, str]:
 def _with_public_authorities(options: Sequence[tuple[str, str]]) -> Sequence[tuple[str, str]]:
     """Replace sslrootcert=system, which the driver does not know, by the file of the system's certificate authorities.
 
-    As in pgx, these are also trusted with sslmode=verify-full if no other authority is configured. As in libpq, they
-    require
-    a check of the host's name, since anybody can get a certificate from them.
+    As in pgx, sslmode=verify-full trusts these authorities too if no other is configured. As in libpq, trusting them
+    requires verify-full, which checks the host's name: anybody can get a certificate from them.
     """
     given = dict(options)
     mode = given.get("sslmode")

@@ -1,8 +1,7 @@
 """Checks the settings for authentication, encryption and rate limits.
 
-Settings that would leave a node unintentionally open, or closed to everybody, are problems. Those that leave it open
-but
-that Permify accepts are only warnings, since its configuration files must keep working.
+Settings that would leave a node unintentionally open, or closed to everybody, are problems. If Permify accepts settings
+that leave a node open, they cause only warnings, since its configuration files must keep working.
 """
 
 from __future__ import annotations

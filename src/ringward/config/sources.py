@@ -34,6 +34,7 @@ TARGET_VARIABLES = {
 
 _CLIENT_VARIABLES = (TOKEN_VARIABLE, *TARGET_VARIABLES.values())
 _BUILD_VARIABLES = ("RINGWARD_NATIVE", "RINGWARD_TAG")  # of setup.py and deploy/compose.yaml
+# These variables have our prefix but are not settings of a node. They are not reported as unknown.
 _NO_SETTINGS = (*_CLIENT_VARIABLES, *_BUILD_VARIABLES)
 
 
@@ -67,9 +68,8 @@ def from_flags(flags: Mapping[str, Sequence[str]]) -> SourceSettings:
 def from_environment(environment: Mapping[str, str]) -> SourceSettings:
     """Return the settings in ``RINGWARD_…`` variables, or else in ``PERMIFY_…`` ones.
 
-    An empty variable counts as not set. Unknown RINGWARD_ names are problems. Unknown PERMIFY_ names are only warnings,
-    since
-    they may be meant for Permify. The variables that Kubernetes sets for the Services of a namespace are ignored.
+    An empty variable counts as not set. An unknown RINGWARD_ name is a problem. An unknown PERMIFY_ name is only a
+    warning, since it may be meant for Permify. The variables that Kubernetes sets for Services are ignored.
     """
     readings = SourceSettings()
     key_of = {setting.env_suffix: setting.key for setting in SETTINGS}

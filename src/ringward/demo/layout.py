@@ -17,7 +17,13 @@ USUAL_PORTS = (3478, 3476, 3480)  # gRPC, REST, the balancer's page
 
 @dataclass(frozen=True, slots=True)
 class NodePorts:
-    """The ports of a node and of its serf agent."""
+    """The ports of a node and of its serf agent.
+
+    Attributes:
+        peer: The node's port for other nodes.
+        rpc: The agent's port for its node.
+        gossip: The agent's port for other agents.
+    """
 
     grpc: int
     rest: int

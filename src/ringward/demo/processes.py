@@ -87,7 +87,7 @@ async def running(
     Args:
         name: For messages and for the log file.
         folder: The working folder, which also gets the log file.
-        through: A prefix that executes the command in the same process, such as that of ``as_plain_user``.
+        through: A wrapper to put before the command, such as ``as_plain_user()``. It must exec the command, not fork.
     """
     log = folder / f"{name}.log"
     with log.open("ab") as output:
@@ -167,7 +167,10 @@ class Programs:
 
 
 def as_plain_user() -> Sequence[str]:
-    """Return a prefix that runs a command as the user nobody if this is root, since PostgreSQL refuses root."""
+    """Return the wrapper that runs a command as the user nobody, or an empty one unless this process runs as root.
+
+    PostgreSQL refuses to run as root.
+    """
     if os.geteuid() != 0:
         return ()
     import pwd  # noqa: PLC0415 - not there on Windows

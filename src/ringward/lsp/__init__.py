@@ -1,8 +1,7 @@
 """Implements the language server for schema files, ``ringward lsp``.
 
-Diagnostics come from the compiler that nodes use. Completion and navigation come from a separate, tolerant scan, so
-they
-work in a text that does not parse.
+Diagnostics come from the compiler that nodes use. Completion and navigation come from an *outline* of each file: the
+declarations that a separate, tolerant scan finds. So they work in a text that does not parse.
 
 server.py       the protocol; the only module that needs the extra ``lsp``
 workspace.py    decides which files form one schema, and reads them

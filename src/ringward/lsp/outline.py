@@ -1,7 +1,8 @@
 """Finds the declarations in a text that may not parse.
 
-The parser drops a statement with an error, and completion is needed in just that one. This scan relies on keywords,
-which cannot be names: a declaration runs from its keyword to the next one.
+The parser drops a statement that has an error, but the statement being typed usually has one. This scan relies only on
+keywords, which cannot be names: a declaration runs from its keyword to the next keyword. Comments and the bodies of
+rules are blanked first, since they may contain such words.
 """
 
 from __future__ import annotations
@@ -15,7 +16,9 @@ from typing import NamedTuple
 from ringward.schema.source import TextSpan, with_line_feeds
 from ringward.schema.tokens import BODY_PIECE
 
+# A comment, even an unclosed one; the whole word `rule`; an opening brace; or a line end.
 _COMMENT_OR_RULE = re.compile(r"//[^\n]*|/\*.*?(?:\*/|\Z)|rule\b(?<!\wrule)|\{|\n", re.DOTALL)
+# The groups are the keyword, which is `extend` for `extend entity`, and the name, which may still be missing.
 _DECLARATION = re.compile(
     r"\b(extend(?=[ \t]+entity\b)|entity|rule|relation|attribute|permission|action)\b(?:[ \t]+entity\b)?[ \t]*(\w*)"
 )
@@ -42,10 +45,12 @@ class OutlineEntry(NamedTuple):
 
     @property
     def code(self) -> str:
-        """Its text as in ``Outline.code``; an entity's ends before the first member."""
+        """Its text as in ``Outline.code``. For an entity, only the head up to the first member."""
         code = self.outline.code
         following = _DECLARATION.search(code, self.name_start + len(self.name))
         head, brace, _ = code[self.start : following.start() if following else len(code)].partition("}")
+        # A "}" after a member closes the entity, so it is not the member's. After a rule or an empty entity, it is
+        # theirs.
         return (head if self.owner else head + brace).rstrip(" \t\n;")
 
     @property
@@ -107,6 +112,7 @@ class Outline:
         if not (number := bisect_left(self._skipped, offset, key=lambda span: span.start)):
             return False
         start, end = self._skipped[number - 1]
+        # Typing at the very end extends the span, unless it is a block comment that is already closed.
         return offset < end or (offset == end and not self.text.endswith("*/", start, end))
 
     def comment_of(self, declaration: OutlineEntry) -> str:
@@ -122,6 +128,7 @@ class Outline:
                 break
             spans.insert(0, span)
             top = span.start
+        # Add the next comment if it is on the declaration's last line, with no code before it.
         following = self._skipped[bisect_left(self._skipped, (end,)) :][:1]
         spans += (span for span in following if not self.text[end : span.start].strip(" \t;"))
         lines = (line for start, stop in spans for line in self.text[start:stop].removesuffix("*/").split("\n"))
@@ -139,6 +146,7 @@ class Outline:
 
 
 def _comments_and_bodies(text: str) -> Iterator[TextSpan]:
+    """Yield the span of each comment, and of each rule's body without its braces."""
     position = 0
     in_rule = False
     while found := _COMMENT_OR_RULE.search(text, position):
@@ -149,6 +157,7 @@ def _comments_and_bodies(text: str) -> Iterator[TextSpan]:
         if in_rule and found[0] == "{":
             position = _end_of_body(text, position)
             yield TextSpan(found.end(), position)
+        # A brace opens a body only if it is the first after `rule`, and on the same line.
         in_rule = found[0] == "rule"
 
 

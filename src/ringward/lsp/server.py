@@ -1,7 +1,7 @@
 """Serves the Language Server Protocol on standard input and output.
 
-Requests are answered from outlines, so they do not wait for the compiler. That runs in a thread, once typing pauses
-and at intervals. The intervals find changes on disk, which not every editor reports.
+Requests are answered from outlines, so they do not wait for the compiler. The compiler runs in a thread when typing
+pauses, and also every two seconds, because not every editor reports changes on disk.
 """
 
 from __future__ import annotations

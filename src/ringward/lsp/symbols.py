@@ -40,11 +40,13 @@ class SymbolTable:
     """The declarations in all files of a schema.
 
     Args:
-        only: Leave out the entities and rules that have any other name; empty to keep all.
+        only: A name. Of the entities and rules, only those with this name are kept, which makes a search for references
+            fast. Members are always kept. Empty to keep all.
     """
 
     def __init__(self, outlines: Iterable[Outline], *, only: str = "") -> None:
         self._outlines = list(outlines)
+        # The members by the name of their entity. Entities, extensions and rules are under "".
         self._by_owner: dict[str, list[OutlineEntry]] = {}
         for each in (each for outline in self._outlines for each in outline.declarations if each.name):
             if each.owner or only in {"", each.name}:
@@ -59,6 +61,7 @@ class SymbolTable:
         name = outline.code[start:end]
         is_call = bool(_CALL.match(outline.code, end))
         declared = (each for each in self.candidates(outline, offset) if isinstance(each, OutlineEntry))
+        # A rule and a member may have the same name. A word refers to the rule only if "(" follows it.
         return [each for each in declared if each.name == name and (each.keyword == "rule") == is_call]
 
     def references(
@@ -131,10 +134,12 @@ class SymbolTable:
         return self._declared(entity, "relation", "permission", "action")
 
     def _operands(self, entity: str) -> list[OutlineEntry]:
+        """Return what an expression may name in an entity: its relations, permissions and boolean attributes."""
+        # The third word of `attribute public boolean` is the type.
         flags = [each for each in self._declared(entity, "attribute") if each.code.split()[2:3] == ["boolean"]]
         return self._checkable(entity) + flags
 
     def _types_of(self, entity: str, relation: str) -> list[str]:
-        """Return the types on which a path through the relation is evaluated."""
+        """Return the entity types that a relation points to, such as ``folder`` for ``relation parent @folder``."""
         found = (each for each in self._declared(entity, "relation") if each.name == relation)
         return list(dict.fromkeys(name for each in found for name in re.findall(r"@[ \t]*(\w+)", each.code)))

@@ -1,7 +1,10 @@
 """Decides which files form one schema, and reads them from the editor's buffers or the disk.
 
-The nearest ``.ringward-schema`` above a file decides. Without one, the nearest folder named ``schema`` is one schema,
-unless it has a ``schema.perm``. Any other file stands alone. The search stops below the home folder.
+The parent folders of an open file are searched, nearest first, stopping before the home folder:
+
+1. If one has the marker file ``.ringward-schema``, the schema is what that lists, or the whole folder if it is empty.
+2. Else the nearest folder named ``schema`` is one schema, unless it has a file ``schema.perm``.
+3. Else the file is a schema by itself.
 """
 
 from __future__ import annotations

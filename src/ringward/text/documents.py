@@ -77,10 +77,10 @@ def read_beside(document: SourceDocument, relative: str) -> SourceDocument:
 def place_beside(document: SourceDocument, relative: str) -> str:
     """Return the path or address that ``read_beside`` reads.
 
-    Every file that a document names is resolved here. The document may be untrusted, and the file's content may be sent
-    to a
-    node. So a path must stay below the document's folder or the working folder, and a web document cannot name a local
-    file.
+    Every file that a document names is resolved here. The document may be untrusted, and the named file's content may
+    be
+    sent to a node. So a path must stay below the document's folder or the working folder, and a web document cannot
+    name a local file.
 
     Raises:
         UnusableFile: The path is not allowed.
@@ -129,9 +129,8 @@ def _path_of(source: str) -> Path:
 def _raw_address(address: str) -> str:
     """Return the address of the raw text for the page of a gist, and any other address unchanged.
 
-    A gist's page stands for its first file. The files of a gist lie below ``/owner/id/raw/``, those of an older
-    revision
-    below ``/owner/id/raw/revision/``.
+    A gist's page stands for its first file. Its files are below ``/owner/id/raw/``, or for an older revision below
+    ``/owner/id/raw/revision/``.
     """
     parts = urlsplit(address)
     if parts.hostname != "gist.github.com":

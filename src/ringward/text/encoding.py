@@ -24,8 +24,8 @@ def encoding_of(head: bytes) -> str:
     """Return Python's codec for a file that begins with these bytes; decoding with it removes the BOM.
 
     Raises:
-        ValueError: The file is UTF-16 without a BOM, or has a NUL in its first line, as binary formats do. A later NUL
-            affects only its own row.
+        ValueError: The file is UTF-16 without a BOM, or has a NUL in its first line, as binary formats do. A NUL in a
+            later line is not refused here, so that an import can reject only that row.
     """
     bom, encoding = _bom_of(head)
     _refuse_nul(LINE_BREAK.split(head[len(bom) :].decode(encoding, "replace"), maxsplit=1)[0])

@@ -11,7 +11,7 @@ from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, 
 
 T = TypeVar("T")
 
-_MAX_QUOTED = 100  # characters of a value in a message, which a longer one would hide
+_MAX_QUOTED = 100  # how many characters of a value a message quotes, so that the value does not bury the message
 
 
 class Field(NamedTuple):

@@ -20,6 +20,7 @@ Plain = str | int | float | bool | None | list["Plain"] | dict[str, "Plain"]
 
 _MAX_VALUES = 4_000_000  # far more than files have; stops anchors that multiply each other
 _MAX_NUMBER_LENGTH = 1000  # converting a number takes quadratic time, and matching 1:2:3… much memory
+# What YAML 1.1 may read as a number: hexadecimal, binary, decimal, or base 60 as in 1:30:00.
 _NUMBER = re.compile(r"[-+]?(0[xb][0-9a-fA-F_]++|[0-9][0-9_:]*+(\.[0-9_]*+)?|[0-9_]++(:[0-9]++){500}.*)", re.DOTALL)
 _MERGE = "tag:yaml.org,2002:merge"
 _STRING = "tag:yaml.org,2002:str"

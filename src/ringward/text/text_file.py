@@ -29,6 +29,7 @@ _SPOOL_BYTES = 1 << 25  # how much of a stream that is read ahead stays in memor
 Emit = Callable[[str], None]
 """Writes text."""
 
+# The end of a message about a line or a cell for which ``is_text`` is false.
 NO_TEXT = "is no text in the file's encoding; --encoding says which it has"
 
 
@@ -130,7 +131,10 @@ class TextFile:
 
     @cached_property
     def _stream(self) -> tuple[Iterator[bytes], IO[bytes]]:
-        """The unread chunks, which are full even if the writer is slow, and the spool of those that were read ahead."""
+        """A stream's unread chunks, and the spool of those that were read ahead.
+
+        Each chunk but the last is full, even if the writer is slow.
+        """
         source = sys.stdin.buffer
         if not self._is_standard_input:
             source = Path(self.place).open("rb")  # noqa: SIM115 - closed with this object

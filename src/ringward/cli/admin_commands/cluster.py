@@ -70,7 +70,8 @@ class ClusterCommand(click.Command):
     Its callback receives ``output``, and passes its other keyword arguments to ``access_of``.
 
     Args:
-        changes: Whether the command changes the cluster. It then fails, instead of warning, if a variable names a node.
+        changes: Whether the command changes the cluster. If RINGWARD_ADDRESS or RINGWARD_CONTEXT is set and --address
+            is not, such a command fails, while the others only warn.
     """
 
     def __init__(self, *args: Any, changes: bool = False, **kwargs: Any) -> None:

@@ -342,6 +342,7 @@ def _absent(found: Found) -> Mapping[str, str]:
 
 
 def _states(found: Found) -> Mapping[str, str]:
+    """Return the STATE cell by address: the state that the node reported, or why there is none."""
     reported = {one.address: one.info.state.value for one in _reports(found)}
     not_asked = dict.fromkeys((place.member.address for place in _called_node(found).places), "not asked")
     return {**not_asked, **reported, **dict.fromkeys(_unreachable(found), _NO_ANSWER)}

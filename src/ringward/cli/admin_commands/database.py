@@ -180,7 +180,9 @@ def _time_of(step: MigrationStep) -> str:
     return step.applied_at.astimezone().isoformat(sep=" ", timespec="seconds") if step.applied_at else "pending"
 
 
-_IDS_PER_S = 100_000  # also the default per statement, so that progress is shown about once a second
+# About how many transaction ids a repair uses up in a second. It is the default batch size too, so that progress is
+# printed about once a second.
+_IDS_PER_S = 100_000
 _S_PER_MILLION = 30  # how long lowering the stored ids takes, per million tuples
 
 _REPAIR_EPILOG = """\b
@@ -203,6 +205,7 @@ def repair() -> None:
 @click.option(
     "--batch-size", type=click.IntRange(1), default=_IDS_PER_S, help="Transactions per statement. [default: 100000]"
 )
+# These two are switches that also take a value, as in --verbose=false.
 @click.option("--dry-run", type=bool, is_flag=False, flag_value=True, default=False, help="Only tell what is missing.")
 @click.option("--verbose", type=bool, is_flag=False, flag_value=True, default=True, help="Tell of the progress.")
 @click.option("--retries", type=click.IntRange(0), default=3, help="How often to connect again. [default: 3]")
@@ -233,13 +236,15 @@ def datastore(
 async def _repair(work: Repair, *, is_dry: bool, is_verbose: bool) -> None:
     counter = await work.examine()
     say(f"newest transaction stored {counter.newest_id}, next one of the server {counter.next_id}")
-    # Triggers come first: without them, a node would take the tables that a repair rewrites for truncated.
+    # Add the triggers first. Without them, a node would conclude that the tables that a repair rewrites were truncated.
     if lacking := await work.lacking_triggers():
         await _repair_triggers(work, lacking, is_dry=is_dry)
     if counter.is_behind:
         await _repair_counter(work, counter, is_dry=is_dry, is_verbose=is_verbose)
     if tables := await work.fix_sequences(is_dry=is_dry):
         say(f"{'sequences are behind' if is_dry else 'repaired the sequences'}: {', '.join(tables)}")
+    # Rows that were restored into the existing tables need a new timeline, so that nodes recognize snap tokens from
+    # after the dump as lost.
     if not is_dry:
         has_timeline = await work.begin_timeline()
         if not has_timeline:
@@ -283,7 +288,7 @@ def _describe_repair(counter: Counter) -> str:
 
 
 class _RepairProgress:
-    """Prints how many ids are still missing after each portion, and what the repair waits for."""
+    """Prints how many ids are still to be used up, about once a second, and what the repair waits for."""
 
     def __init__(self, is_verbose: bool) -> None:
         self._is_verbose = is_verbose

@@ -124,6 +124,7 @@ _FILE = click.Path(path_type=Path)
 )
 def health(context: str, address: str | None, timeout: float, output: str, config: Path | None, **given: Any) -> None:
     """Ask a node over gRPC whether it takes requests, and say so in one line."""
+    # The variables to ignore: always RINGWARD_TENANT, and those that name a node if --address or --config does.
     overridden = ("tenant", "address", "context") if address is not None or config else ("tenant",)
     # A container's health check passes `--address=` or --config. It must reach the local node, whatever the variables
     # for client commands say.
@@ -166,7 +167,8 @@ def _state_of(target: _HealthTarget, timeout_s: float) -> str:
     if target.server_name:
         options.append(("grpc.ssl_target_name_override", target.server_name))
     elif listed := re.match(r"ipv[46]:/*([^,]+),", target.address):
-        # Repeats ``channel_options`` of the client, since importing that would load protobuf.
+        # For a list such as ipv4:10.0.0.1:3478,10.0.0.2:3478, the first address is the authority. This repeats
+        # ``channel_options`` of the client, since importing that would load protobuf.
         options.append(("grpc.default_authority", listed[1]))
     if target.credentials is None:
         channel = grpc.insecure_channel(target.address, options)

@@ -1,6 +1,6 @@
 """``ringward bench``: measures how fast Ringward is on this machine, and compares it with other systems and builds.
 
-``bench/`` needs packages that a node does not, so it is imported only when a benchmark runs.
+The package ``ringward.bench`` needs the extra ``bench``. So each command imports it only when it runs.
 """
 
 from __future__ import annotations

@@ -123,7 +123,10 @@ def load_cluster(options: BenchOptions, cluster: RunningCluster, *, output: Path
 
 
 def _large_runner(options: BenchOptions) -> LargeTenantRunner | JobsRunner | None:
-    """Return the runner for --large or --jobs, which record measures instead of rows; None for other benchmarks."""
+    """Return the runner for --large or --jobs, or None for other benchmarks.
+
+    These two take no workloads. They record single figures in ``BenchRun.measures``, and no ``BenchRun.rows``.
+    """
     if options.large:
         return LargeTenantRunner(options)
     if options.jobs:

@@ -32,6 +32,7 @@ from ringward.validation.file import ValidationFile
 if TYPE_CHECKING:
     from ringward.demo.layout import ClusterLayout, NodeLayout
 
+# How long to wait for a server to listen, for a node to listen, and for the ring to be complete.
 _SERVER_S = 30.0
 _NODE_S = 60.0  # nodes first migrate the database and find each other
 _RING_S = 30.0
@@ -166,6 +167,7 @@ async def _sees_all(layout: ClusterLayout, node: NodeLayout) -> bool:
 
 
 async def _described(layout: ClusterLayout, node: NodeLayout) -> list[NodeReport | UnreachableNode]:
+    """Call a node's peer port, and return its report, followed by those of the other nodes."""
     configuration = load_configuration(flags={}, file=layout.file_of(node), environment={})
     return list(await cluster_admin_of(cluster_access(configuration)).describe(with_others=True))
 

@@ -1,4 +1,4 @@
-"""Gives the sample a past for the console to show: an earlier schema, a temporary grant, and a revoked one."""
+"""Writes history for the console to show: an earlier schema, a temporary grant, and a revoked one."""
 
 from __future__ import annotations
 

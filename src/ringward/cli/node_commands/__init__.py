@@ -1,7 +1,7 @@
 """Defines the commands that call a running node over gRPC, and the connection options that other commands share.
 
-Flags override variables and saved contexts. A variable never redirects a saved token or client certificate to another
-node, and never weakens a context's TLS.
+A *context* is a named set of connection options in a file, as in kubectl. Flags override variables and contexts. A
+variable never redirects a saved token or client certificate to another node, and never weakens a context's TLS.
 
 Connecting: command.py has ``ClientCommand``, which adds the options and connects. contexts.py stores saved contexts,
 target.py chooses the node and the tenant, and transport_variables.py reads the variables for TLS and the timeout.
@@ -9,7 +9,7 @@ target.py chooses the node and the tenant, and transport_variables.py reads the 
 Commands: data.py and apply.py (data), questions.py (check, lookup, filter), explain.py, decisions.py, history.py,
 erase.py, tenant.py, and contexts.py (context).
 
-Printing: output.py formats results as text or JSON, and warnings.py warns of wildcards and remaining grants.
+Printing: output.py formats results as text or JSON, and warnings.py warns of likely mistakes in data and filters.
 
 Start at command.py, then read tenant.py, the simplest command.
 """

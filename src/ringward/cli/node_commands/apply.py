@@ -79,7 +79,8 @@ def apply(
         if error.code is not grpc.StatusCode.FAILED_PRECONDITION:
             raise
         give_up(str(error), code=_PRECONDITION_FAILED)
-    # With writes, the change may replace a relationship by a conditional grant on purpose, so don't warn of that.
+    # A change that also writes may replace a relationship by a conditional one on purpose. So only a pure deletion
+    # warns that a conditional relationship remains.
     revoked = () if written else delete
     for warning in (*written_warnings(node, written), *deleted_warnings(node, revoked, deleted=response.deleted)):
         warn(warning)

@@ -40,15 +40,17 @@ _FILE = click.Path(path_type=Path, dir_okay=False)
 
 
 class ClientCommand(click.Command):
-    """A command with the options for a connection, whose callback gets a connected NodeClient as ``node`` instead.
+    """A command that calls a node.
 
-    If a call fails, the command ends with a line on the error stream and the exit code FAILED.
+    It adds the connection options, and connects before the callback runs. The callback gets none of these options, only
+    the NodeClient as ``node``. If a call fails, the command prints the error and exits with FAILED.
 
     Args:
         takes_tenant: False for a command that is not about a single tenant, and so has no --tenant.
         writes: Whether the command takes --reason.
-        changes: Whether the command changes data unless --dry-run is given, or the name of the parameter that makes it
-            do so. Such a command fails if a variable contradicts the context. Defaults to ``writes``.
+        changes: Whether the command changes data; defaults to ``writes``. A string names the parameter that decides it,
+            such as ``"repair"``. If a variable contradicts the context, such a command fails unless it has --dry-run,
+            while the others only warn.
     """
 
     def __init__(

@@ -24,7 +24,7 @@ from ringward.text.encoding import decode_text
 from ringward.text.limits import read_limited
 from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar, plain, read_yaml
 
-UNUSABLE = 2
+UNUSABLE = 2  # the exit code if a context, the contexts file or a variable cannot be used
 
 _TEXTS = ("address", "tenant", "token", "tls-ca", "tls-cert", "tls-key", "tls-name")
 _FILES = ("tls-ca", "tls-cert", "tls-key")

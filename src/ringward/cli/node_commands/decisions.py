@@ -167,7 +167,10 @@ def _warn_of_other_nodes(node: NodeClient) -> None:
 
 
 def _warn_of_sampling(node: NodeClient, request: pb.DecisionsRequest) -> None:
-    """Warn if the request selects allowed checks, unless the newest allowed record shows that all are logged."""
+    """Warn that the log holds only a sample of the allowed checks, if the request includes those.
+
+    The sampling rate is taken from the newest allowed record. If that rate is 1, there is no warning.
+    """
     if request.failed or request.can == base_pb2.CHECK_RESULT_DENIED:
         return
     newest = pb.DecisionsRequest(
@@ -195,6 +198,8 @@ def _followed(node: NodeClient, request: pb.DecisionsRequest) -> Iterator[pb.Dec
     After a break the stream restarts a little before the last record, and records that were already yielded are
     skipped.
     """
+    # `recent` has the ids of the last records yielded. `known` is its copy as of the last reconnect, which the new
+    # stream may repeat.
     recent: deque[str] = deque(maxlen=_MAX_REMEMBERED)
     known: Set[str] = frozenset()
     failures = 0

@@ -78,7 +78,8 @@ def erase(
         node_count=len(addresses),
     )
     addresses = addresses or [node.address]
-    # Always begin with a dry run, so that the prompt can name the bans that would be lifted.
+    # Always begin with a dry run, so that the prompt can name the bans that would be lifted. A ban is a row that
+    # restricts access, such as `blocked` in `viewer not blocked`.
     erased = _erase_at(node, addresses, request)
     if not erased.found:
         warn_of_wildcards(subject)
@@ -107,7 +108,7 @@ def _erase_at(node: NodeClient, addresses: Sequence[str], request: pb.EraseSubje
         named = {ban.fact for ban in total.bans}
         total.bans.extend(ban for ban in earlier.bans if ban.fact not in named)
         total.similar[:] = sorted({*earlier.similar, *total.similar})
-        # An earlier node's note about other nodes' logs is out of date: this node has reported on them again.
+        # Drop an earlier node's note that other nodes' decision logs remain. This node repeats it if that is still so.
         unresolved = [text for text in earlier.remaining if not text.startswith(OTHER_NODES)]
         total.remaining[:] = list(dict.fromkeys([*unresolved, *total.remaining]))
     return total

@@ -86,7 +86,8 @@ def print_list(
     """Print a list that was read at a snap token, like ``print_each`` but also in the format ``json-object``.
 
     Args:
-        is_replaced: Returns whether the node replaced the snap token. It is called after the last item.
+        is_replaced: Returns whether the node read the newest state instead of the one that the snap token names. It is
+            called after the last item.
     """
     if output != "json-object":
         return print_each(items, text=text, value=value, output=output)
@@ -98,7 +99,7 @@ def print_list(
 
 
 def replacement_field(is_replaced: bool) -> dict[str, bool]:
-    """Return the JSON field that marks an answer as read at the newest state instead of the snap token's, if it was."""
+    """Return the JSON field ``snap_token_replaced`` if the node read the newest state instead of the token's."""
     return {_REPLACED: True} if is_replaced else {}
 
 

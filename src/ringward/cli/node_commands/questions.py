@@ -292,8 +292,8 @@ class _Asker:
         userset = f"#{asked.subject_relation}" if asked.subject_relation else ""
         exact = pages(self.node, "/ringward.v1.Lookup/Subjects", request, LookupSubjectsResponse)
         first = _first_page(exact)
-        # Fall back to Permify's lookup, which lists the known subjects. Without a wildcard in the schema, `*` would be
-        # an ordinary id, and could not stand for everyone.
+        # Fall back to the lookup of Permify's API, which lists only the subjects that occur in the data. Do so also if
+        # everyone is allowed but the schema declares no wildcard: `user:*` would then read as an ordinary id.
         if first is None or (first.everyone and not first.has_wildcard):
             known = pages(self.node, "/base.v1.Permission/LookupSubject", request, pb.PermissionLookupSubjectResponse)
             yield from (f"{asked.subject_type}:{one}{userset}" for page in known for one in page.subject_ids)
@@ -324,7 +324,9 @@ class _Asker:
 def _first_page(found: Iterator[LookupSubjectsResponse]) -> LookupSubjectsResponse | None:
     """Return the first page, or None if the server lacks the call or a rule fails.
 
-    A failing rule may concern only unknown subjects, so the lookup of known subjects can still succeed.
+    This call also evaluates rules for a subject that occurs in no data. If a rule fails only for that one, a lookup of
+    the
+    stored subjects still succeeds.
     """
     try:
         return next(found)

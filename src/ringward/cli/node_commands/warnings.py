@@ -1,4 +1,7 @@
-"""Warns about wildcards and about grants that outlast a deletion, as far as the caller may read schema and data."""
+"""Warns of likely mistakes: a ``%`` or ``*`` that is no wildcard, and a deletion that leaves access in place.
+
+Most warnings need further reads. They are left out if the caller may not read the schema or the data.
+"""
 
 from __future__ import annotations
 
@@ -57,11 +60,15 @@ def written_warnings(node: NodeClient, items: Iterable[DataItem]) -> Iterator[st
 
 
 def deleted_warnings(node: NodeClient, patterns: Sequence[DataPattern], *, deleted: int) -> Iterator[str]:
-    """Yield a warning for each deleted relationship that remains as a conditional grant.
+    """Yield a warning for each deleted relationship that still holds under a condition.
+
+    A relationship with a condition is stored as a link to a *grant* entity (see ``transfer/foreign/grants.py``), so the
+    pattern of the plain relationship does not delete it.
 
     Args:
         deleted: The number of rows that were deleted.
     """
+    # A pattern has the fields of a RelationTuple, followed by ``attribute``.
     rows = [RelationTuple(*astuple(pattern)[:-1]) for pattern in patterns if pattern.is_relationship]
     # Each pattern has deleted exactly its own relationship, so skip the search for grants.
     if deleted == len(rows) == len(patterns):

@@ -8,5 +8,8 @@ sources.py   reads and compiles the schema that the arguments name
 impact.py    asks the node who gains or loses access
 findings.py  formats changed statements and affected rows
 
-If a --fail-on option applies, nothing is stored. Start at schema.py.
+Before a schema is stored, it is compared with the stored data. Rows that it no longer admits are *orphaned*: they stay,
+but checks ignore them. Rows that it admits again are *revived*. If a --fail-on option applies, nothing is stored.
+
+Start at schema.py.
 """

@@ -199,7 +199,12 @@ def _is_unchanged(stored: str, text: str) -> bool:
 
 
 def _compile_and_warn(node: NodeClient, composed: ComposedSchema) -> CompiledSchema | None:
-    """Compile the schema and print its warnings; return None if a schema that is sent verbatim does not compile."""
+    """Compile the schema, print its warnings, and return it.
+
+    A single file without ``extend`` is sent as it is, so the node can judge it: if it does not compile here, return
+    None.
+    Any other schema that does not compile ends the command.
+    """
     try:
         compiled = composed.compile() if composed.is_verbatim else compile_or_exit(composed)
     except (InvalidSchema, LimitExceeded):

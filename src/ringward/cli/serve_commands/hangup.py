@@ -24,6 +24,7 @@ def on_hangup(handler: Callable[[], object]) -> Iterator[None]:
     """
     if hasattr(signal, "SIGHUP"):
         signal.signal(signal.SIGHUP, lambda _number, _frame: handler())
+        # Restart a system call that the signal interrupts, instead of failing it with EINTR.
         signal.siginterrupt(signal.SIGHUP, False)
     try:
         yield

@@ -70,7 +70,11 @@ def serve(config: Path | None, **given: Sequence[str]) -> None:
 
 
 def start_logs(level: LogLevel, *, is_json: bool, tap: LogTap | None = None) -> None:
-    """Log to the error stream, coloured if it is a terminal that takes colour; and by the tap, if one is given."""
+    """Send logs to the error stream, in colour if it is a terminal that allows it.
+
+    Args:
+        tap: Also receives the logs, to export them to a collector.
+    """
     configure_logs(level, json=is_json, is_coloured=takes_colour(sys.stderr), tap=tap)
 
 
@@ -92,8 +96,7 @@ def describe_node(node: Node) -> str:
 def describe_interfaces(host: str) -> str:
     """Return the banner's text about the interfaces on which a node listens.
 
-    It has a line of its own: the other lines keep addresses that can be called from this machine, since programs read
-    them.
+    It has a line of its own, because programs read the addresses in the other lines and call them from this machine.
     """
     if host in ("", "0.0.0.0", "::"):  # noqa: S104  (compared, not bound)
         return "on every interface, so other machines can connect; --server-host 127.0.0.1 prevents that"

@@ -35,8 +35,8 @@ SECTIONS = {
 class SettingsCommand(click.Command):
     """A command with ``--config`` and one option per setting.
 
-    Its callback receives ``config`` and, by key with dots as double underscores, the texts given for each setting;
-    ``configuration_of`` makes the configuration of them.
+    Its callback receives ``config``, and the texts given for each setting: ``server.grpc.port`` arrives as
+    ``server__grpc__port``. Pass them all to ``configuration_of``.
     """
 
     def __init__(self, *args: object, **kwargs: object) -> None:

@@ -38,7 +38,7 @@ Exit code: 0 no difference without an explanation, 1 there is one, 2 it cannot s
 _HTTP_PORT = 3476
 _FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
 _COUNTS_EVERY_S = 0.5
-_ENDING_S = 60.0
+_ENDING_S = 60.0  # how long the comparing process may take to finish, on top of --lag
 _THIS_MACHINE = {socket.gethostname(), "localhost", "127.0.0.1", "::1"}
 
 Address = tuple[str, int]
@@ -193,6 +193,7 @@ async def _relay_and_compare(
     queue = ComparisonQueue(process.stdin)
     try:
         async with AsyncExitStack() as stack:
+            # With --drop-tokens, each relay calls a local proxy, which removes the snap tokens and calls the primary.
             hops = await _through_filters(stack, routes, settings.primary) if drops_tokens else routes
             for route, hop in zip(routes, hops, strict=True):
                 port = await stack.enter_async_context(Relay(hop, queue).serving())

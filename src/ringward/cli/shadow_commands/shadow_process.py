@@ -1,8 +1,7 @@
 """Runs the comparing process of ``ringward shadow``, and prints its differences and summaries.
 
 It is a separate process, so that it takes no time from the relay. It reads observed calls from standard input only
-while
-it has room for more. If the pipe fills up, the relaying process drops calls from the comparison instead of waiting.
+while it has room for more. If the pipe fills up, the relay leaves calls out of the comparison instead of waiting.
 """
 
 from __future__ import annotations

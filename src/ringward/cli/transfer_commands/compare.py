@@ -155,9 +155,11 @@ def _compare_tenant(expected: TenantState, found: TenantState, gaps: Collection[
 
 
 def _compare_rows(expected: TenantState, found: TenantState) -> SetComparison:
-    """Compare the rows of both sides, allowing for relationships that have ended.
+    """Compare the rows of both sides, allowing for relationships whose end time has passed.
 
-    One that has ended by this machine's clock is never missing. It can still be surplus, since that clock may be ahead.
+    If only the source has such a relationship, it is not missing. If only the node has it, it is surplus: this
+    machine's
+    clock may be ahead, so that the relationship still holds there.
     """
     now = time.time()
     ended_in_source: set[DataItem] = set()
@@ -208,6 +210,7 @@ def _version_differences(expected: TenantState, found: TenantState, *, is_exact:
 def _bundle_differences(expected: TenantState, found: TenantState) -> Iterator[str]:
     wanted = {bundle.name: bundle for bundle in expected.bundles}
     stored = {bundle.name: bundle for bundle in found.bundles}
+    # A side that cannot list its bundles may have more than it shows, so nothing counts as absent from it.
     if Omission.BUNDLES not in found.gaps:
         yield from _only_in(wanted, stored, "missing bundle")
     if Omission.BUNDLES not in expected.gaps:

@@ -107,6 +107,11 @@ def _export_all(node: NodeClient, folder: Path, bundles: Sequence[str]) -> None:
 
 
 def _export(node: NodeClient, file: str, *, bundles: Sequence[str], run: ExportRun | None) -> None:
+    """Write the node's tenant to a file.
+
+    Args:
+        run: The export of all tenants that this file belongs to; None for a single tenant, which must then exist.
+    """
     state = read_state(node, bundles)
     if state.is_absent and run is None:
         raise InvalidRequest("it is not registered and has no schema")

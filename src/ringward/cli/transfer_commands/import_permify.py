@@ -26,9 +26,10 @@ __all__ = ("MirrorOptions", "import_permify")
 DIFFERENT = 1
 """The exit code if rows were rejected, or if the comparison found differences."""
 
+# With --follow, each round copies Permify's new changes. These are the shortest and the longest pause between rounds.
 _ROUND_S = 1.0
 _MAX_PAUSE_S = 10.0
-_SHARE_OF_TIME = 0.1  # the fraction of time for which rounds may keep Permify's database busy
+_SHARE_OF_TIME = 0.1  # the pause is ten times as long as the last round, to limit the load on Permify's database
 _PRINT_EVERY_S = 10.0
 _MAX_LISTED = 1000
 

@@ -74,7 +74,7 @@ def coverage(
     raise click.exceptions.Exit(1 if result.failures else 0)
 
 
-_POOR_PERCENT = 50  # red up to here, green above
+_POOR_PERCENT = 50  # a percentage up to this is printed in red, a higher one in green
 
 
 class _Threshold(NamedTuple):

@@ -26,7 +26,7 @@ from ringward.node_access.connection import NodeClient
 from ringward.text.documents import STANDARD_INPUT, UnusableFile
 from ringward.text.text_file import open_text_writer
 
-FLIPPED = 1
+FLIPPED = 1  # the exit code if an answer has changed from allowed to denied, or the other way round
 
 _EPILOG = """\b
 Examples:
@@ -159,7 +159,7 @@ def _reports(files: Sequence[str], output: str) -> Iterator[Sequence[ReplayRepor
 
 
 def _ensure_apart(places: Sequence[str], sources: Sequence[str], files: Sequence[str]) -> None:
-    """End the command if a file is to be read and written, or standard input read twice."""
+    """End the command if standard input would be read twice, or a report has an unknown format or replaces an input."""
     read = [*places, *sources]
     if read.count(STANDARD_INPUT) > 1:
         raise click.UsageError("only one FILE can be -, standard input")

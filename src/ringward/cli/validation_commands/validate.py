@@ -126,7 +126,7 @@ def _validate_one(source: str, *, is_one_of_many: bool, found: Sequence[str] = (
 
     Args:
         is_one_of_many: Print the file's name as a heading.
-        found: For a file that was found in a folder, the files that it reads. They must be regular files.
+        found: If the file was found in a folder, the paths that it reads. A pipe or a device among them is refused.
     """
     if is_one_of_many:
         say()

@@ -1,8 +1,16 @@
-"""Decides from the tenants' version histories which of them have a schema that a rollout may replace.
+"""Infers from the tenants' version histories which schemas are common, so that a rollout may replace them.
 
-The latest versions alone cannot tell: after a rollout, only customised tenants are left to count. So a schema counts
-for every tenant that ever had it. A canary or an early interruption looks the same as a few customised tenants, and is
-treated like them.
+In the examples, a history is written oldest first: ``1 2`` had the schema 1 and now has 2, and ``c`` is a customised
+schema. A tenant's latest schema is replaced only if all of these hold:
+
+1. More than half of the tenants have it, or once had it.
+2. These are at least twice as many as the tenants that never had it and now share any one other schema.
+3. If some tenants already have the new schema, at least one of them had this one too.
+4. The tenant was not rolled back: among ``1 2``, ``1 2`` and ``1 2 1``, the last is left out.
+
+Past versions count because the latest ones mislead. After a rollout of 2, the tenants ``1 2``, ``1 2`` and ``1 c``
+leave only ``c`` to replace, and it must not pass as common. The price is that the few tenants of an abandoned canary,
+or of a rollout that stopped early, look customised too.
 """
 
 from __future__ import annotations
@@ -19,7 +27,7 @@ SchemaHistory = tuple[str, ...]
 
 ROLLED_BACK = "rolled back to an earlier schema, unlike the others"
 
-_LEAD = 2  # a smaller ratio between two groups of tenants counts as a tie
+_LEAD = 2  # the factor in condition 2; a smaller lead counts as a tie
 
 
 class CommonSchemas:
@@ -40,7 +48,7 @@ class CommonSchemas:
         self._had_by_current = {schema for history in self._histories if history[-1] == target for schema in history}
 
     def difference(self, history: SchemaHistory) -> str:
-        """Return why a history's latest schema must not be replaced by default, or an empty string if it may be."""
+        """Return why a history's latest schema counts as different, or an empty string if it may be replaced."""
         latest = history[-1]
         if not self._has_majority(latest) or self._had[latest] < _LEAD * self._largest_group_without(latest):
             return f"only {self._had[latest]} of {self._total} tenants with a schema ever had this one"
@@ -59,7 +67,7 @@ class CommonSchemas:
         return max(groups.values(), default=0)
 
     def _was_rolled_back(self, history: SchemaHistory) -> bool:
-        """Return whether the tenant went back from a common schema to one that the other tenants had before it."""
+        """Return whether the tenant went back to its latest schema from one that most others kept."""
         latest = history[-1]
         # The newest other schema of this tenant that is the target, or that most tenants have had.
         common = (one for one in reversed(history) if one == self._target or self._has_majority(one))
@@ -82,7 +90,8 @@ class CommonSchemas:
 def late_returns(versions: Mapping[str, Sequence[tuple[str, datetime]]]) -> set[str]:
     """Return the tenants that went back to an earlier schema after most tenants had left it.
 
-    This needs the times: without them, a tenant that joined late looks as if it had only missed the last rollout.
+    This finds rollbacks that the histories alone hide. If most tenants have ``1 2 1 2``, then ``1 2 1`` may only have
+    missed the last rollout. But it may also have been created later, and gone back to 1 after that rollout.
 
     Args:
         versions: Each tenant's versions as fingerprint and time of writing, oldest first.

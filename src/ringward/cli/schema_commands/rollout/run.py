@@ -37,7 +37,7 @@ from ringward.transfer.backup.state import client_for
 DIFFERENT_TENANTS = 4
 """The exit code if tenants with a different schema were left out unasked."""
 
-_THREADS = 2  # a node runs two comparisons at once, and waiting would use up their time limit
+_THREADS = 2  # a node runs two comparisons at once; more would wait there, which counts towards their time limit
 _MAX_TIMEOUTS = 4
 _LINE_EVERY_S = 5.0
 _NOT_TRIED = "not tried, because the node does not answer"
@@ -162,10 +162,11 @@ class Rollout:
             give_up(*violations, *outcome, code=ACCESS_CHANGES)
 
     def _write(self, tenants: Tenants, text: str) -> None:
-        """Write the schema to the tenants, the largest group first.
+        """Write the schema to the tenants, beginning with the largest group that shares a schema.
 
-        After an interruption the current tenants have then had that group's schema, so the next run still counts it as
-        common.
+        The order matters after an interruption. The next run replaces only schemas that a tenant on the new one once
+        had
+        (condition 3 in ``common_schemas.py``), and this way the largest group's schema is among them.
         """
         ordered = [one for group in report.by_schema(tenants) for one in group if not one.error]
         try:

@@ -30,6 +30,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.transfer.backup.catalog import read_latest_version, read_versions, write_version
 from ringward.transfer.orphans import Orphans, find_orphans, find_revived
 
+# The errors of a stored schema that cannot be compiled or printed here.
 UNUSABLE_SCHEMA = (InvalidSchema, LimitExceeded, NotPrintable)
 
 compile_cached = lru_cache(maxsize=32)(compile_schema)
@@ -150,6 +151,7 @@ class TenantRollout:
             self._refuse_others_since(planned, text)
 
     def _refuse_others_since(self, planned: str, text: str) -> None:
+        """Raise CallFailed if a version with another schema was written since the planned one."""
         for each in reversed(read_versions(self.node)):
             if each.version == planned:
                 return
