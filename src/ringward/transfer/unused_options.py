@@ -11,7 +11,7 @@ from ringward.transfer.files.reading import FileOptions, InputShape
 def unused_options(options: FileOptions, shape: InputShape) -> Iterator[str]:
     """Yield a warning for each option that has no effect.
 
-    Two options are not covered: an unusable ``--where`` is an error, and ``--strict`` is met by an input without columns.
+    It skips ``--where``, which is an error if it cannot apply, and ``--strict``, which an input without columns meets.
 
     Args:
         shape: The shape of the whole input, which is known after ``check_columns``.

@@ -101,7 +101,7 @@ def _refuse_other_calls(fields: Mapping[str, Any], named: Set[str]) -> None:
     """Raise InvalidRequest for the body of a read, a delete or a partial schema write."""
     is_request = fields.keys() <= {*_TENANT_KEYS, "metadata", "filter", "partials"}
     has_filter = is_request and isinstance(fields.get("filter"), dict) and "entity" in fields["filter"]
-    # A filter has the same keys as a tuple. Refuse it even if templates are given: they would turn a deletion into a write.
+    # A filter has the same keys as a tuple. Refuse it even with templates, which would turn a deletion into a write.
     if has_filter or any(isinstance(fields.get(key), dict) for key in _DELETE_FILTERS):
         raise InvalidRequest(
             "is the body of a delete or a read, which cannot be imported; to delete, use `ringward data delete`"

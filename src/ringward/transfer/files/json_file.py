@@ -155,8 +155,8 @@ class JsonMapper:
     def _objects_in(self, text: str, place: str, line: int) -> Sequence[Mapping[str, Any]]:
         """Return the object of a JSON text, or the objects that it lists, raising as ``check`` does."""
         try:
-            # json.loads is faster, but does not notice duplicate keys. That is harmless for a row, which ``rows`` decodes
-            # again and rejects. A schema is taken from this pass, so it needs the strict decoder.
+            # json.loads is faster, but does not notice duplicate keys. That is harmless for a row, which ``rows``
+            # decodes again and rejects. A schema is taken from this pass, so it needs the strict decoder.
             value = parse_json(text, self._decode if '"schema"' in text else json.loads)
             body = self._body_of(value, line)
         except InvalidSchemaBody as error:

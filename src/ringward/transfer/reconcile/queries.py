@@ -40,8 +40,8 @@ class Query:
 def read_queries(document: SourceDocument) -> list[Query]:
     """Return the queries of a file, or raise InvalidRequest with the line at fault."""
     queries = _queries(document.text, document.place)
-    # Without `|`, YAML joins the lines of a query, and a -- comment then hides the rest of it. To detect that, parse the
-    # file again with every line break doubled, which YAML keeps, and compare the two without their comments.
+    # Without `|`, YAML joins the lines of a query, and a -- comment then hides the rest of it. To detect that, parse
+    # the file again with every line break doubled, which YAML keeps, and compare the two without their comments.
     unfolded = _queries(_YAML_LINE_BREAK.sub("\n\n", document.text), document.place)
     for query, written in zip(queries, unfolded, strict=True):
         if _code_of(query.sql) != _code_of(written.sql):

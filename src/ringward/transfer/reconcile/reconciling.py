@@ -187,7 +187,7 @@ class Reconciler:
             )
 
     def _batches(self, candidates: Iterator[Difference], due_at: float) -> Iterator[_RepairBatch]:
-        """Yield the candidates in batches, interleaved with the batches that ``_requeue`` has queued for their next step."""
+        """Yield the candidates in batches, interleaved with the earlier batches that wait for their next step."""
         while found := [*islice(candidates, _BATCH_SIZE)]:
             yield _RepairBatch(due_at, found)
             while self._waiting and (len(self._waiting) >= _MAX_WAITING or self._waiting[0].due_at <= self._clock()):
@@ -198,7 +198,7 @@ class Reconciler:
                 yield self._waiting.popleft()
 
     def _confirm(self, batch: _RepairBatch, pool: Executor) -> None:
-        """Read the differences again, and count or repair the unchanged ones; those that changed wait for another round."""
+        """Read the differences again, count or repair the unchanged ones, and requeue those that have changed."""
         confirmed: list[Difference] = []
         moved: list[Difference] = []
         for before, now in self._read_again(batch.differences):
