@@ -217,8 +217,11 @@ def _import_one(
             source.use_schema(target.schema, target.versions())
             rules = RowRules(target.schema)
             writer = BatchWriter(node)
+        # The progress is saved under a digest of this text. Keep the class's former name in it, so that an import that
+        # an earlier release left unfinished is resumed.
+        options_text = str(options).replace("FileOptions", "ReadOptions", 1)
         # A run resumes only the progress of an import that is the same in all of these.
-        subject = (_where(place), node.address, node.tenant, options, rejected.absolute(), dry_run)
+        subject = (_where(place), node.address, node.tenant, options_text, rejected.absolute(), dry_run)
         log = ImportLog(subject, [_version(each) for each in files], rejected)
         # A stream cannot be resumed: nothing shows that it has the same content as last time.
         if from_start or dry_run or any(each.path is None for each in files):
