@@ -41,13 +41,13 @@ def print_cel(expression: Expr) -> str:
     return _print(expression, 0)
 
 
-def _print(node: Expr, binding: int) -> str:
-    """Return the text of a node, in parentheses if its precedence is lower than ``binding``."""
+def _print(node: Expr, precedence: int) -> str:
+    """Return the text of a node, in parentheses if its precedence is lower than ``precedence``."""
     match node.WhichOneof("expr_kind"):
         case "const_expr":
             text = _constant(node.const_expr)
             # A negative literal has the precedence of a prefix operator: -1.f() is not (-1).f().
-            return f"({text})" if text.startswith("-") and binding > _PREFIX else text
+            return f"({text})" if text.startswith("-") and precedence > _PREFIX else text
         case "ident_expr":
             return str(node.ident_expr.name)
         case "select_expr":
@@ -57,9 +57,9 @@ def _print(node: Expr, binding: int) -> str:
             return f"has({text})" if select.test_only else text
         case "call_expr":
             text, own = _call(node.call_expr)
-            return f"({text})" if own < binding else text
+            return f"({text})" if own < precedence else text
         case "list_expr":
-            return f"[{_listed(node.list_expr.elements)}]"
+            return f"[{_print_all(node.list_expr.elements)}]"
         case "struct_expr" if not node.struct_expr.message_name:
             entries = (f"{_print(entry.map_key, 0)}: {_print(entry.value, 0)}" for entry in node.struct_expr.entries)
             return f"{{{', '.join(entries)}}}"
@@ -74,12 +74,12 @@ def _call(call: Expr.Call) -> tuple[str, int]:
     name = call.function
     arguments = call.args
     if call.HasField("target"):
-        return f"{_print(call.target, _MEMBER)}.{name}({_listed(arguments)})", _MEMBER
+        return f"{_print(call.target, _MEMBER)}.{name}({_print_all(arguments)})", _MEMBER
     if name in _BINARY:
-        operator, binding = _BINARY[name]
+        operator, precedence = _BINARY[name]
         # Operators group from the left, so a right operand of the same precedence needs parentheses: a - (b - c).
-        right = binding if name in _ASSOCIATIVE else binding + 1
-        return f"{_print(arguments[0], binding)} {operator} {_print(arguments[1], right)}", binding
+        right = precedence if name in _ASSOCIATIVE else precedence + 1
+        return f"{_print(arguments[0], precedence)} {operator} {_print(arguments[1], right)}", precedence
     if name in _UNARY:
         return _UNARY[name] + _print(arguments[0], _MEMBER), _PREFIX
     if name == "_[_]":
@@ -87,7 +87,7 @@ def _call(call: Expr.Call) -> tuple[str, int]:
     if name == "_?_:_":
         condition, yes, no = (_print(argument, _TERNARY_OPERAND) for argument in arguments)
         return f"{condition} ? {yes} : {no}", _TERNARY
-    return f"{name}({_listed(arguments)})", _MEMBER
+    return f"{name}({_print_all(arguments)})", _MEMBER
 
 
 def _macro(fold: Expr.Comprehension) -> str:
@@ -116,7 +116,7 @@ def _macro(fold: Expr.Comprehension) -> str:
             arguments = [step.args[0]] if is_filter else [step.args[0], kept]
         case _:
             raise NotPrintable("the expression has a macro that is not known here")
-    return f"{_print(fold.iter_range, _MEMBER)}.{macro}({fold.iter_var}, {_listed(arguments)})"
+    return f"{_print(fold.iter_range, _MEMBER)}.{macro}({fold.iter_var}, {_print_all(arguments)})"
 
 
 def _only_element(node: Expr) -> Expr:
@@ -125,7 +125,7 @@ def _only_element(node: Expr) -> Expr:
     return node.list_expr.elements[0]
 
 
-def _listed(nodes: object) -> str:
+def _print_all(nodes: object) -> str:
     return ", ".join(_print(node, 0) for node in nodes)  # type: ignore[attr-defined]
 
 

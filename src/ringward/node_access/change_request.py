@@ -71,7 +71,7 @@ def add_request(tenant: str, items: Sequence[DataItem]) -> pb.AddRequest:
 
 def delete_request(tenant: str, patterns: Sequence[DataPattern]) -> pb.DeleteRequest:
     """Return the request that deletes what ``data read`` prints for the patterns."""
-    return pb.DeleteRequest(tenant_id=tenant, filters=[where for each in patterns for where in _wide_filters(each)])
+    return pb.DeleteRequest(tenant_id=tenant, filters=[where for each in patterns for where in _read_filters(each)])
 
 
 def _write_of(item: Relationship) -> pb.RelationshipWrite:
@@ -86,10 +86,10 @@ def _filters(pattern: DataPattern) -> list[pb.DataFilter]:
     """
     if pattern.is_relationship:
         return [pb.DataFilter(tuple=tuple_to_proto(RelationTuple.parse(str(pattern))))]
-    return _wide_filters(pattern)
+    return _read_filters(pattern)
 
 
-def _wide_filters(pattern: DataPattern) -> list[pb.DataFilter]:
+def _read_filters(pattern: DataPattern) -> list[pb.DataFilter]:
     """Return the filters that a read would use, in which the subject ``group:a`` also matches ``group:a#member``."""
     filters = []
     if (tuples := pattern.tuple_filter) is not None:

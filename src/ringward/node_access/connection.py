@@ -46,7 +46,7 @@ _BACKOFF = Backoff(0.05, 2.0, jitter=(0.5, 1.0))  # on top of the node's hint
 
 # Keepalive for calls without a timeout. It is slow to give up, so that a short stall does not cancel minutes of work.
 # Permify does not tolerate it: it disconnects a client after a few pings.
-_PATIENT_PINGS = {
+_SLOW_KEEPALIVE = {
     "grpc.keepalive_time_ms": 10_000,
     "grpc.keepalive_timeout_ms": 20_000,
     "grpc.http2.ping_timeout_ms": 20_000,
@@ -119,13 +119,15 @@ class NodeClient(_WaitingConnection):
         self.address = access.address
         self.deviations = Deviations()
         # A second connection, with keepalive pings, for the streams of Ringward's own services; see ``stream``.
-        self._pinged = _WaitingConnection(Channels(access, keepalive_options()), access, busy_wait_s=busy_wait_s)
+        self._with_keepalive = _WaitingConnection(
+            Channels(access, keepalive_options()), access, busy_wait_s=busy_wait_s
+        )
 
     def acting_for(self, token: str, tenant: str) -> NodeClient:
         """Return a client that shares this connection, with another token and tenant."""
         access = replace(self.access, token=token, tenant=tenant)
         client = NodeClient(self.channels, access, busy_wait_s=self._busy_wait_s)
-        client._pinged.channels = self._pinged.channels
+        client._with_keepalive.channels = self._with_keepalive.channels
         client.deviations = self.deviations
         return client
 
@@ -134,7 +136,7 @@ class NodeClient(_WaitingConnection):
 
         It has its own connection, which the caller must close.
         """
-        channels = Channels(self.access, list(_PATIENT_PINGS.items()))
+        channels = Channels(self.access, list(_SLOW_KEEPALIVE.items()))
         access = replace(self.access, tenant=self.tenant, timeout_s=math.inf)
         client = NodeClient(channels, access, busy_wait_s=self._busy_wait_s)
         client.deviations = self.deviations
@@ -153,7 +155,7 @@ class NodeClient(_WaitingConnection):
         Raises:
             CallFailed: The stream failed, possibly after some responses.
         """
-        connection = self._pinged if method.startswith("/ringward.") else self
+        connection = self._with_keepalive if method.startswith("/ringward.") else self
         step = Receive(Call(method, request, response))
         try:
             while (answer := connection.perform(step)) is not None:
@@ -163,7 +165,7 @@ class NodeClient(_WaitingConnection):
 
     def close(self) -> None:
         """Close the channels, which cancels their calls."""
-        self._pinged.close()
+        self._with_keepalive.close()
         super().close()
 
     def is_ringward(self) -> bool:

@@ -43,7 +43,7 @@ def follow(node: NodeClient, snap_token: str, options: FeedRequest | None = None
         request = FeedRequest(tenant_id=node.tenant, snap_token=snap_token, send_start=True)
         request.MergeFrom(options or FeedRequest())
         try:
-            for response in _confirmed(node, request):
+            for response in _checked_stream(node, request):
                 for warning in sorted({*response.start.warnings} - warned):
                     warned.add(warning)
                     _log.warning(warning)
@@ -91,7 +91,7 @@ def stores_times(node: NodeClient) -> bool:
     return True
 
 
-def _confirmed(node: NodeClient, request: FeedRequest) -> Iterator[FeedResponse]:
+def _checked_stream(node: NodeClient, request: FeedRequest) -> Iterator[FeedResponse]:
     """Yield the responses of one stream, and raise CallFailed if the node ignores the request's options."""
     is_confirmed = not (request.entity_types or request.relations or request.with_schemas)
     for response in _stream(node, request):

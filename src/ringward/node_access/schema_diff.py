@@ -37,7 +37,7 @@ def changes_between(before: pb.SchemaDefinition, after: pb.SchemaDefinition) -> 
     changed = [
         SchemaChange(title, part.entity, part.text, new[title].text)
         for title, part in old.items()
-        if title in new and _in_any_order(part) != _in_any_order(new[title])
+        if title in new and _normalized(part) != _normalized(new[title])
     ]
     added = [SchemaChange(title, part.entity, "", part.text) for title, part in new.items() if title not in old]
     return [*removed, *changed, *added]
@@ -51,10 +51,10 @@ def statements_of(schema: pb.SchemaDefinition) -> list[tuple[str, str]]:
     Raises:
         NotPrintable: A rule cannot be printed.
     """
-    return [(part.title, _in_any_order(part)) for part in parts_of(schema)]
+    return [(part.title, _normalized(part)) for part in parts_of(schema)]
 
 
-def _in_any_order(part: SchemaPart) -> str:
+def _normalized(part: SchemaPart) -> str:
     """Return a statement's text with the targets of a relation sorted, since their order has no meaning."""
     if part.kind != "relation":
         return part.text

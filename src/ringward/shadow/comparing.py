@@ -20,11 +20,11 @@ import grpc
 
 from ringward.node_access.connection import NodeAccess
 from ringward.shadow.answers import CallFailure, ComparableCall, FoundIds, NotReadable, SystemAnswer, read_call
-from ringward.shadow.difference import DifferenceExplainer, difference_of, is_alike
+from ringward.shadow.difference import DifferenceExplainer, answers_agree, difference_of
 from ringward.shadow.known_differences import TOKEN_REFUSED
 from ringward.shadow.observed import ObservedCall
 from ringward.shadow.report import AnswerDifference, ComparisonReport
-from ringward.shadow.system import ComparedSystem, at_head, from_first_page
+from ringward.shadow.system import ComparedSystem, from_first_page, without_snap_token
 from ringward.shadow.token_filter import is_ringward_token
 
 _T = TypeVar("_T")
@@ -120,7 +120,7 @@ class CallComparer:
 
     async def _compare(self, observed: ObservedCall) -> None:
         try:
-            await self._settle(read_call(observed))
+            await self._compare_and_count(read_call(observed))
         except NotReadable:
             self.report.skip("calls that cannot be read")
         except _NotCompared as error:
@@ -130,7 +130,7 @@ class CallComparer:
         finally:
             self._slots.release()
 
-    async def _settle(self, call: ComparableCall) -> None:
+    async def _compare_and_count(self, call: ComparableCall) -> None:
         """Compare one call and count the outcome, or raise _NotCompared."""
         _ensure_answered(self._first, call.answer)
         # A page is compared by the range of ids that it covers, and an unsorted page has no such range.
@@ -140,9 +140,9 @@ class CallComparer:
         needs_filter = await self._fails_on_token(self._second, call, answer)
         if needs_filter:
             # Compare the answer that Permify would give behind token_filter.py.
-            call = at_head(call)
+            call = without_snap_token(call)
             answer = await self._ask(self._second, call)
-        if is_alike(call, call.answer, answer):
+        if answers_agree(call, call.answer, answer):
             if needs_filter:
                 self.report.known[TOKEN_REFUSED] += 1
             else:
@@ -150,7 +150,7 @@ class CallComparer:
             return
         for pause in _PAUSES:
             await asyncio.sleep(pause * self._settings.lag_s)
-            if is_alike(call, call.answer, await self._ask(self._second, call)):
+            if answers_agree(call, call.answer, await self._ask(self._second, call)):
                 self.report.behind += 1
                 return
         await self._explain(call)
@@ -164,7 +164,9 @@ class CallComparer:
             _NotCompared: Too many differences are waiting, or a system gave no answer.
         """
         # Calls that differ only in their page, or in which snap token they have, share one explanation.
-        question = f"{call.rpc} {bool(call.request.metadata.snap_token)} {from_first_page(at_head(call).request)}"
+        question = (
+            f"{call.rpc} {bool(call.request.metadata.snap_token)} {from_first_page(without_snap_token(call).request)}"
+        )
         if self._unexplained == _MAX_UNEXPLAINED:
             raise _NotCompared("more differences at once than can be explained")
         self._unexplained += 1
@@ -192,10 +194,10 @@ class CallComparer:
         Raises:
             _NotCompared: A system gave no answer.
         """
-        newest = at_head(call)
+        newest = without_snap_token(call)
         first = await self._ask(self._first, newest)
         as_sent = await self._ask(self._second, call)
-        if is_alike(call, first, as_sent):
+        if answers_agree(call, first, as_sent):
             # The first system was just asked without the snap token. If it failed on that token in the observed call,
             # this is a real difference and not lag.
             if await self._fails_on_token(self._first, call, call.answer):
@@ -203,7 +205,7 @@ class CallComparer:
             return None
         second = await self._ask(self._second, newest) if call.request.metadata.snap_token else as_sent
         # If the second system agrees once the token is gone, the token is the cause.
-        if is_alike(call, first, second):
+        if answers_agree(call, first, second):
             return await self._on_thread(self._explainer.explain_token, call, first, as_sent)
         return await self._on_thread(self._explainer.explain, newest, first, second)
 

@@ -41,8 +41,8 @@ from ringward.shadow.known_differences import (
     SCOPE_IGNORED,
     STORED_BEFORE_CONTEXT,
     USERSETS_LISTED,
-    is_overruled,
-    known_refusal,
+    conflicts_with_stored,
+    known_failure,
 )
 from ringward.shadow.report import AnswerDifference
 from ringward.shadow.scenario import StoredAround, describe_stored_difference, read_around, validation_file
@@ -55,7 +55,7 @@ _MAX_FILES = 100
 _WORDS = {True: "allowed", False: "denied"}
 
 
-def is_alike(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> bool:
+def answers_agree(call: ComparableCall, first: SystemAnswer, second: SystemAnswer) -> bool:
     """Return whether two answers agree.
 
     Errors are compared by status code, and lookups only over the ids that the call's page covers.
@@ -105,7 +105,7 @@ class DifferenceExplainer:
             for system in (self._first, self._second):
                 if version and version not in schema_versions(system.client_for(call)):
                     return replace(found, cause=f"{system.name} lacks schema version {version}")
-            if known := self._known(call, first, second, disputed):
+            if known := self._known_by_answers(call, first, second, disputed):
                 return known
             stored = (
                 read_around(self._first.client_for(call), list(disputed), version=version),
@@ -139,7 +139,7 @@ class DifferenceExplainer:
             return OLDER_STATE
         return difference_of(call, first, second, cause=f"{self._second.name} agrees only without snap token {token}")
 
-    def _known(
+    def _known_by_answers(
         self, call: ComparableCall, first: SystemAnswer, second: SystemAnswer, disputed: Mapping[RelationTuple, bool]
     ) -> str:
         """Return the known difference that explains the answers, or "" if there is none.
@@ -161,7 +161,7 @@ class DifferenceExplainer:
             # although it lacks them.
             if is_unknown and _has_names(permify, call) != permify_failed:
                 return ""  # the schemas differ
-            return known_refusal(theirs, ours)
+            return known_failure(theirs, ours)
         if permify_is_first and call.rpc == STREAM and call.request.scope:
             return SCOPE_IGNORED
         if isinstance(call.request, pb.PermissionCheckRequest | pb.PermissionExpandRequest):
@@ -173,7 +173,7 @@ class DifferenceExplainer:
             ringwards = Decisions({question: not permify_allowed})
             # Permify's BulkCheck reports a failed item as denied.
             if isinstance(answer, CallFailure):
-                reasons.add(known_refusal(answer, ringwards))
+                reasons.add(known_failure(answer, ringwards))
             elif isinstance(theirs, FoundIds) and answer == ringwards:
                 reasons.add(LIST_AND_CHECK)
             elif permify_allowed and _is_listed_userset(permify, call, question):
@@ -197,7 +197,7 @@ class DifferenceExplainer:
         if theirs.unfit and only_permify_allows:
             return NO_LONGER_FITS
         contextual = map(attribute_from_proto, call.request.context.attributes)
-        return STORED_BEFORE_CONTEXT if is_overruled(contextual, theirs.fit) else ""
+        return STORED_BEFORE_CONTEXT if conflicts_with_stored(contextual, theirs.fit) else ""
 
     def _permify(self) -> ComparedSystem | None:
         """Return the system that is Permify if the other is Ringward, else None."""

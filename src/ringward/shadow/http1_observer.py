@@ -19,8 +19,8 @@ class Http1Observer:
     def __init__(self, queue: ComparisonQueue) -> None:
         self._queue = queue
         self._open: deque[_CallInProgress] = deque()  # calls without a whole request or response
-        self._requests = _RequestCallbacks(self._open, self._end)
-        self._responses = _ResponseReader(self._open, self._end)
+        self._requests = _RequestCallbacks(self._open, self._queue_if_complete)
+        self._responses = _ResponseReader(self._open, self._queue_if_complete)
 
     @property
     def is_idle(self) -> bool:
@@ -39,7 +39,7 @@ class Http1Observer:
         """Return no bytes, since HTTP/1.1 has nothing like GOAWAY."""
         return b""
 
-    def _end(self) -> None:
+    def _queue_if_complete(self) -> None:
         """Queue the oldest call if it is complete."""
         # A server may answer before it has received the whole request.
         if not (self._open[0].is_sent and self._open[0].status):
@@ -82,7 +82,7 @@ class _RequestCallbacks:
     def __init__(self, calls: deque[_CallInProgress], end: Callable[[], None]) -> None:
         self.parser = httptools.HttpRequestParser(self)
         self._calls = calls
-        self._end = end
+        self._queue_if_complete = end
 
     def on_message_begin(self) -> None:
         self._calls.append(_CallInProgress())
@@ -102,7 +102,7 @@ class _RequestCallbacks:
 
     def on_message_complete(self) -> None:
         self._calls[-1].is_sent = True
-        self._end()
+        self._queue_if_complete()
 
 
 class _ResponseReader:
@@ -111,7 +111,7 @@ class _ResponseReader:
     def __init__(self, calls: deque[_CallInProgress], end: Callable[[], None]) -> None:
         self.parser = httptools.HttpResponseParser(self)
         self._calls = calls
-        self._end = end
+        self._queue_if_complete = end
         self._head = b""
 
     def read(self, data: bytes) -> None:
@@ -125,7 +125,7 @@ class _ResponseReader:
         if blank_line:
             self._head = b""
             self._calls[0].status = _FIRST_FINAL
-            self._end()
+            self._queue_if_complete()
             self.read(rest)
 
     def on_body(self, body: bytes) -> None:
@@ -135,7 +135,7 @@ class _ResponseReader:
         status = self.parser.get_status_code()
         if status >= _FIRST_FINAL:
             self._calls[0].status = status
-            self._end()
+            self._queue_if_complete()
 
 
 def _add(call: _CallInProgress, body: bytearray, data: bytes) -> None:

@@ -18,7 +18,7 @@ PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 _HEAD_BYTES = 9  # of a frame: length (3), type (1), flags (1) and stream id (4)
 _MAX_HEADER_BYTES = 2**20
-_MAX_KNOWN = 100  # cached header blocks in each direction of a connection
+_MAX_CACHED_BLOCKS = 100  # cached header blocks in each direction of a connection
 _MAX_TABLE_BYTES = 2**24  # generous, since client and server negotiate the real limit
 
 _DATA = 0
@@ -161,7 +161,7 @@ class _HalfConnection:
         self._block: bytearray | None = None  # a header block that continues in the next frame
         self._block_ends_stream = False
         self._has_sent = False
-        self._known: dict[bytes, dict[bytes, bytes]] = {}  # a cache, since decoding takes most of the time
+        self._header_cache: dict[bytes, dict[bytes, bytes]] = {}  # a cache, since decoding takes most of the time
 
     @property
     def is_between_frames(self) -> bool:
@@ -205,7 +205,7 @@ class _HalfConnection:
             return None
         block = bytes(self._block)
         self._block = None
-        return self._known.get(block) or self._decoded(block)
+        return self._header_cache.get(block) or self._decoded(block)
 
     def _decoded(self, block: bytes) -> dict[bytes, bytes]:
         """Decode a header block, and cache the result if that is safe."""
@@ -217,9 +217,9 @@ class _HalfConnection:
         entries = table.dynamic_entries
         # A block refers to the HPACK table by index, so cached results hold only while the table is unchanged.
         if table.maxsize != max_size or len(entries) != count or (entries and entries[0] is not newest):
-            self._known.clear()
-        elif len(self._known) < _MAX_KNOWN:
-            self._known[block] = headers
+            self._header_cache.clear()
+        elif len(self._header_cache) < _MAX_CACHED_BLOCKS:
+            self._header_cache[block] = headers
         return headers
 
     def ends_stream(self, frame: _Frame) -> bool:

@@ -23,7 +23,7 @@ NOT_FOUND = "ERROR_CODE_SCHEMA_NOT_FOUND"
 _RULE_FAILED = "failed to evaluate expression"
 
 
-def known_refusal(permify: SystemAnswer, ringward: SystemAnswer) -> str:
+def known_failure(permify: SystemAnswer, ringward: SystemAnswer) -> str:
     """Return the known reason why only one system fails or the two fail differently, or "" if there is none."""
     match permify, ringward:
         case CallFailure(_, text), CallFailure():
@@ -45,7 +45,7 @@ def known_refusal(permify: SystemAnswer, ringward: SystemAnswer) -> str:
     return ""
 
 
-def is_overruled(contextual: Iterable[Attribute], stored: Iterable[Stored]) -> bool:
+def conflicts_with_stored(contextual: Iterable[Attribute], stored: Iterable[Stored]) -> bool:
     """Return whether the context gives a stored attribute another value."""
     values = {item.key: item.value for item in stored if isinstance(item, Attribute)}
     return any(values.get(attribute.key, attribute.value) != attribute.value for attribute in contextual)

@@ -327,7 +327,7 @@ class _End(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._waiting = b""  # written before the connection was made
         self.is_open = False
-        self._is_ended = False  # ``end_writing`` was called
+        self._is_write_ended = False  # ``end_writing`` was called
         self._is_closed = False  # a close was asked for, possibly before the connection was made
 
     @property
@@ -339,7 +339,7 @@ class _End(asyncio.Protocol):
     def write(self, data: bytes) -> None:
         """Send data, or buffer it and pause the other side until the connection is made."""
         if self._transport:
-            if not self._is_ended:
+            if not self._is_write_ended:
                 self._transport.write(data)
         else:
             self._waiting += data
@@ -374,7 +374,7 @@ class _End(asyncio.Protocol):
         if self._waiting:
             self._transport.write(self._waiting)
             self._waiting = b""
-        if self._is_ended:
+        if self._is_write_ended:
             self.end_writing()
         if self._is_closed:
             transport.close()
@@ -391,11 +391,11 @@ class _End(asyncio.Protocol):
 
         This side closes if both directions have now ended, or if the other side is encrypted and cannot be half-closed.
         """
-        return self.other.end_writing() and not self._is_ended
+        return self.other.end_writing() and not self._is_write_ended
 
     def end_writing(self) -> bool:
         """Send an end of file, and return False if the transport does not support one."""
-        self._is_ended = True
+        self._is_write_ended = True
         if self._transport is None:
             return True
         if self._transport.can_write_eof():

@@ -113,7 +113,7 @@ class ComparedSystem:
         return self._is_ringward
 
 
-def at_head(call: ComparableCall) -> ComparableCall:
+def without_snap_token(call: ComparableCall) -> ComparableCall:
     """Return a copy of the call without its snap token."""
     request = deepcopy(call.request)
     if request.metadata.snap_token:

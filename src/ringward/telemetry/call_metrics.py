@@ -13,7 +13,7 @@ from ringward.telemetry.spans import Span
 
 _OK = "OK"
 
-PresentSpan = Callable[[], Span | None]
+GetCurrentSpan = Callable[[], Span | None]
 """Returns the span of the current call, or None if it is not traced."""
 
 
@@ -28,7 +28,7 @@ class RpcCalls:
 
     tells_apart = None  # no request header affects how a call is counted
 
-    def __init__(self, span: PresentSpan | None = None) -> None:
+    def __init__(self, span: GetCurrentSpan | None = None) -> None:
         self._span = span
         self._begun = 0
         self._failures: dict[str, int] = {}
@@ -95,7 +95,7 @@ class CallMetrics:
         span: Returns the current span, for exemplars. None to keep no exemplars.
     """
 
-    def __init__(self, span: PresentSpan | None = None) -> None:
+    def __init__(self, span: GetCurrentSpan | None = None) -> None:
         self._span = span
         self._calls: dict[tuple[str, str], RpcCalls] = {}
         self.bulks = BulkCounts()

@@ -100,7 +100,7 @@ class Destination:
 
 
 _EXPORTERS = ("otlp", "otlp-http", "otlp-grpc")
-_OF_TRACES = ("zipkin", "jaeger", "signoz", "gcp")
+_TRACE_EXPORTERS = ("zipkin", "jaeger", "signoz", "gcp")
 _PROTOCOLS = {"http": Wire.OTLP_HTTP, "grpc": Wire.OTLP_GRPC}
 _PATHS = {Wire.OTLP_HTTP: "v1/{signal}", Wire.ZIPKIN: "api/v2/spans", Wire.GOOGLE: "v1/{signal}"}
 _GOOGLE_ENDPOINT = "https://telemetry.googleapis.com"
@@ -113,7 +113,7 @@ def _wire_of(signal: Signal, given: ExporterValues) -> Wire:
     protocol = given.protocol.lower()
     if exporter == "gcp":
         return _google_wire(signal)
-    known = (*_EXPORTERS, *_OF_TRACES) if signal is Signal.TRACES else _EXPORTERS
+    known = (*_EXPORTERS, *_TRACE_EXPORTERS) if signal is Signal.TRACES else _EXPORTERS
     if exporter not in known:
         raise BadValue("exporter", f"expected one of {', '.join(known)}, got {given.exporter!r}")
     if protocol not in _PROTOCOLS:

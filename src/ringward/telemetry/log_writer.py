@@ -117,12 +117,12 @@ class LogWriter(io.TextIOBase):
         """Write all of the content, however long that takes, and return False on an error."""
         # End a torn line first, so that it does not spoil this one too.
         rest = memoryview(b"\n" + content if self._is_torn else content)
-        begun = len(rest)
+        size = len(rest)
         try:
             while rest:
                 rest = rest[self._write_some(rest) :]
         except OSError:
-            self._is_torn = self._is_torn or len(rest) < begun
+            self._is_torn = self._is_torn or len(rest) < size
             return False
         self._is_torn = False
         return True

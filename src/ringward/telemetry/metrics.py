@@ -37,7 +37,7 @@ class Metrics:
         ProcessCollector(registry=self._registry)
         PlatformCollector(registry=self._registry)
         GCCollector(registry=self._registry)
-        self._own = _Own()
+        self._own = _DeclaredMetrics()
         self._registry.register(self._own)
 
     def __repr__(self) -> str:
@@ -127,7 +127,7 @@ class _MetricReading(Collector):
         return self.families
 
 
-class _Own(Collector):
+class _DeclaredMetrics(Collector):
     def __init__(self) -> None:
         self.families: list[Callable[[], Metric]] = []
 

@@ -146,7 +146,7 @@ class RowRules:
         if self._schema is None:
             return ""
         try:
-            admit_tuple(self._schema, shape_of(item))
+            admit_tuple(self._schema, with_placeholder_ids(item))
         except AuthzError as error:
             return str(error)
         return ""
@@ -157,6 +157,6 @@ def has_ended(item: RowItem) -> bool:
     return isinstance(item, Relationship) and item.period is not ALWAYS and item.period.has_ended(time.time())
 
 
-def shape_of(item: RelationTuple) -> RelationTuple:
+def with_placeholder_ids(item: RelationTuple) -> RelationTuple:
     """Return the relationship with placeholders for its ids, except for a wildcard subject."""
     return item._replace(entity_id="a", subject_id=WILDCARD if item.subject_id == WILDCARD else "b")

@@ -24,7 +24,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.rules.cel_library import HAS_CEL
 from ringward.storage.base import SchemaRecord
-from ringward.transfer.source import RowItem, RowRules, shape_of
+from ringward.transfer.source import RowItem, RowRules, with_placeholder_ids
 
 _MAX_SHAPES = 10_000
 
@@ -87,7 +87,7 @@ class VersionRules(RowRules):
         for record in reversed(self._versions):
             try:
                 if isinstance(item, RelationTuple):
-                    admit_tuple(_compile(record.text), shape_of(item))
+                    admit_tuple(_compile(record.text), with_placeholder_ids(item))
                 else:
                     admit_attribute(_compile(record.text), item)
             except AuthzError as error:

@@ -18,7 +18,7 @@ WORD = r"[\w/.\-]+"
 
 _ESCAPE = re.compile(r"(\\ud[89ab]..\\ud[c-f]..)|\\.", re.IGNORECASE)  # YAML has no surrogate pairs
 _OPERATORS = {"union": "or", "intersection": "and"}
-_WITHOUT_MEANING = ("id", "module", "source_info", "metadata", "object")
+_IGNORED_KEYS = ("id", "module", "source_info", "metadata", "object")
 
 
 def json_tokens(text: str, place: str, first_line: int) -> list[Token]:
@@ -140,7 +140,7 @@ class _ModelReader:
         found = {}
         for key, value in self._entries(node).items():
             name = _snake_case(key)
-            if name in found or name not in (*keys, *_WITHOUT_MEANING):
+            if name in found or name not in (*keys, *_IGNORED_KEYS):
                 raise self._fault(value, f"unexpected key {key!r}")
             found[name] = value
         return [found.get(key, _null(node)) for key in keys]

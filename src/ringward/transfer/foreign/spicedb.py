@@ -34,7 +34,7 @@ SPICEDB_START = (
 """A pattern for the first statement of a schema."""
 
 _WORD = r"""(?:\w|/(?![/*]))+|\.\.\.|"{3}[^"\n]*"{3}|"[^"\n]*"|'[^'\n]*'"""
-_LOOSE = {"&": "and", "-": "not"}
+_LOW_PRECEDENCE = {"&": "and", "-": "not"}
 
 
 def translate_spicedb(
@@ -161,10 +161,10 @@ def _expression(tokens: Tokens, schema: Translation) -> Expression:
     line = tokens.line
     found = _union(tokens, schema)
     signs = set()
-    while tokens.next in _LOOSE:
+    while tokens.next in _LOW_PRECEDENCE:
         sign = tokens.take()
         signs.add(sign)
-        found = Operation(_LOOSE[sign], (found, _union(tokens, schema)))
+        found = Operation(_LOW_PRECEDENCE[sign], (found, _union(tokens, schema)))
     if len(signs) > 1:
         schema.complain(line, "'&' and '-' are mixed: put one of them in parentheses")
     return found

@@ -97,7 +97,7 @@ class _StoreFile(FileReader):
                 self._context.warnings.add(f"{document.place}:{line}: {other} is not read; only {key} is")
         return root.entries[key]
 
-    def _reported(self, schema: Translated) -> Sequence[str]:
+    def _report_translation(self, schema: Translated) -> Sequence[str]:
         """Return the text of a translated schema, and record the names that have changed."""
         self._context.renamed.update(schema.renamed)
         if changes := ", ".join(f"{name} is {local}" for name, local in schema.renamed.items()):
@@ -117,7 +117,7 @@ class SpiceDbFile(_StoreFile):
         translation = self._read_schema()
         if translation is None:
             return []
-        schemas = self._reported(translation.finish(allows_dangling_arrows=True))
+        schemas = self._report_translation(translation.finish(allows_dangling_arrows=True))
         expiring = ", ".join(map("#".join, translation.expiring))
         if expiring and "relationships" not in self._entries:  # later imports see only the translated schema
             self._context.warnings.add(
@@ -198,11 +198,11 @@ class OpenFgaFile(_StoreFile):
         if problem := wrapped_json_problem(document.text):
             raise UnusableFile(f"{document.place}: {problem}")
         if not document.place.endswith(".mod"):
-            return self._reported(translate_openfga(document.text, document.place, line))
+            return self._report_translation(translate_openfga(document.text, document.place, line))
         contents = self._value_in(document, "contents", harmless=["schema"])  # the version of the language
         names = [_text(document, node, "contents") for node in _items(contents)]
         modules = [self._read(place_beside(document, name)) for name in names]
-        return self._reported(translate_modules(modules, document.place))
+        return self._report_translation(translate_modules(modules, document.place))
 
     def rows(self, after: int) -> Iterator[Row]:
         """See ``ImportSource``."""

@@ -260,7 +260,7 @@ class PermifySnapshot:
         found = self._fetch(f"SELECT DISTINCT tenant_id FROM transactions WHERE {_is_later('id', '$1')}", since)
         return frozenset(tenant for (tenant,) in found)
 
-    def collected_tenants(self, since: str) -> frozenset[str]:
+    def garbage_collected_tenants(self, since: str) -> frozenset[str]:
         """Return the tenants whose changes since an earlier moment Permify may have garbage-collected."""
         found = self._fetch(
             "SELECT tenant_id FROM transactions GROUP BY tenant_id"

@@ -148,7 +148,7 @@ class Mirror:
             bundles = dict(saved["bundles"])
         if not self._moment:
             return
-        collected = snapshot.collected_tenants(self._moment)
+        collected = snapshot.garbage_collected_tenants(self._moment)
         for tenant in self._selected({*snapshot.tenants(), *snapshot.definitions(), *bundles}):
             mirror = self._tenants[tenant] = self._mirror_of(tenant)
             mirror.bundles = set(bundles.get(tenant, ()))
@@ -322,7 +322,7 @@ class TenantMirror:
         if is_from_start and next(read_items(self._node, DataPattern(), page_size=1), None) is None:
             self._filled_from = snapshot
         if self._former:
-            writer = _LateWriter(writer, self._former)
+            writer = _NewlyAdmittedWriter(writer, self._former)
         source = PermifyRows.live(snapshot, self.tenant)
         import_rows(source, self._rules, writer, self.log, calls=self._options.calls, on_progress=on_progress)
         self._former = None
@@ -438,7 +438,7 @@ class _ChangeLog:
         self._log.save()
 
 
-class _LateWriter:
+class _NewlyAdmittedWriter:
     """Writes only the items that a former schema did not admit, since the others are already stored."""
 
     def __init__(self, writer: Writer, former: RowRules) -> None:

@@ -91,12 +91,12 @@ def relationship_of(record: Sequence[Any]) -> Relationship:
 def attribute_of(record: Sequence[Any]) -> Attribute | Rejected:
     """Return the attribute in a record, which has an id, the key columns, and the value as JSON."""
     _, entity_type, entity_id, name, text = record
-    value = read_any(text)
+    value = parse_any_value(text)
     return value if isinstance(value, Rejected) else Attribute(entity_type, entity_id, name, value)
 
 
 @lru_cache(maxsize=10_000)  # most are true, false or a small number
-def read_any(text: str | None) -> AttributeValue | Rejected:
+def parse_any_value(text: str | None) -> AttributeValue | Rejected:
     """Parse Permify's form of a value: ``{"@type": "type.googleapis.com/base.v1.BooleanValue", "data": true}``."""
     try:
         return value_from_any(json_format.Parse(text or "null", any_pb2.Any()))
@@ -106,7 +106,7 @@ def read_any(text: str | None) -> AttributeValue | Rejected:
 
 def _cells(record: Sequence[Any]) -> Sequence[str]:
     _, entity_type, entity_id, name, text = record
-    value = read_any(text)
+    value = parse_any_value(text)
     if isinstance(value, Rejected):
         return (entity_type, entity_id, "", "", "", "", name, "", text or "")
     plain = value.value if isinstance(value.value, str) else json.dumps(value.value)
@@ -128,7 +128,7 @@ def describe_outdated_rows(snapshot: PermifySnapshot, tenant: str, schema: Compi
             yield _outdated_message(count, f"{entity_type}#{relation}@{'#'.join(filter(None, subject))}")
     for entity_type, name, example, count in snapshot.attribute_shapes(tenant):
         entity = schema.entities.get(entity_type)
-        value = read_any(example)
+        value = parse_any_value(example)
         declared = entity.attributes.get(name) if entity else None
         if declared and not isinstance(value, Rejected) and value.kind is not declared:
             yield _outdated_message(count, f"{entity_type}${name}|{value.kind.keyword}")

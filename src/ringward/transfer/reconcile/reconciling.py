@@ -178,7 +178,7 @@ class Reconciler:
             # that only empty templates cover, and the rows that an empty template could have produced.
             key = found[:6]  # a ``Key``
             is_emptied = all(each in emptied for each in self._application.declared if each.covers(key))
-            return is_emptied or any(each.can_give(key) for each in emptied)
+            return is_emptied or any(each.can_produce(key) for each in emptied)
 
         if deleted := candidates.mass_deletion(is_exempt):
             raise RepairRefused(
@@ -200,14 +200,14 @@ class Reconciler:
     def _confirm(self, batch: _RepairBatch, pool: Executor) -> None:
         """Read the differences again, count or repair the unchanged ones, and requeue those that have changed."""
         confirmed: list[Difference] = []
-        moved: list[Difference] = []
+        changed: list[Difference] = []
         for before, now in self._read_again(batch.differences):
             if now.wanted != now.stored and self._is_usable(now):
                 if now == before:
                     confirmed.append(now)
                 else:
-                    moved.append(now)
-        self._requeue(batch._replace(differences=moved, round=batch.round + 1))
+                    changed.append(now)
+        self._requeue(batch._replace(differences=changed, round=batch.round + 1))
         if not self._options.repair:
             self._count(confirmed)
             return
@@ -221,13 +221,13 @@ class Reconciler:
         """Count the repairs that the application still agrees with, and correct those that overtook a change."""
         written = {each[:6]: each for each in batch.differences}  # by ``Key``
         wanted = self._application.read(written.keys())
-        moved = [each for key, each in written.items() if wanted.get(key) != each.wanted]
+        changed = [each for key, each in written.items() if wanted.get(key) != each.wanted]
         if not batch.is_correction:
             self._count(each for key, each in written.items() if wanted.get(key) == each.wanted)
         # Our write overtook a change if Ringward still has what we wrote, and the application no longer does.
         stale = [
             now
-            for ours, now in self._read_again(moved)
+            for ours, now in self._read_again(changed)
             if now.stored == ours.wanted and now.wanted != ours.wanted and self._is_usable(now)
         ]
         self._start_write(batch._replace(differences=stale, is_correction=True, round=batch.round + 1), pool)

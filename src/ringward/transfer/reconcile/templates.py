@@ -75,9 +75,9 @@ class Declared(NamedTuple):
         Args:
             key: A ``Key`` of sides.py.
         """
-        return self.can_give(key) if self.limits_subjects else self._matches_entity(key)
+        return self.can_produce(key) if self.limits_subjects else self._matches_entity(key)
 
-    def can_give(self, key: Sequence[str]) -> bool:
+    def can_produce(self, key: Sequence[str]) -> bool:
         """Return whether some row of the query could produce this stored row."""
         return self._matches_entity(key) and bool(self.subjects.fullmatch(f"{key[3]}:{key[4]}#{key[5]}"))
 
