@@ -10,7 +10,7 @@ _URL = re.compile(r"(https?|grpcs?)://(?:[^/]*@)?(\[[^]]*]|[^:/?#]*)", re.IGNORE
 _LOOPBACK = ("127.0.0.1", "[::1]")
 
 
-def url_fault(address: str, *, port: str = "gRPC", default: int = 3478) -> str:
+def url_error_message(address: str, *, port: str = "gRPC", default: int = 3478) -> str:
     """Return an error message if the address is a URL, else an empty string.
 
     Args:
@@ -29,7 +29,7 @@ def url_fault(address: str, *, port: str = "gRPC", default: int = 3478) -> str:
 def refuse_urls(*addresses: str) -> None:
     """Raise click.UsageError, saying which port is meant, if the address of a node is a URL."""
     for address in addresses:
-        if fault := url_fault(address):
+        if fault := url_error_message(address):
             raise click.UsageError(fault)
 
 

@@ -11,10 +11,10 @@ from contextlib import contextmanager, suppress
 import click
 
 INTERRUPTED = 130  # what shells report for SIGINT
-NOT_READ = 141  # what shells report for SIGPIPE: the reader of the output has ended, as `head` does
-NOT_WRITTEN = 74  # EX_IOERR of sysexits.h
+BROKEN_PIPE = 141  # what shells report for SIGPIPE: the reader of the output has ended, as `head` does
+OUTPUT_FAILED = 74  # EX_IOERR of sysexits.h
 
-_NO_ROOM = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO}
+_WRITE_ERRNOS = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO}
 
 
 @contextmanager
@@ -35,12 +35,12 @@ def common_exit_codes() -> Iterator[None]:
                 raise click.exceptions.Exit(INTERRUPTED) from None
             case BrokenPipeError():
                 _discard_output()
-                raise click.exceptions.Exit(NOT_READ) from None
-            case OSError(errno=number, strerror=reason) if number in _NO_ROOM:
+                raise click.exceptions.Exit(BROKEN_PIPE) from None
+            case OSError(errno=number, strerror=reason) if number in _WRITE_ERRNOS:
                 _discard_output()
                 with suppress(OSError):
                     click.echo(f"error: cannot write the output: {reason}", err=True)
-                raise click.exceptions.Exit(NOT_WRITTEN) from None
+                raise click.exceptions.Exit(OUTPUT_FAILED) from None
         raise
 
 

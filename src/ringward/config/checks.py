@@ -45,7 +45,7 @@ _FOR_POSTGRES = (
     "database.group_commit",
 )
 
-_SENT = {"tracer": Signal.TRACES, "meter": Signal.METRICS, "logger": Signal.LOGS}
+_SIGNAL_OF_GROUP = {"tracer": Signal.TRACES, "meter": Signal.METRICS, "logger": Signal.LOGS}
 """The signal that each group of settings sends."""
 
 
@@ -287,7 +287,7 @@ def destination_of(values: Mapping[str, Value], group: str) -> Destination:
         headers=headers if isinstance(headers, tuple) else (),
         protocol=str(values[f"{group}.protocol"]),
     )
-    return Destination.of(_SENT[group], given)
+    return Destination.of(_SIGNAL_OF_GROUP[group], given)
 
 
 def decision_rule(text: str) -> DecisionRule:
@@ -329,7 +329,7 @@ def _decision_log_problems(values: Mapping[str, Value], places: Mapping[str, str
         yield f"{_place(places, 'decisions.durable')}: needs decisions.sink file or postgres; otlp confirms no commit"
     # The sink otlp sends to the logger's destination. With logger.enabled, ``_telemetry_problems`` checks that.
     if values["decisions.sink"] == "otlp" and values["logger.enabled"] is not True:
-        yield from _problems_of(values, places, "logger")
+        yield from _destination_problems(values, places, "logger")
 
 
 def _decision_log_warnings(values: Mapping[str, Value]) -> Iterator[str]:
@@ -344,9 +344,9 @@ def _decision_log_warnings(values: Mapping[str, Value]) -> Iterator[str]:
 
 
 def _telemetry_problems(values: Mapping[str, Value], places: Mapping[str, str]) -> Iterator[str]:
-    for group in _SENT:
+    for group in _SIGNAL_OF_GROUP:
         if values[f"{group}.enabled"] is True:
-            yield from _problems_of(values, places, group)
+            yield from _destination_problems(values, places, group)
     ratio = values["tracer.sample_ratio"]
     if not (isinstance(ratio, int | float) and 0 <= ratio <= 1):
         yield f"{_place(places, 'tracer.sample_ratio')}: expected 0 to 1, got {ratio}"
@@ -354,7 +354,7 @@ def _telemetry_problems(values: Mapping[str, Value], places: Mapping[str, str]) 
 
 def _telemetry_warnings(values: Mapping[str, Value]) -> Iterator[str]:
     sends_decisions = values["decisions.enabled"] is True and values["decisions.sink"] == "otlp"
-    for group in _SENT:
+    for group in _SIGNAL_OF_GROUP:
         # The decision log uses the logger's endpoint even if logger.enabled is false.
         if group == "logger" and sends_decisions:
             continue
@@ -362,7 +362,7 @@ def _telemetry_warnings(values: Mapping[str, Value]) -> Iterator[str]:
             yield f"{group}.endpoint: given, but {group}.enabled is false: nothing is sent"
 
 
-def _problems_of(values: Mapping[str, Value], places: Mapping[str, str], group: str) -> Iterator[str]:
+def _destination_problems(values: Mapping[str, Value], places: Mapping[str, str], group: str) -> Iterator[str]:
     try:
         destination_of(values, group)
     except BadValue as error:

@@ -88,12 +88,12 @@ def _parts_of_url(text: str) -> _UriParts:
     authority = re.split(r"[/?#]", rest, maxsplit=1)[0]
     behind = rest[len(authority) :]
     # The usual reading: the credentials end at the last @ before the first /, ? or #.
-    found = _cut(scheme[1].lower(), rest, authority.rfind("@"))
+    found = _split_url(scheme[1].lower(), rest, authority.rfind("@"))
     # A later @ most likely ends a password that has a /, ? or # in it.
     if "@" in behind and ":" in authority and not _is_in_option(behind):
         # If the usual reading is valid too, refuse rather than guess. A # rules it out: addresses have no fragment.
         is_ambiguous = found is not None and "#" not in behind
-        found = None if is_ambiguous else _cut(scheme[1].lower(), rest, rest.rfind("@"))
+        found = None if is_ambiguous else _split_url(scheme[1].lower(), rest, rest.rfind("@"))
     if found is None:
         raise ValueError(
             "expected a host, with a port from 1 to 65535 if it has a colon, behind user and password, in which "
@@ -113,7 +113,7 @@ def _is_in_option(behind: str) -> bool:
     )
 
 
-def _cut(scheme: str, rest: str, at: int) -> _UriParts | None:
+def _split_url(scheme: str, rest: str, at: int) -> _UriParts | None:
     """Split a URL into its parts, or return None if no valid hosts follow the credentials.
 
     Args:

@@ -107,7 +107,7 @@ class Outline:
         number = bisect_left(self.declarations, offset, key=lambda each: each.start)
         return self.declarations[number - 1] if number else None
 
-    def is_comment(self, offset: int) -> bool:
+    def is_in_comment_or_body(self, offset: int) -> bool:
         """Return whether text typed at the offset would be part of a comment or of a rule's body."""
         if not (number := bisect_left(self._skipped, offset, key=lambda span: span.start)):
             return False

@@ -83,7 +83,7 @@ class SymbolTable:
 
     def candidates(self, outline: Outline, offset: int) -> Candidates:
         """Return the names and keywords that may replace the word at the offset, whatever has been typed of it."""
-        if outline.is_comment(offset):
+        if outline.is_in_comment_or_body(offset):
             return ()
         start = word_at(outline, offset).start
         current = outline.declaration_before(start)

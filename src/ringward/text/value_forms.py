@@ -151,7 +151,7 @@ def _limits(cgroups: Path, own: Path) -> Iterator[int]:
     """
     files = ((cgroups, "memory.max"), (cgroups, "memory.high"), (cgroups / "memory", "memory.limit_in_bytes"))
     for folder, name in files:
-        for path in _places(own):
+        for path in _cgroup_paths(own):
             try:
                 text = (folder / path / name).read_text(encoding="ascii").strip()
             except OSError:
@@ -160,7 +160,7 @@ def _limits(cgroups: Path, own: Path) -> Iterator[int]:
                 yield int(text)
 
 
-def _places(own: Path) -> Iterator[Path]:
+def _cgroup_paths(own: Path) -> Iterator[Path]:
     """Yield the cgroup of this process and its ancestors, relative to the root."""
     try:
         lines = own.read_text(encoding="utf-8").splitlines()

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 import click
 
-from ringward.cli.addresses import url_fault
+from ringward.cli.addresses import url_error_message
 from ringward.cli.admin_commands.cluster_report import (
     members_json,
     members_table,
@@ -91,7 +91,7 @@ class ClusterCommand(click.Command):
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, unless the address is a URL or a variable makes the target of a change ambiguous."""
-        if fault := url_fault(ctx.params["address"], port="peer", default=_PEER_PORT):
+        if fault := url_error_message(ctx.params["address"], port="peer", default=_PEER_PORT):
             give_up(fault)
         # The variables name a gRPC port, from which the peer port cannot be derived. So the command calls localhost,
         # although the user may mean another cluster.

@@ -13,7 +13,7 @@ from ringward.cli.terminal import TextTable
 from ringward.cluster.peers.admin import KeyOwners, MemberShare, NodeReport, UnreachableNode
 from ringward.proto.ringward.v1.inspect_pb2 import NodeLoad, PartialTenant
 
-Found = Sequence[NodeReport | UnreachableNode]
+NodeResults = Sequence[NodeReport | UnreachableNode]
 """The result of ``describe``: the report of the called node, followed by an entry for each other node it asked."""
 
 _NOTHING = "-"
@@ -21,7 +21,7 @@ _UNKNOWN = "?"
 _NO_ANSWER = "no answer"
 
 
-def members_table(found: Found) -> TextTable:
+def members_table(found: NodeResults) -> TextTable:
     """Return a table of the ring's members, followed by the nodes that are missing from the ring."""
     states = _states(found)
     places = _called_node(found).places
@@ -32,7 +32,7 @@ def members_table(found: Found) -> TextTable:
     return TextTable(heading, rows, right_aligned=frozenset({2, 4}), red_rows=frozenset(red_rows))
 
 
-def refusals_table(found: Found) -> TextTable:
+def refusals_table(found: NodeResults) -> TextTable:
     """Return a table of the addresses that each node refuses as members."""
     return TextTable(
         ("REFUSED", "BY", "REASON"),
@@ -40,12 +40,12 @@ def refusals_table(found: Found) -> TextTable:
     )
 
 
-def unreachable_table(found: Found) -> TextTable:
+def unreachable_table(found: NodeResults) -> TextTable:
     """Return a table of the nodes that did not answer."""
     return TextTable(("NO ANSWER", "REASON"), sorted(_unreachable(found).items()))
 
 
-def members_json(found: Found) -> object:
+def members_json(found: NodeResults) -> object:
     """Return the members, and the absent and refused nodes, as a JSON value."""
     described = {one.address: one for one in _reports(found)}
     silences = _unreachable(found)
@@ -78,7 +78,7 @@ def members_json(found: Found) -> object:
     }
 
 
-def zones_table(found: Found) -> TextTable:
+def zones_table(found: NodeResults) -> TextTable:
     """Return a table of the zones, with their weights and shares of the ring."""
     rows = [
         (zone or _NOTHING, str(len(places)), str(_weight(places)), _percent(_share(places)))
@@ -87,7 +87,7 @@ def zones_table(found: Found) -> TextTable:
     return TextTable(("ZONE", "NODES", "WEIGHT", "SHARE"), rows, right_aligned=frozenset({1, 2, 3}))
 
 
-def zones_json(found: Found) -> object:
+def zones_json(found: NodeResults) -> object:
     """Return the zones as a JSON value."""
     return [
         {
@@ -114,7 +114,7 @@ def owners_json(ownership: KeyOwners) -> object:
     }
 
 
-def status_tables(found: Found) -> Sequence[TextTable]:
+def status_tables(found: NodeResults) -> Sequence[TextTable]:
     """Return five tables: node counters, peers, partly loaded tenants, unreachable nodes, and the last minute."""
     counters = TextTable(
         _COUNTERS_HEADING,
@@ -125,7 +125,7 @@ def status_tables(found: Found) -> Sequence[TextTable]:
     return counters, _peers_table(found), _partial_table(found), unreachable_table(found), _minute_table(found)
 
 
-def _peers_table(found: Found) -> TextTable:
+def _peers_table(found: NodeResults) -> TextTable:
     """Return a table with a row for each node and each peer that it sends checks to."""
     peers = [(one.address, peer) for one in _reports(found) for peer in one.peers]
     rows = [
@@ -192,7 +192,7 @@ def _added(counts: Iterable[Mapping[str, int]]) -> Mapping[str, int]:
     return dict(sum(map(Counter, counts), Counter[str]()))
 
 
-def _minute_table(found: Found) -> TextTable:
+def _minute_table(found: NodeResults) -> TextTable:
     """Return a table of each node's last minute, in red if the node is unhealthy or failed or refused calls."""
     heading = ("NODE", "LAST", "CALLS", "ERRORS", "REFUSED", "FORWARDED", "FOR PEERS", "CPU", "MIB", "LIMIT", "HEALTH")
     rows = []
@@ -216,7 +216,7 @@ def _minute_table(found: Found) -> TextTable:
     return TextTable(heading, rows, right_aligned=frozenset(range(1, len(heading) - 1)), red_rows=frozenset(red_rows))
 
 
-def _partial_table(found: Found) -> TextTable:
+def _partial_table(found: NodeResults) -> TextTable:
     """Return a table of the tenants of which a node holds only some entity types in memory."""
     rows = []
     for one in _reports(found):
@@ -249,7 +249,7 @@ _COUNTERS_HEADING = (
 _PEER_HEADING = ("NODE", "PEER", "BREAKER", "IN FLIGHT", "ASKED", "ANSWERED", "FAILED", "TROUBLE")
 
 
-def status_json(found: Found) -> object:
+def status_json(found: NodeResults) -> object:
     """Return the status of each node as a JSON value."""
     return [
         {"address": one.address, "silence": one.reason} if isinstance(one, UnreachableNode) else _status_json(one)
@@ -320,28 +320,28 @@ def _hit_ratio(one: NodeReport) -> float | None:
     return cache.given / cache.asked if cache.asked else None
 
 
-def _called_node(found: Found) -> NodeReport:
+def _called_node(found: NodeResults) -> NodeReport:
     first = found[0]
     assert isinstance(first, NodeReport), "the node that was asked has answered"
     return first
 
 
-def _reports(found: Found) -> list[NodeReport]:
+def _reports(found: NodeResults) -> list[NodeReport]:
     return [one for one in found if isinstance(one, NodeReport)]
 
 
-def _unreachable(found: Found) -> Mapping[str, str]:
+def _unreachable(found: NodeResults) -> Mapping[str, str]:
     return {one.address: one.reason for one in found if isinstance(one, UnreachableNode)}
 
 
-def _absent(found: Found) -> Mapping[str, str]:
+def _absent(found: NodeResults) -> Mapping[str, str]:
     """Return the zone, by address, of each node that is expected in the ring but is not in it."""
     members = {place.member.address for place in _called_node(found).places}
     zones = {one.address: one.info.member.zone if isinstance(one, NodeReport) else one.zone for one in found}
     return {address: zone for address, zone in zones.items() if address not in members}
 
 
-def _states(found: Found) -> Mapping[str, str]:
+def _states(found: NodeResults) -> Mapping[str, str]:
     """Return the STATE cell by address: the state that the node reported, or why there is none."""
     reported = {one.address: one.info.state.value for one in _reports(found)}
     not_asked = dict.fromkeys((place.member.address for place in _called_node(found).places), "not asked")
@@ -353,7 +353,7 @@ def _member(place: MemberShare) -> tuple[str, ...]:
     return member.address, member.zone or _NOTHING, str(member.weight), member.release or _NOTHING
 
 
-def _by_zone(found: Found) -> Mapping[str, list[MemberShare]]:
+def _by_zone(found: NodeResults) -> Mapping[str, list[MemberShare]]:
     zones: dict[str, list[MemberShare]] = {}
     for place in sorted(_called_node(found).places, key=lambda place: place.member.zone):
         zones.setdefault(place.member.zone, []).append(place)

@@ -97,7 +97,7 @@ async def _run_cluster(file: ValidationFile, programs: Programs, layout: Cluster
         address = f"127.0.0.1:{layout.grpc}"
         async with grpc.aio.insecure_channel(address) as channel:
             await demonstrate(GrpcClient(channel), file, address=address)
-        found = await _described(layout, layout.nodes[0])
+        found = await _describe_cluster(layout, layout.nodes[0])
         options = f"-c {layout.file_of(layout.nodes[0])}"
         say(f"\n$ ringward cluster members {options}", style="bold")
         members_table(found).print()
@@ -160,13 +160,13 @@ async def _wait_for_ring(layout: ClusterLayout) -> None:
 
 async def _sees_all(layout: ClusterLayout, node: NodeLayout) -> bool:
     try:
-        first, *_ = await _described(layout, node)
+        first, *_ = await _describe_cluster(layout, node)
     except NoAnswer:
         return False
     return isinstance(first, NodeReport) and len(first.places) == len(layout.nodes)
 
 
-async def _described(layout: ClusterLayout, node: NodeLayout) -> list[NodeReport | UnreachableNode]:
+async def _describe_cluster(layout: ClusterLayout, node: NodeLayout) -> list[NodeReport | UnreachableNode]:
     """Call a node's peer port, and return its report, followed by those of the other nodes."""
     configuration = load_configuration(flags={}, file=layout.file_of(node), environment={})
     return list(await cluster_admin_of(cluster_access(configuration)).describe(with_others=True))

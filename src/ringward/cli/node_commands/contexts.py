@@ -14,7 +14,7 @@ from typing import Any
 import click
 import yaml
 
-from ringward.cli.addresses import url_fault
+from ringward.cli.addresses import url_error_message
 from ringward.cli.node_commands.output import output_option, print_each
 from ringward.cli.terminal import give_up, say, warn
 from ringward.config.sources import TARGET_VARIABLES
@@ -161,7 +161,7 @@ def set_context(name: str, **given: Any) -> None:
 
     Exit code: 0 on success, 2 on error.
     """
-    if fault := url_fault(given["address"] or ""):
+    if fault := url_error_message(given["address"] or ""):
         warn(f"--address: {fault}")
     if given["token"] == "-":  # noqa: S105 - asks for one
         given["token"] = _ask_for_token()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Mapping, Sequence
 
-from ringward.cli.addresses import is_same_address, url_fault
+from ringward.cli.addresses import is_same_address, url_error_message
 from ringward.cli.node_commands.contexts import UNUSABLE, load_contexts
 from ringward.cli.terminal import give_up, warn
 from ringward.config.sources import TARGET_VARIABLES, TOKEN_VARIABLE
@@ -82,6 +82,6 @@ def target_options(
 
 
 def _checked(variables: dict[str, str]) -> dict[str, str]:
-    if fault := url_fault(variables.get("address", "")):
+    if fault := url_error_message(variables.get("address", "")):
         give_up(f"{TARGET_VARIABLES['address']}: {fault}", code=UNUSABLE)
     return variables

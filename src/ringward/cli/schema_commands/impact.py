@@ -76,7 +76,7 @@ def impact_options(command: _F) -> _F:
     return command
 
 
-def comparison_of(
+def stream_comparison(
     node: NodeClient, text: str, version: str, options: ImpactOptions
 ) -> Iterator[pb.CompareSchemaResponse]:
     """Have the node compare a draft with a stored version, and return its stream of progress and results.
@@ -98,7 +98,7 @@ def comparison_of(
     return node.stream("/ringward.v1.Insight/CompareSchema", request, pb.CompareSchemaResponse)
 
 
-def unknown_access(error: CallFailed) -> str:
+def failure_message(error: CallFailed) -> str:
     """Return the message for a failed comparison."""
     reason = "the node cannot compare schemas; upgrade it" if error.code is grpc.StatusCode.UNIMPLEMENTED else error
     return f"who gains or loses access is unknown: {reason}"
@@ -114,11 +114,11 @@ def read_impacts(node: NodeClient, text: str, version: str, options: ImpactOptio
     responses = [pb.CompareSchemaResponse()]
     try:
         with progress_bar(lambda: "comparing access", share=lambda: responses[-1].progress or None) as update_progress:
-            for response in comparison_of(node, text, version, options):
+            for response in stream_comparison(node, text, version, options):
                 responses.append(response)
                 update_progress()
     except CallFailed as error:
-        problem = unknown_access(error)
+        problem = failure_message(error)
         if options.may_fail or error.code not in REFUSALS:
             give_up(problem, code=FAILED)
         warn(problem)

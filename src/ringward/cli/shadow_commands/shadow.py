@@ -110,8 +110,8 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
     shared = {"shares_port": given["take_over"]}
     try:
         routes = [
-            RelayRoute(given["host"], given["grpc_port"], *primary, *_contexts("grpc", "h2", given), **shared),
-            RelayRoute(given["host"], given["http_port"], *http, *_contexts("http", "http/1.1", given), **shared),
+            RelayRoute(given["host"], given["grpc_port"], *primary, *_tls_arguments("grpc", "h2", given), **shared),
+            RelayRoute(given["host"], given["http_port"], *http, *_tls_arguments("http", "http/1.1", given), **shared),
         ]
     except OSError as error:
         give_up(f"the certificate, its key or the CA cannot be used: {error}", code=FAILED)
@@ -146,7 +146,7 @@ def shadow(node: NodeClient, primary: Address, primary_http: Address | None, **g
     raise click.exceptions.Exit(*codes)
 
 
-def _contexts(kind: str, protocol: str, given: dict[str, Any]) -> tuple[Any, ...]:
+def _tls_arguments(kind: str, protocol: str, given: dict[str, Any]) -> tuple[Any, ...]:
     """Return the TLS arguments of a RelayRoute, or an empty tuple if calls pass without being decrypted.
 
     Args:

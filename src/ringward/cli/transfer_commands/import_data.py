@@ -67,7 +67,7 @@ _FILE_OPTIONS = (
     "strict",
 )
 # Even a malformed address must not be taken for a file name: errors would quote it, and it may hold a password.
-_NEARLY_AN_ADDRESS = re.compile(r"postgres(ql)?:", re.IGNORECASE)
+_POSTGRES_PREFIX = re.compile(r"postgres(ql)?:", re.IGNORECASE)
 
 _EPILOG = """\b
 Examples:
@@ -138,7 +138,7 @@ def import_file(
     From Permify's database come all tenants, or the one that --tenant names, with schemas and bundles.
     """
     collect_garbage_rarely()
-    if is_postgres_address(place) or _NEARLY_AN_ADDRESS.match(place):
+    if is_postgres_address(place) or _POSTGRES_PREFIX.match(place):
         from ringward.cli.transfer_commands.import_permify import MirrorOptions, import_permify  # noqa: PLC0415 - takes long
 
         if names := [name.replace("_", "-") for name in _FILE_OPTIONS if given[name]]:
@@ -221,8 +221,8 @@ def _import_one(
         # an earlier release left unfinished is resumed.
         options_text = str(options).replace("FileOptions", "ReadOptions", 1)
         # A run resumes only the progress of an import that is the same in all of these.
-        subject = (_where(place), node.address, node.tenant, options_text, rejected.absolute(), dry_run)
-        log = ImportLog(subject, [_version(each) for each in files], rejected)
+        subject = (_absolute_place(place), node.address, node.tenant, options_text, rejected.absolute(), dry_run)
+        log = ImportLog(subject, [_size_and_mtime(each) for each in files], rejected)
         # A stream cannot be resumed: nothing shows that it has the same content as last time.
         if from_start or dry_run or any(each.path is None for each in files):
             log.begin_anew()
@@ -358,11 +358,11 @@ def _compiled(text: str) -> CompiledSchema:
         give_up(f"the schema does not compile: {error}", code=FAILED)
 
 
-def _where(place: str) -> str:
+def _absolute_place(place: str) -> str:
     return place if place == STANDARD_INPUT else str(Path(place).absolute())
 
 
-def _version(file: TextFile) -> Sequence[int]:
+def _size_and_mtime(file: TextFile) -> Sequence[int]:
     """Return a file's size and modification time, which change with its content; an empty list for a stream.
 
     Raises:

@@ -12,7 +12,7 @@ import click
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.node_commands.output import format_options
 from ringward.cli.terminal import say, say_json, say_line
-from ringward.cli.validation_commands.validate import UNUSABLE, outcomes_of, print_problems, print_summary
+from ringward.cli.validation_commands.validate import UNUSABLE, print_problems, print_summary, run_assertions
 from ringward.model.errors import AuthzError
 from ringward.schema.compiler import compile_schema
 from ringward.text.documents import read_document
@@ -52,7 +52,7 @@ def coverage(
     is_for_people = output == "text"
     try:
         file = read_validation_file(read_document(source))
-        outcomes = asyncio.run(outcomes_of(file, is_reported=is_for_people))
+        outcomes = asyncio.run(run_assertions(file, is_reported=is_for_people))
         covered = coverage_of(compile_schema(file.schema), file)
     except AuthzError as error:
         print_problems(source, error)

@@ -68,7 +68,7 @@ def replay(
 
     FILE is from the decision log: JSON lines, also compressed; `-` is standard input. The schema need not be stored.
     """
-    _ensure_apart(places, sources, files)
+    _check_file_arguments(places, sources, files)
     schema = ""
     sources = [*filter(None, sources)]
     if sources:
@@ -158,7 +158,7 @@ def _reports(files: Sequence[str], output: str) -> Iterator[Sequence[ReplayRepor
         raise UnusableFile(f"cannot write {place}: {(error.strerror or str(error)).lower()}") from error
 
 
-def _ensure_apart(places: Sequence[str], sources: Sequence[str], files: Sequence[str]) -> None:
+def _check_file_arguments(places: Sequence[str], sources: Sequence[str], files: Sequence[str]) -> None:
     """End the command if standard input would be read twice, or a report has an unknown format or replaces an input."""
     read = [*places, *sources]
     if read.count(STANDARD_INPUT) > 1:

@@ -64,7 +64,7 @@ def validate(files: tuple[str, ...]) -> None:
     raise click.exceptions.Exit(max(codes))
 
 
-async def outcomes_of(file: ValidationFile, *, is_reported: bool = True) -> list[AssertionResult]:
+async def run_assertions(file: ValidationFile, *, is_reported: bool = True) -> list[AssertionResult]:
     """Load a file into a private node, check its assertions, and return the results in order.
 
     Args:
@@ -135,7 +135,7 @@ def _validate_one(source: str, *, is_one_of_many: bool, found: Sequence[str] = (
         for path in found:
             refuse_special_file(path)
         document = read_document(source)
-        outcomes = asyncio.run(outcomes_of(read_store(document) or read_validation_file(document)))
+        outcomes = asyncio.run(run_assertions(read_store(document) or read_validation_file(document)))
     except AuthzError as error:
         print_problems(source, error)
         return UNUSABLE

@@ -87,7 +87,7 @@ class CommonSchemas:
         return stayed >= moved_too
 
 
-def late_returns(versions: Mapping[str, Sequence[tuple[str, datetime]]]) -> set[str]:
+def late_rollbacks(versions: Mapping[str, Sequence[tuple[str, datetime]]]) -> set[str]:
     """Return the tenants that went back to an earlier schema after most tenants had left it.
 
     This finds rollbacks that the histories alone hide. If most tenants have ``1 2 1 2``, then ``1 2 1`` may only have

@@ -22,7 +22,7 @@ from ringward.cli.progress import progress_bar
 from ringward.cli.schema_commands.findings import ORPHANS
 from ringward.cli.schema_commands.impact import ACCESS_CHANGES, ImpactOptions
 from ringward.cli.schema_commands.rollout import report
-from ringward.cli.schema_commands.rollout.common_schemas import ROLLED_BACK, CommonSchemas, late_returns
+from ringward.cli.schema_commands.rollout.common_schemas import ROLLED_BACK, CommonSchemas, late_rollbacks
 from ringward.cli.schema_commands.rollout.options import RolloutOptions
 from ringward.cli.schema_commands.rollout.report import Tenants, lines_of
 from ringward.cli.schema_commands.rollout.tenants import UNUSABLE_SCHEMA, SchemaStatus, TenantRollout, fingerprint
@@ -110,7 +110,7 @@ class Rollout:
         _require_success(known, _NOT_STORED)
         target = fingerprint(draft.text)
         difference = cache(CommonSchemas((one.history for one in known), target).difference)
-        returned = late_returns({one.id: [*zip(one.history, one.written_at, strict=True)] for one in known})
+        returned = late_rollbacks({one.id: [*zip(one.history, one.written_at, strict=True)] for one in known})
         for tenant in (one for one in selected if one.history):
             if tenant.history[-1] == target:
                 tenant.status = SchemaStatus.CURRENT
