@@ -111,7 +111,7 @@ class Relay:
                 connection.opening = group.create_task(self._open(connection))
                 connection.opening.add_done_callback(connection.on_side_closed)
 
-            def accept() -> _End:
+            def accept() -> _RelaySide:
                 return _RelayedConnection(self._observer_for, begin, self._queue).client
 
             host = route.host or None
@@ -224,10 +224,10 @@ class _RelayedConnection:
         begin: Callable[[_RelayedConnection], None],
         queue: ComparisonQueue,
     ) -> None:
-        self.client = _End(
+        self.client = _RelaySide(
             lambda data: self._read_later(data, is_from_client=True), self.on_side_closed, made=lambda: begin(self)
         )
-        self.server = _End(lambda data: self._read_later(data, is_from_client=False), self.on_side_closed)
+        self.server = _RelaySide(lambda data: self._read_later(data, is_from_client=False), self.on_side_closed)
         self.client.other = self.server
         self.server.other = self.client
         self.closed = asyncio.get_running_loop().create_future()
@@ -307,7 +307,7 @@ def _pass_to(observer: _ConnectionObserver, data: bytes, is_from_client: bool) -
         observer.server_sent(data)
 
 
-class _End(asyncio.Protocol):
+class _RelaySide(asyncio.Protocol):
     """One side of a relayed connection, which writes what it receives to the other side at once.
 
     Args:
@@ -316,7 +316,7 @@ class _End(asyncio.Protocol):
         made: Called when the connection is open.
     """
 
-    other: _End
+    other: _RelaySide
 
     def __init__(
         self, received: Callable[[bytes], None], lost: Callable[[], None], made: Callable[[], None] = lambda: None
