@@ -76,7 +76,7 @@ def impact_options(command: _F) -> _F:
     return command
 
 
-def stream_comparison(
+def comparison_of(
     node: NodeClient, text: str, version: str, options: ImpactOptions
 ) -> Iterator[pb.CompareSchemaResponse]:
     """Have the node compare a draft with a stored version, and return its stream of progress and results.
@@ -114,7 +114,7 @@ def read_impacts(node: NodeClient, text: str, version: str, options: ImpactOptio
     responses = [pb.CompareSchemaResponse()]
     try:
         with progress_bar(lambda: "comparing access", share=lambda: responses[-1].progress or None) as update_progress:
-            for response in stream_comparison(node, text, version, options):
+            for response in comparison_of(node, text, version, options):
                 responses.append(response)
                 update_progress()
     except CallFailed as error:

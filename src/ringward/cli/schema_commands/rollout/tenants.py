@@ -16,7 +16,7 @@ import grpc
 
 from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.node_commands.warnings import stored_warnings
-from ringward.cli.schema_commands.impact import REFUSALS, ImpactOptions, failure_message, stream_comparison
+from ringward.cli.schema_commands.impact import REFUSALS, ImpactOptions, comparison_of, failure_message
 from ringward.cli.schema_commands.rollout.common_schemas import SchemaHistory
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.node_access.cel_text import NotPrintable
@@ -120,7 +120,7 @@ class TenantRollout:
                 self.violations = [f"someone may gain access: {self.reason}; write the first schema with --tenant"]
             return
         try:
-            responses = list(stream_comparison(self.node, text, self.version, options))
+            responses = list(comparison_of(self.node, text, self.version, options))
         except CallFailed as error:
             if options.may_fail or error.code not in REFUSALS:
                 raise CallFailed(failure_message(error), error.code, error.reason) from error
