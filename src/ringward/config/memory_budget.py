@@ -26,10 +26,8 @@ def derived_budgets(values: Mapping[str, Value], *, given: Collection[str], limi
     """Return the memory budgets, with those that are not given lowered from their defaults to fit the limit.
 
     The process itself, the answer cache and the given budgets come first. Of the remaining memory, schemas get at most
-    a
-    sixth. The index and the requests share the rest, of which half is kept for requests, up to their default. Schemas
-    and
-    requests get at least 16 MiB each, even if that exceeds the limit.
+    a sixth. The index and the requests share the rest, of which half is kept for requests, up to their default. Schemas
+    and requests get at least 16 MiB each, even if that exceeds the limit.
 
     Args:
         given: The keys of the settings that the user has set, which stay as they are.

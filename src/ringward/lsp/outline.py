@@ -45,12 +45,11 @@ class OutlineEntry(NamedTuple):
 
     @property
     def code(self) -> str:
-        """Its text as in ``Outline.code``. For an entity, only the head up to the first member."""
+        """Its text as in ``Outline.code``; for an entity, only the part before the first member."""
         code = self.outline.code
         following = _DECLARATION.search(code, self.name_start + len(self.name))
         head, brace, _ = code[self.start : following.start() if following else len(code)].partition("}")
-        # A "}" after a member closes the entity, so it is not the member's. After a rule or an empty entity, it is
-        # theirs.
+        # A "}" after a member closes the entity, so leave it out. A rule or an empty entity keeps its own.
         return (head if self.owner else head + brace).rstrip(" \t\n;")
 
     @property

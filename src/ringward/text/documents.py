@@ -78,8 +78,7 @@ def place_beside(document: SourceDocument, relative: str) -> str:
     """Return the path or address that ``read_beside`` reads.
 
     Every file that a document names is resolved here. The document may be untrusted, and the named file's content may
-    be
-    sent to a node. So a path must stay below the document's folder or the working folder, and a web document cannot
+    be sent to a node. So a path must stay below the document's folder or the working folder, and a web document cannot
     name a local file.
 
     Raises:

@@ -325,8 +325,7 @@ def _first_page(found: Iterator[LookupSubjectsResponse]) -> LookupSubjectsRespon
     """Return the first page, or None if the server lacks the call or a rule fails.
 
     This call also evaluates rules for a subject that occurs in no data. If a rule fails only for that one, a lookup of
-    the
-    stored subjects still succeeds.
+    the stored subjects still succeeds.
     """
     try:
         return next(found)

@@ -202,8 +202,7 @@ def _compile_and_warn(node: NodeClient, composed: ComposedSchema) -> CompiledSch
     """Compile the schema, print its warnings, and return it.
 
     A single file without ``extend`` is sent as it is, so the node can judge it: if it does not compile here, return
-    None.
-    Any other schema that does not compile ends the command.
+    None. Any other schema that does not compile ends the command.
     """
     try:
         compiled = composed.compile() if composed.is_verbatim else compile_or_exit(composed)

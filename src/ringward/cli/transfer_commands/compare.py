@@ -158,8 +158,7 @@ def _compare_rows(expected: TenantState, found: TenantState) -> SetComparison:
     """Compare the rows of both sides, allowing for relationships whose end time has passed.
 
     If only the source has such a relationship, it is not missing. If only the node has it, it is surplus: this
-    machine's
-    clock may be ahead, so that the relationship still holds there.
+    machine's clock may be ahead, so that the relationship still holds there.
     """
     now = time.time()
     ended_in_source: set[DataItem] = set()

@@ -165,8 +165,7 @@ class Rollout:
         """Write the schema to the tenants, beginning with the largest group that shares a schema.
 
         The order matters after an interruption. The next run replaces only schemas that a tenant on the new one once
-        had
-        (condition 3 in ``common_schemas.py``), and this way the largest group's schema is among them.
+        had (condition 3 in ``common_schemas.py``), and this way the largest group's schema is among them.
         """
         ordered = [one for group in report.by_schema(tenants) for one in group if not one.error]
         try:
